@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use sql_plan::Node;
+use sql_plan::{Node, SubqueryKind};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
 
@@ -73,14 +73,23 @@ impl<'a> Answers<'a> {
     }
 
     /// The answer of a subquery, if it is known.
-    pub(crate) fn of(&self, plan: &Node) -> Option<&'a Answer> {
-        let id = address(plan);
+    pub(crate) fn of(&self, kind: &SubqueryKind, plan: &Node) -> Option<&'a Answer> {
+        let id = identity(kind, plan);
         let local = self.local.and_then(|local| local.get(&id));
         local.or_else(|| self.lasting?.get(&id))
     }
 }
 
-/// What a subquery is known by (Q2 of `eval::subquery`).
+/// What a subquery's answer is known by (Q2 of `eval::subquery`).
+pub(crate) fn identity(kind: &SubqueryKind, plan: &Node) -> usize {
+    match kind {
+        // Odd, which no plan's address is.
+        SubqueryKind::Shared(number) => 2 * number + 1,
+        _ => address(plan),
+    }
+}
+
+/// What a plan is known by.
 pub(crate) fn address(plan: &Node) -> usize {
     std::ptr::from_ref(plan).addr()
 }

@@ -7,6 +7,7 @@ use sql_values::types::{
 };
 
 use super::arithmetic::out_of_range;
+use super::padding::unpadded;
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
 
@@ -105,18 +106,31 @@ fn positions(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn remove(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.reserve_elements(elements(args.first()).len())?;
-    let [Datum::Array(values), unwanted] = args else { return Ok(Datum::Null) };
+    let [Datum::Array(values), unwanted, pattern @ ..] = args else { return Ok(Datum::Null) };
     first_subscript(values, "removing elements from")?;
-    if !values.iter().any(|value| same(value, unwanted)) {
-        return Ok(Datum::Array(values.clone()));
+    let mut kept = Vec::with_capacity(values.len());
+    for value in values.iter() {
+        if !same_unpadded(value, unwanted, pattern)? {
+            kept.push(value.clone());
+        }
     }
-    Ok(Datum::Array(values.iter().filter(|value| !same(value, unwanted)).cloned().collect()))
+    Ok(Datum::Array(if kept.len() == values.len() { values.clone() } else { kept.into() }))
+}
+
+/// Equal but for blanks, if a pattern says where there are such (`padding`).
+fn same_unpadded(a: &Datum, b: &Datum, pattern: &[Datum]) -> SqlResult<bool> {
+    match pattern {
+        [pattern] => Ok(same(&unpadded(a, pattern)?, &unpadded(b, pattern)?)),
+        _ => Ok(same(a, b)),
+    }
 }
 
 fn replace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.reserve_elements(elements(args.first()).len())?;
-    let [Datum::Array(values), from, to] = args else { return Ok(Datum::Null) };
-    let change = |value: &Datum| Ok(if same(value, from) { to.clone() } else { value.clone() });
+    let [Datum::Array(values), from, to, pattern @ ..] = args else { return Ok(Datum::Null) };
+    let change = |value: &Datum| {
+        Ok(if same_unpadded(value, from, pattern)? { to.clone() } else { value.clone() })
+    };
     values.map(change).map(Datum::Array)
 }
 

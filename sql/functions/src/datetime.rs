@@ -253,10 +253,7 @@ fn make_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         None => ctx.zone(),
         Some(_) => match text(args, 6)? {
             // Here an offset is one from UTC, and not POSIX's.
-            name if name.starts_with(['+', '-']) => Zone::find(name).ok_or_else(|| {
-                let text = format!("numeric time zone \"{name}\" out of range");
-                SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
-            })?,
+            name if name.starts_with(['+', '-']) => numeric_zone(name)?,
             name if name.starts_with(|c: char| c.is_ascii_digit()) => {
                 let text = format!("invalid input syntax for type numeric time zone: \"{name}\"");
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
@@ -266,6 +263,29 @@ fn make_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         },
     };
     zone.to_utc(local).map(Datum::TimestampTz)
+}
+
+/// What `make_timestamptz` takes for a zone with a sign: hours east, with minutes or without. If more follows it is a POSIX rule.
+fn numeric_zone(name: &str) -> SqlResult<Zone> {
+    let (sign, rest) = (if name.starts_with('-') { -1 } else { 1 }, &name[1..]);
+    let end = rest.find(|c: char| !c.is_ascii_digit() && c != ':').unwrap_or(rest.len());
+    let mut parts = rest[..end].splitn(3, ':').map(|part| match part {
+        "" => 0,
+        part => part.parse::<i32>().unwrap_or(i32::MAX),
+    });
+    let mut next = || parts.next().unwrap_or(0);
+    let (mut hours, mut minutes, seconds) = (next(), next(), next());
+    if rest.len() > 2 && rest.bytes().all(|byte| byte.is_ascii_digit()) {
+        (hours, minutes) = (hours / 100, hours % 100);
+    }
+    if hours > 15 || minutes > 59 || seconds > 59 {
+        let text = format!("numeric time zone \"{name}\" out of range");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+    }
+    match end == rest.len() {
+        true => Ok(Zone::Fixed(sign * (hours * 3600 + minutes * 60 + seconds))),
+        false => zone_named(name),
+    }
 }
 
 fn now(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
@@ -325,7 +345,7 @@ fn trunc_timestamptz_in(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum>
 pub(super) fn zone_named(name: &str) -> SqlResult<Zone> {
     let found = match Zone::find(name) {
         Some(Zone::Fixed(offset)) if name.starts_with(['+', '-']) => Some(Zone::Fixed(-offset)),
-        found => found,
+        found => found.or_else(|| Zone::of_nameless_rule(name)),
     };
     found.ok_or_else(|| unknown_zone(name))
 }

@@ -28,6 +28,7 @@ mod notify;
 mod numeric;
 mod ordered_set;
 mod overlap;
+mod padding;
 mod search;
 mod size;
 mod snapshot;

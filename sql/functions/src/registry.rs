@@ -7,10 +7,10 @@ use sql_catalog::function::{Builtins, Function, Registry};
 use super::{
     advisory, aggregate, arguments, arithmetic, array, binary, bit, cast, comparison, datetime,
     definition, describe, enumeration, extension, format, hash, image, integral, io, json, lsn,
-    macaddr, money, names, network, notify, numeric, operators, ordered_set, overlap, partition,
-    past, privilege, range, regexp, regs, routine, sequence, session, similar, size, snapshot,
-    spread, statistics, system, template, text, timetz, transition, trigger, trigonometry, unicode,
-    window,
+    macaddr, money, names, network, notify, numeric, operators, ordered_set, overlap, padding,
+    partition, past, privilege, range, regexp, regs, routine, sequence, session, similar, size,
+    snapshot, spread, statistics, system, template, text, timetz, transition, trigger,
+    trigonometry, unicode, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
@@ -40,6 +40,7 @@ static FAMILIES: &[&[Function]] = &[
     numeric::FUNCTIONS,
     ordered_set::FUNCTIONS,
     overlap::FUNCTIONS,
+    padding::FUNCTIONS,
     partition::FUNCTIONS,
     past::FUNCTIONS,
     privilege::FUNCTIONS,

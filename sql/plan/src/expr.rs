@@ -147,6 +147,8 @@ pub enum Expr {
 pub enum SubqueryKind {
     /// The only column of the only row, or NULL; more than one row is an error.
     Scalar,
+    /// The same, of one that several assignments to a row have: those of one number are run once for all of them.
+    Shared(usize),
     /// Is there a row?
     Exists,
     /// Is the left side equal (by the function) to a row's only column? With NOT IN's NULLs.

@@ -167,6 +167,17 @@ impl Node {
         });
     }
 
+    /// True iff it has a call of which every evaluation counts.
+    pub fn is_volatile(&self) -> bool {
+        let mut found = matches!(self, Node::TableFunction(node)
+            if node.calls.iter().any(|call| call.function.volatility == Volatility::Volatile));
+        roomy(|| {
+            self.exprs(&mut |expr| found = found || expr.is_volatile());
+            self.inputs(&mut |input, _| found = found || input.is_volatile());
+            found || self.subplans().into_iter().any(Node::is_volatile)
+        })
+    }
+
     /// True iff it refers to a row outside of itself.
     pub fn is_correlated(&self) -> bool {
         let mut found = false;

@@ -55,7 +55,7 @@ macro_rules! children {
                     }
                     Expr::Subquery { kind, .. } => match kind {
                         SubqueryKind::In { input, .. } => visit(input),
-                        SubqueryKind::Scalar | SubqueryKind::Exists | SubqueryKind::Array => {}
+                        SubqueryKind::Scalar | SubqueryKind::Shared(_) | SubqueryKind::Exists | SubqueryKind::Array => {}
                     },
                 }
             }

@@ -214,7 +214,7 @@ impl Show {
             Expr::Elements(array) => format!("variadic {}", self.expr(array)),
             Expr::Checked { input, ty, .. } => format!("{}:{}", self.expr(input), ty.name()),
             Expr::Subquery { kind, .. } => match kind {
-                SubqueryKind::Scalar => "(subquery)".to_owned(),
+                SubqueryKind::Scalar | SubqueryKind::Shared(_) => "(subquery)".to_owned(),
                 SubqueryKind::Exists => "exists(subquery)".to_owned(),
                 SubqueryKind::In { input, .. } => format!("{} in (subquery)", self.expr(input)),
                 SubqueryKind::Array => "array(subquery)".to_owned(),

@@ -159,7 +159,7 @@ impl<'a> Evaluator<'a> {
                 self.changed(array, places, *is_slice, value, row)
             }
             Expr::Subquery { kind, plan, .. } => {
-                let Some(answer) = self.answers.of(plan) else {
+                let Some(answer) = self.answers.of(kind, plan) else {
                     return Err(Stop::Subquery(expr));
                 };
                 match kind {

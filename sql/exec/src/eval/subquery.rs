@@ -2,7 +2,8 @@
 //!
 //! - Q1. An answer belongs to one row, unless the subquery refers to nothing outside of itself: then it is run once
 //!   in the life of the execution.
-//! - Q2. A subquery is known by the address of its plan, which neither moves nor changes while it is run.
+//! - Q2. A subquery is known by the address of its plan, which neither moves nor changes while it is run; or by its number, if
+//!   the assignments to a row share it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Array, Datum, SqlType};
 
 use super::{Evaluator, Stop, question};
-use crate::answer::{Answer, Answers, Rows, address};
+use crate::answer::{Answer, Answers, Rows, address, identity};
 use crate::context::Run;
 use crate::keys::KeyTable;
 use crate::row::Row;
@@ -24,17 +25,27 @@ const MANY: usize = 16;
 impl Run<'_> {
     /// The value of any expression over a row, whatever it waits for.
     pub(crate) async fn eval(&mut self, expr: &Expr, row: &[Datum]) -> SqlResult<Datum> {
+        self.eval_knowing(expr, row, &mut BTreeMap::new()).await
+    }
+
+    /// The same, with what subqueries have answered for other expressions over this row.
+    pub(crate) async fn eval_knowing(
+        &mut self,
+        expr: &Expr,
+        row: &[Datum],
+        local: &mut BTreeMap<usize, Answer>,
+    ) -> SqlResult<Datum> {
         let interrupt = self.ctx.eval.interrupt;
         interrupt.spend(1)?;
         if interrupt.is_due() {
             interrupt.give_way().await?;
         }
         let scratch = self.shared.pool.scratch();
-        let (mut local, mut calls) = (BTreeMap::new(), BTreeMap::new());
+        let mut calls = BTreeMap::new();
         loop {
             // What a subquery has stopped is made again.
             self.shared.pool.set_scratch(scratch);
-            let answers = Answers::new(&self.shared.answers, &local, &calls);
+            let answers = Answers::new(&self.shared.answers, local, &calls);
             let evaluator = Evaluator { ctx: self.ctx, outer: &self.outer, answers };
             let needed = match evaluator.eval(expr, row) {
                 Ok(value) => return Ok(value),
@@ -53,7 +64,7 @@ impl Run<'_> {
             let Expr::Subquery { kind, plan, .. } = needed else {
                 return Err(SqlError::internal("waits for what is no subquery"));
             };
-            let id = address(plan);
+            let id = identity(kind, plan);
             let lasts = !self.is_correlated(plan);
             self.outer.push(row.to_vec());
             let answer = self.answer(kind, plan).await;
@@ -100,7 +111,9 @@ impl Run<'_> {
         while let Some(batch) = op.next(plan, self).await? {
             match kind {
                 SubqueryKind::Exists => return Ok(Answer::Value(Datum::Bool(true))),
-                SubqueryKind::Scalar if values.len() + batch.len() > 1 => {
+                SubqueryKind::Scalar | SubqueryKind::Shared(_)
+                    if values.len() + batch.len() > 1 =>
+                {
                     return Err(SqlError::new(
                         SqlState::CARDINALITY_VIOLATION,
                         "more than one row returned by a subquery used as an expression",
@@ -116,7 +129,9 @@ impl Run<'_> {
         }
         Ok(match kind {
             SubqueryKind::Exists => Answer::Value(Datum::Bool(false)),
-            SubqueryKind::Scalar => Answer::Value(values.pop().unwrap_or(Datum::Null)),
+            SubqueryKind::Scalar | SubqueryKind::Shared(_) => {
+                Answer::Value(values.pop().unwrap_or(Datum::Null))
+            }
             SubqueryKind::Array => {
                 self.ctx.eval.reserve_elements(values.len())?;
                 let ty = plan.types().first().copied().unwrap_or(SqlType::Unknown);

@@ -173,8 +173,9 @@ async fn assign(
     leaf: Option<&Leaf>,
     run: &mut Run<'_>,
 ) -> SqlResult<()> {
+    let mut answers = std::collections::BTreeMap::new();
     for (at, expr) in assignments {
-        let value = run.eval(expr, over).await?;
+        let value = run.eval_knowing(expr, over, &mut answers).await?;
         let at = match leaf {
             Some(leaf) => leaf.places.get(*at).copied().flatten(),
             None => Some(*at),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor};
+use sql_catalog::descriptor::{
+    ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor, TableId, TableKind,
+};
 use sql_parse::place::Places;
 use sql_parse::{ConflictKey, name};
 use sql_plan::{Expr, conjuncts};
@@ -124,13 +126,19 @@ impl Binder<'_> {
     }
 }
 
-/// What a column of an index is over the columns of its table, if that can be said.
+/// What a column of an index is over the columns of its table, if that can be said; and whether it calls what a user has written.
 pub(crate) fn indexed(
     table: &Arc<TableDescriptor>,
     id: ColumnId,
     environment: &Environment<'_>,
-) -> Option<Expr> {
-    Binder::new(environment, Arc::new(Places::none())).indexed(table, id).ok()
+) -> Option<(Expr, bool)> {
+    let mut binder = Binder::new(environment, Arc::new(Places::none()));
+    let expr = binder.indexed(table, id).ok()?;
+    let is_routine = |(id, _): &(TableId, u64)| {
+        let found = environment.catalog.table_by_id(*id);
+        found.is_ok_and(|found| found.is_some_and(|found| found.kind == TableKind::Routines))
+    };
+    Some((expr, binder.tables.iter().any(is_routine)))
 }
 
 /// The condition of a partial index, by what its last column is.

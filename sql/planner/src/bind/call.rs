@@ -346,7 +346,7 @@ impl Binder<'_> {
             Some(value) => self.copy(value)?,
             None => Expr::Const(Datum::Null, ty),
         };
-        let same = Expr::Call { function: equals, args: sides, ty };
+        let same = Expr::Call { function: equals, args: self.all_compared_by(equals, sides)?, ty };
         let same = self.fold(same, position)?;
         let ty = value.ty();
         let null = Expr::Const(Datum::Null, ty);

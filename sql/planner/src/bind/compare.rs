@@ -20,6 +20,16 @@ fn is_absent_row(branches: &[(Expr, Expr)], row: &Expr) -> bool {
     tests.len() == parts.len() && tests.iter().zip(parts).all(is_test)
 }
 
+/// The parts of a row that is written out, with a cast to a type of rows or without.
+fn written_parts(expr: &Expr) -> Option<&[Expr]> {
+    match expr {
+        Expr::Row(parts, None) => Some(parts),
+        Expr::Cast { input, ty: SqlType::Composite(_), .. } => written_parts(input),
+        Expr::Checked { input, ty: SqlType::Composite(_), rule: None } => written_parts(input),
+        _ => None,
+    }
+}
+
 impl Binder<'_> {
     /// An operator, which over two rows that are written as such is done part by part. A table's row is one value, of which parts that
     /// are NULL are equal.
@@ -124,9 +134,10 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Expr, Expr)> {
         let (operator, exprs, _) = self.resolve_operator("=", vec![left, right], position)?;
-        let mut exprs = exprs.into_iter();
+        let equals = self.functions.function_of(&operator)?;
+        let mut exprs = self.all_compared_by(equals, exprs)?.into_iter();
         match (exprs.next(), exprs.next()) {
-            (Some(left), Some(right)) => Ok((self.functions.function_of(&operator)?, left, right)),
+            (Some(left), Some(right)) => Ok((equals, left, right)),
             _ => Err(SqlError::internal("an operator without operands")),
         }
     }
@@ -202,7 +213,7 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let negate = |expr: Expr| if negated { Expr::Not(Box::new(expr)) } else { expr };
-        let is_row = matches!(input.0, Expr::Row(..));
+        let is_row = written_parts(&input.0).is_some() || matches!(input.0, Expr::Row(..));
         let mut types = vec![(input.0.ty(), input.1)];
         types.extend(list.iter().map(|(expr, place)| (expr.ty(), *place)));
         // All of one type: the list stays a list, which spans are made of.
@@ -222,16 +233,29 @@ impl Binder<'_> {
                 for (expr, place) in list {
                     items.push(self.common(expr, to, "IN", place)?);
                 }
+                let equals = self.functions.function_of(&operator)?;
                 return Ok(negate(Expr::InList {
-                    input: Box::new(input),
-                    list: items,
-                    equals: self.functions.function_of(&operator)?,
+                    input: Box::new(self.compared_by(equals, input)?),
+                    list: self.all_compared_by(equals, items)?,
+                    equals,
                 }));
             }
         }
+        // Of several rows of one type that read no column PostgreSQL makes an array, whose elements are whole values. All other rows
+        // that are written out it compares part by part, whatever they are cast to.
+        let is_fixed = |item: &Expr| item.slots().is_empty();
+        let fixed = || list.iter().filter(|(item, _)| is_fixed(item));
+        let has_array = fixed().count() > 1 && input.0.ty() != SqlType::Record;
         let mut tests = Vec::new();
         for item in list {
-            let input = self.copy_placed(&input)?;
+            let mut input = self.copy_placed(&input)?;
+            let mut item = item;
+            if !(has_array && is_fixed(&item.0))
+                && let (Some(left), Some(right)) = (written_parts(&input.0), written_parts(&item.0))
+            {
+                (input.0, item.0) =
+                    (Expr::Row(left.to_vec(), None), Expr::Row(right.to_vec(), None));
+            }
             tests.push(self.compare_or_call("=", input, item, position)?);
         }
         Ok(negate(Expr::Or(tests)))

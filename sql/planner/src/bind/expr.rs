@@ -179,7 +179,8 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let mut operands = vec![right];
         let mut first = left;
-        while let ast::Expr::BinaryOp { left, op: inner, right } = first {
+        // As in PostgreSQL only what stands on the left joins the list: an operand on the right stays one, and may be grouped by.
+        while let ast::Expr::BinaryOp { left, op: inner, right } = bare(first) {
             if inner != op {
                 break;
             }
@@ -192,10 +193,7 @@ impl Binder<'_> {
         let mut exprs = Vec::with_capacity(operands.len());
         for operand in operands.into_iter().rev() {
             let (expr, place) = self.placed(operand)?;
-            match (self.boolean(expr, what, place)?, is_and) {
-                (Expr::And(inner), true) | (Expr::Or(inner), false) => exprs.extend(inner),
-                (expr, _) => exprs.push(expr),
-            }
+            exprs.push(self.boolean(expr, what, place)?);
         }
         Ok(if is_and { Expr::And(exprs) } else { Expr::Or(exprs) })
     }
@@ -258,11 +256,7 @@ impl Binder<'_> {
             _ => self.pos(whole),
         };
         let ty = self.type_of(ty).map_err(|error| error.at_if(position))?;
-        let mut inner = input;
-        while let ast::Expr::Nested(deeper) = inner {
-            inner = deeper;
-        }
-        if let (ast::Expr::Array(array), Some(element)) = (inner, ty.element()) {
+        if let (ast::Expr::Array(array), Some(element)) = (bare(input), ty.element()) {
             return self.array(array, Some((element, ty)));
         }
         let (expr, place) = self.placed(input)?;
@@ -353,6 +347,14 @@ impl Binder<'_> {
 /// The name of `OPERATOR(…)`: all operators are in `pg_catalog`, so one of another schema keeps it and is not found.
 pub(crate) fn catalog_operator(name: &str) -> &str {
     name.strip_prefix("pg_catalog.").unwrap_or(name)
+}
+
+/// Without the parentheses around it.
+fn bare(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
 }
 
 /// A number with the signs before it: whether it is negative, and its digits.

@@ -290,18 +290,16 @@ impl Binder<'_> {
         );
         let right_ty = param(Some(operator.right), element);
         let input = self.common(input.0, left_ty, "ANY", input.1)?;
-        let array = if right_ty.base() == element.base() {
+        let array = if right_ty.base() == element.base() || right_ty == SqlType::Record {
             array
         } else {
             let ty = right_ty.array().unwrap_or(array.ty());
             self.common(array, ty, "ANY", place)?
         };
-        Ok(Expr::Quantified {
-            input: Box::new(input),
-            array: Box::new(array),
-            function: self.functions.function_of(&operator)?,
-            all,
-        })
+        let function = self.functions.function_of(&operator)?;
+        let (input, array) =
+            (self.compared_by(function, input)?, self.compared_by(function, array)?);
+        Ok(Expr::Quantified { input: Box::new(input), array: Box::new(array), function, all })
     }
 
     /// INTERVAL '…' [field].

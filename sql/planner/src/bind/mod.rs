@@ -29,6 +29,7 @@ mod merge;
 mod need;
 mod ordered_set;
 mod output;
+mod padding;
 mod positioned;
 mod query;
 mod recursion;
@@ -263,6 +264,8 @@ pub(crate) struct Binder<'a> {
     around: usize,
     /// Subqueries of the outermost of them.
     subqueries: usize,
+    /// Subqueries that several assignments share: their numbers.
+    shared: usize,
     /// WITH queries that are being bound where they are used.
     anew: usize,
     /// Queries around what is being bound: at the top of a statement there is one at most.
@@ -308,6 +311,7 @@ impl<'a> Binder<'a> {
             joins: 0,
             around: 0,
             subqueries: 0,
+            shared: 0,
             anew: 0,
             queries: 0,
             recursions: 0,

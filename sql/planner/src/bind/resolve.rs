@@ -234,8 +234,9 @@ impl Binder<'_> {
         operands: Vec<(Expr, Option<u32>)>,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        let (operator, mut exprs, ty) = self.resolve_operator(name, operands, position)?;
+        let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
         let function = self.functions.function_of(&operator)?;
+        let mut exprs = self.all_compared_by(function, exprs)?;
         if function.with_type {
             exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
         }
@@ -445,7 +446,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
         }
         let first = args.first().map(|(arg, _)| arg.ty());
-        let (mut exprs, ty) = self.fit(&params, function.result, args, position)?;
+        let (exprs, ty) = self.fit(&params, function.result, args, position)?;
+        let mut exprs = self.searched_by(function, exprs)?;
         if function.with_values {
             exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));
         }

@@ -40,6 +40,9 @@ impl Binder<'_> {
             let text = "number of columns does not match number of values";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
         }
+        if width > 1 && plan.is_volatile() {
+            return self.fields_of_one_run(plan, &columns);
+        }
         let mut values = Vec::with_capacity(width);
         for (slot, OutputColumn { ty, .. }) in columns.into_iter().enumerate() {
             let input = Box::new(self.copy_plan(&plan)?);
@@ -48,6 +51,22 @@ impl Binder<'_> {
             values.push(Expr::Subquery { kind: SubqueryKind::Scalar, plan, ty });
         }
         Ok(values)
+    }
+
+    /// The same of a query that would give another row if it were run for each column.
+    fn fields_of_one_run(&mut self, plan: Node, columns: &[OutputColumn]) -> SqlResult<Vec<Expr>> {
+        let slots = columns.iter().enumerate().map(|(slot, column)| Expr::Slot(slot, column.ty));
+        let exprs = vec![Expr::Row(slots.collect(), None)];
+        let plan = Node::Project(node::Project { input: Box::new(plan), exprs });
+        self.shared += 1;
+        let mut fields = Vec::with_capacity(columns.len());
+        for (at, column) in columns.iter().enumerate() {
+            let (kind, plan) =
+                (SubqueryKind::Shared(self.shared), Box::new(self.copy_plan(&plan)?));
+            let row = Expr::Subquery { kind, plan, ty: SqlType::Record };
+            fields.push(Expr::Field(Box::new(row), at, column.ty));
+        }
+        Ok(fields)
     }
 
     /// ARRAY(SELECT …).

@@ -10,10 +10,20 @@ use sql_values::types::SqlType;
 use super::facts::{Facts, conjuncts};
 use crate::bind::{self, Environment};
 
+/// What hidden columns are read for.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    /// To find rows.
+    Search,
+    /// To show values. A function that a user wrote may have been replaced since the column was computed: it is called.
+    Show,
+}
+
 /// Hidden columns of a scan's table, as slots, with what they are over the scan's other slots.
 fn computed(
     table: &Arc<TableDescriptor>,
     columns: &[ColumnId],
+    purpose: Purpose,
     facts: &Facts<'_>,
 ) -> Vec<(usize, Expr)> {
     let mut found = Vec::new();
@@ -30,7 +40,10 @@ fn computed(
             arguments: None,
             keeps_calls: false,
         };
-        let Some(mut expr) = bind::indexed(table, *id, &environment) else { continue };
+        let Some((mut expr, is_users)) = bind::indexed(table, *id, &environment) else { continue };
+        if is_users && purpose == Purpose::Show {
+            continue;
+        }
         let mut is_whole = true;
         expr.map_slots(&mut |at, ty| {
             let slot = columns.iter().position(|id| table.position(*id) == Some(at));
@@ -59,12 +72,12 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = super::over_inputs(node, &mut |input| read_columns(input, facts));
     match &mut node {
         Node::Scan(node::Scan { table, columns, filter: Some(filter), .. }) => {
-            let known = computed(table, columns, facts);
+            let known = computed(table, columns, Purpose::Search, facts);
             read(filter, &known);
         }
         Node::Project(node::Project { input, exprs }) => {
             if let Node::Scan(node::Scan { table, columns, .. }) = &**input {
-                let known = computed(table, columns, facts);
+                let known = computed(table, columns, Purpose::Show, facts);
                 exprs.iter_mut().for_each(|expr| read(expr, &known));
             }
         }
@@ -83,7 +96,7 @@ pub(super) fn implied(
     if parts.is_empty() || !table.indexes.iter().any(|index| index.partial) {
         return Vec::new();
     }
-    let known = computed(table, columns, facts).into_iter();
+    let known = computed(table, columns, Purpose::Search, facts).into_iter();
     let follows = known.filter_map(|(slot, expr)| {
         let is_last = |index: &sql_catalog::descriptor::IndexDescriptor| {
             index.partial && index.key.last().is_some_and(|(id, _)| *id == columns[slot])

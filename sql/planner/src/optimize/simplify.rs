@@ -152,8 +152,10 @@ fn connected(parts: Vec<Expr>, decides: bool, facts: &Facts<'_>) -> SqlResult<Ex
         if is_boolean(&part, decides) {
             return Ok(part);
         }
-        if !is_boolean(&part, !decides) {
-            left.push(part);
+        match (part, decides) {
+            (Expr::And(inner), false) | (Expr::Or(inner), true) => left.extend(inner),
+            (part, _) if is_boolean(&part, !decides) => {}
+            (part, _) => left.push(part),
         }
     }
     Ok(match (left.len(), left.pop()) {

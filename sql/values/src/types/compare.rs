@@ -41,6 +41,17 @@ impl SqlType {
     pub fn hash(self, value: &Datum, state: &mut impl Hasher) {
         match (self.form(), value) {
             (Form::Padded, Datum::Text(text)) => text.trim_end_matches(' ').hash(state),
+            (Form::Array, Datum::Array(values)) => {
+                let element = self.element().unwrap_or(SqlType::Unknown);
+                values.len().hash(state);
+                values.iter().for_each(|value| element.hash(value, state));
+            }
+            (Form::Record, Datum::Record(values))
+                if let SqlType::Composite(ty) = self.underlying() =>
+            {
+                let fields = values.iter().zip(ty.fields.iter());
+                fields.for_each(|(value, field)| field.ty.hash(value, state));
+            }
             _ => value.hash_value(state),
         }
     }

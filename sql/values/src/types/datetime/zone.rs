@@ -50,6 +50,18 @@ impl Zone {
         DATABASE.get(name).or_else(|_| TimeZone::posix(name)).ok().map(Zone::Named)
     }
 
+    /// A POSIX rule as PostgreSQL reads it where it begins with its offset: whatever follows that is the name of a summer time, which
+    /// comes and goes as in the United States. So `-1.5` is an hour east in winter, and in summer, called `.`, five hours west.
+    pub fn of_nameless_rule(rule: &str) -> Option<Zone> {
+        let is_offset = |c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | ':');
+        let (winter, rest) = rule.split_at(rule.find(|c: char| !is_offset(c))?);
+        let summer = rest.trim_start_matches(|c: char| !c.is_ascii_digit() && !",+-".contains(c));
+        if winter.is_empty() || !summer.chars().all(is_offset) {
+            return None;
+        }
+        TimeZone::posix(&format!("STD{winter}DST{summer},M3.2.0,M11.1.0")).ok().map(Zone::Named)
+    }
+
     /// What an abbreviation means in a zone of the database.
     pub(super) fn abbreviated(abbreviation: &'static str, zone: &str) -> Option<Zone> {
         Some(Zone::Abbreviated(abbreviation, DATABASE.get(zone).ok()?))
