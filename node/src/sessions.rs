@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{self, BoxFuture};
 use kv::mutant::Mutant;
-use sql::error::{SqlError, SqlResult, SqlState};
+use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
 pub use sql::memory::DEFAULT_NODE_BYTES;
 use sql::memory::Memory;
@@ -19,8 +19,8 @@ use crate::node::Node;
 use crate::pg::codec::frontend::{Bind, Format};
 use crate::pg::session::{Description, PgSession, SessionFactory, Startup, Step};
 
-/// The one database that there is, also for clients that name none.
-pub const DATABASE: &str = "defaultdb";
+/// The database that a cluster begins with, and that of clients that name none.
+pub const DATABASE: &str = sql::catalog::descriptor::database::FIRST_NAME;
 /// The user that a cluster begins with, and may do everything. Others are roles (CREATE ROLE).
 pub const USER: &str = "root";
 
@@ -49,19 +49,16 @@ impl Sessions {
     /// Opens a session: 28000 for an unknown user, 3D000 for an unknown database, in PostgreSQL's order.
     async fn admit(&self, startup: Startup) -> SqlResult<NodeSession> {
         let Startup { user, database, settings, number } = &startup;
-        // Nothing has to be read for the first role: whoever repairs a cluster gets in.
-        let login = match user == USER {
-            true => None,
+        let database = database.as_deref().unwrap_or(DATABASE);
+        // Nothing has to be read for the first role in the first database: whoever repairs a cluster gets in.
+        let (login, engine) = match user == USER {
+            true => (None, self.engine.of_database(database).await?),
             false => {
-                Some(login(&self.engine, user, database.as_deref().unwrap_or(DATABASE)).await?)
+                let (login, engine) = login(&self.engine, user, database).await?;
+                (Some(login), engine)
             }
         };
-        let database = database.as_deref().unwrap_or(DATABASE);
-        if database != DATABASE {
-            let text = format!("database \"{database}\" does not exist");
-            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
-        }
-        let session = Session::new(self.engine.clone(), user, database, settings)?;
+        let session = Session::new(engine, user, database, settings)?;
         let session = session.with_number(*number);
         Ok(NodeSession(match login {
             Some(login) => session.of_role(login),

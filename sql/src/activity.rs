@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 
 /// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
@@ -49,6 +50,8 @@ pub trait Remote: Send + Sync {
 pub(crate) struct Activity {
     /// Who has connected.
     pub(crate) role: u32,
+    /// Where, with its name.
+    pub(crate) database: (DatabaseId, Arc<str>),
     /// What the client calls itself.
     pub(crate) application: Arc<str>,
     pub(crate) connected: i64,
@@ -82,9 +85,15 @@ fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Activities {
     /// Somebody has connected.
-    pub(crate) fn enter(self: &Arc<Self>, number: i32, now: i64) -> Seat {
+    pub(crate) fn enter(
+        self: &Arc<Self>,
+        number: i32,
+        database: (DatabaseId, Arc<str>),
+        now: i64,
+    ) -> Seat {
         let own = Arc::new(Mutex::new(Activity {
             role: BOOTSTRAP_ROLE,
+            database,
             application: "".into(),
             connected: now,
             doing: Doing::Nothing,
@@ -102,6 +111,12 @@ impl Activities {
     pub(crate) fn find(&self, number: i32) -> Option<Activity> {
         let own = open(&self.0).get(&number)?.clone();
         Some(open(&own).clone())
+    }
+
+    /// Those in a database are to end.
+    pub(crate) fn end_all_in(&self, database: DatabaseId) {
+        let there = self.all().into_iter().filter(|(_, of_it)| of_it.database.0 == database);
+        there.filter_map(|(_, of_it)| of_it.connection).for_each(|connection| connection.end());
     }
 
     /// All of them, as they are now.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
+use sql::catalog::descriptor::database::DatabaseId;
 use sql::catalog::descriptor::{IndexId, PRIMARY_INDEX, TableId};
 use sql::row::{encode_key_datum, index_prefix};
 use sql::types::{Datum, SqlType};
@@ -64,7 +65,7 @@ pub(super) fn split_keys(
     [register, account, pair, swept, list, item]: [TableId; SPLIT.len()],
 ) -> Vec<Bytes> {
     let key = |table: TableId, index: IndexId, columns: &[(SqlType, Datum)]| {
-        let mut key = index_prefix(table, index);
+        let mut key = index_prefix(DatabaseId::FIRST.place(table), index);
         for (ty, value) in columns {
             encode_key_datum(&mut key, *ty, value, false).expect("a number is a key");
         }

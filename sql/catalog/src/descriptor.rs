@@ -1,5 +1,6 @@
 //! Descriptors: plain data, persisted as protobuf by the catalog's store.
 
+pub mod database;
 pub mod family;
 pub mod foreign_key;
 pub mod rights;
@@ -11,6 +12,7 @@ pub mod view;
 
 use sql_values::types::{Datum, SqlType, UserType};
 
+use database::{DatabaseId, TablePlace};
 use family::Family;
 use foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use rights::{Securable, TableRights};
@@ -83,6 +85,8 @@ pub struct TableDescriptor {
     pub id: TableId,
     /// Grows with every change.
     pub version: u64,
+    /// Its database, which the catalog sets when it is written.
+    pub database: DatabaseId,
     /// The schema's name.
     pub schema: String,
     /// The table's name.
@@ -294,6 +298,7 @@ impl TableDescriptor {
         TableDescriptor {
             id,
             version: 1,
+            database: DatabaseId::FIRST,
             schema: schema.to_owned(),
             name: name.to_owned(),
             kind,
@@ -319,6 +324,11 @@ impl TableDescriptor {
     pub fn with_columns(self, columns: Vec<ColumnDescriptor>) -> Self {
         let last = columns.iter().map(|column| column.id.0).max().unwrap_or(0);
         TableDescriptor { next_column: last + 1, columns, ..self }
+    }
+
+    /// Where its keys are.
+    pub fn place(&self) -> TablePlace {
+        self.database.place(self.id)
     }
 
     /// The position of a column in `columns`.

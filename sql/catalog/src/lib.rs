@@ -13,6 +13,7 @@ use std::sync::Arc;
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, TextStyle};
 
+use descriptor::database::{Database, DatabaseId};
 use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
 
@@ -58,6 +59,14 @@ pub trait CatalogView: Send + Sync {
     fn search_path(&self) -> Vec<String>;
     /// The current database.
     fn database(&self) -> &str;
+    /// Its id.
+    fn database_id(&self) -> DatabaseId {
+        DatabaseId::FIRST
+    }
+    /// Every database, for a statement that asks about them.
+    fn databases(&self) -> Vec<Database> {
+        vec![Database::new(self.database_id(), self.database())]
+    }
     /// The current user.
     fn user(&self) -> &str;
     /// Who has connected, whoever the statement is run as.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::database::TablePlace;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
 use txn::api::MAX_VALUE_BYTES;
@@ -61,10 +62,10 @@ impl Unwritten {
     }
 
     /// Another statement looks at the table, or writes it, in a way that one of the two could tell.
-    pub fn concerns(&self, table: TableId, writes: bool) -> bool {
+    pub fn concerns(&self, table: TablePlace, writes: bool) -> bool {
         let span = row::table_span(table);
-        self.table == Some(table)
-            || writes && self.reads.contains(&table)
+        self.table == Some(table.id)
+            || writes && self.reads.contains(&table.id)
             || self.entries.range(span).next().is_some()
     }
 

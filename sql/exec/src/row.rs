@@ -27,6 +27,7 @@ use bytes::Bytes;
 
 pub use key::{decode_key_datum, encode_key_datum};
 pub(crate) use ordered::steps;
+use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
 use sql_catalog::descriptor::{IndexDescriptor, IndexId, PRIMARY_INDEX, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
@@ -41,6 +42,9 @@ pub const SYSTEM_PREFIX: u8 = 0x02;
 
 /// First byte of the keys of users' tables: `kv::range::bootstrap::DATA_PREFIX`.
 pub const DATA_PREFIX: u8 = 0x03;
+
+/// The same in all databases but the first: the database's id follows.
+pub const DATABASES_PREFIX: u8 = 0x04;
 
 /// The first id of a user's table; those below are the system's.
 pub const FIRST_USER_TABLE: TableId = TableId(16_384);
@@ -58,17 +62,30 @@ fn corrupted(what: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, what)
 }
 
-/// What all keys of a table begin with.
-pub fn table_prefix(table: TableId) -> Vec<u8> {
-    let space = if table < FIRST_USER_TABLE { SYSTEM_PREFIX } else { DATA_PREFIX };
+/// What all keys of a database's tables begin with.
+pub fn database_prefix(database: DatabaseId) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
-    out.push(space);
-    ordered::put_integer(&mut out, table.0);
+    if database == DatabaseId::FIRST {
+        out.push(DATA_PREFIX);
+    } else {
+        out.push(DATABASES_PREFIX);
+        ordered::put_integer(&mut out, database.0);
+    }
+    out
+}
+
+/// What all keys of a table begin with.
+pub fn table_prefix(table: TablePlace) -> Vec<u8> {
+    let mut out = match table.id < FIRST_USER_TABLE {
+        true => vec![SYSTEM_PREFIX],
+        false => database_prefix(table.database),
+    };
+    ordered::put_integer(&mut out, table.id.0);
     out
 }
 
 /// What all keys of an index begin with.
-pub fn index_prefix(table: TableId, index: IndexId) -> Vec<u8> {
+pub fn index_prefix(table: TablePlace, index: IndexId) -> Vec<u8> {
     let mut out = table_prefix(table);
     ordered::put_integer(&mut out, index.0);
     out
@@ -92,12 +109,12 @@ fn prefix_end(prefix: &[u8]) -> Bytes {
 }
 
 /// The keys of a table, indexes and all.
-pub fn table_span(table: TableId) -> Range<Bytes> {
+pub fn table_span(table: TablePlace) -> Range<Bytes> {
     prefix_span(&table_prefix(table))
 }
 
 /// The keys of an index.
-pub fn index_span(table: TableId, index: IndexId) -> Range<Bytes> {
+pub fn index_span(table: TablePlace, index: IndexId) -> Range<Bytes> {
     prefix_span(&index_prefix(table, index))
 }
 
@@ -147,7 +164,7 @@ fn primary(table: &TableDescriptor) -> SqlResult<&IndexDescriptor> {
 
 /// The key of a row: one datum a column of the table, in its order.
 pub fn primary_key(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
-    let mut out = index_prefix(table.id, PRIMARY_INDEX);
+    let mut out = index_prefix(table.place(), PRIMARY_INDEX);
     append_columns(&mut out, table, primary(table)?, row)?;
     Ok(out.into())
 }
@@ -158,7 +175,7 @@ pub fn index_entry(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<(Bytes, Bytes)> {
-    let mut key = index_prefix(table.id, index.id);
+    let mut key = index_prefix(table.place(), index.id);
     let has_null = append_columns(&mut key, table, index, row)?;
     let mut value = vec![VALUE_VERSION];
     // NULLs differ from each other: a unique entry with one is told apart by its row, like any that is not unique.
@@ -174,7 +191,7 @@ pub fn primary_key_of_entry(
     key: &[u8],
     value: &[u8],
 ) -> SqlResult<Bytes> {
-    let prefix = index_prefix(table.id, index.id);
+    let prefix = index_prefix(table.place(), index.id);
     let mut rest =
         key.strip_prefix(&prefix[..]).ok_or_else(|| corrupted("a key is not of its index"))?;
     for at in 0..index.key.len() {
@@ -191,7 +208,7 @@ pub fn primary_key_of_entry(
     if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
         return Err(corrupted("an index entry does not tell its row"));
     }
-    let mut out = index_prefix(table.id, PRIMARY_INDEX);
+    let mut out = index_prefix(table.place(), PRIMARY_INDEX);
     out.extend_from_slice(suffix);
     Ok(out.into())
 }
@@ -202,7 +219,7 @@ pub fn decode_key(
     index: &IndexDescriptor,
     key: &[u8],
 ) -> SqlResult<Vec<Datum>> {
-    let prefix = index_prefix(table.id, index.id);
+    let prefix = index_prefix(table.place(), index.id);
     let mut rest =
         key.strip_prefix(&prefix[..]).ok_or_else(|| corrupted("a key is not of its index"))?;
     (0..index.key.len())
@@ -227,7 +244,7 @@ fn append_values(
     index: &IndexDescriptor,
     values: &[Datum],
 ) -> SqlResult<Vec<u8>> {
-    let mut out = index_prefix(table.id, index.id);
+    let mut out = index_prefix(table.place(), index.id);
     for (at, value) in values.iter().enumerate() {
         let (ty, descending) = key_column(table, index, at)?;
         encode_key_datum(&mut out, ty, value, descending)?;

@@ -195,14 +195,22 @@ fn schema(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
-    if let Some(Datum::Text(name)) = args.first()
-        && **name != *ctx.catalog.database()
-    {
-        let message = format!("database \"{name}\" does not exist");
-        return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
-    }
+    let mut all = ctx.catalog.databases().into_iter();
+    let found = match args.first() {
+        Some(Datum::Text(name)) => {
+            Some(all.find(|known| known.name == **name).ok_or_else(|| {
+                let message = format!("database \"{name}\" does not exist");
+                SqlError::new(SqlState::INVALID_CATALOG_NAME, message)
+            })?)
+        }
+        Some(Datum::Oid(oid)) => all.find(|known| known.id.0 == *oid),
+        _ => None,
+    };
     let asked = privileges_of(args, Securable::Database)?;
-    let rights = ctx.catalog.roles().map(|roles| roles.database.clone()).unwrap_or_default();
+    let Some(found) = found else {
+        return Ok(if authority.is_superuser { Datum::Bool(true) } else { Datum::Null });
+    };
+    let rights = ctx.catalog.roles().map(|roles| roles.of(&found)).unwrap_or_default();
     Ok(has_one(&authority, &rights, Securable::Database, &asked))
 }
 

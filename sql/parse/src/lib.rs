@@ -153,14 +153,13 @@ fn statement(
 }
 
 /// What PostgreSQL makes, changes and drops, and this does not.
-const OTHERS: [&str; 33] = [
+const OTHERS: [&str; 32] = [
     "access",
     "aggregate",
     "cast",
     "collation",
     "constraint",
     "conversion",
-    "database",
     "default",
     "event",
     "foreign",

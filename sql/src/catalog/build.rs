@@ -22,7 +22,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{IndexDescriptor, IndexId, PRIMARY_INDEX, TableDescriptor, TableId};
+use sql_catalog::descriptor::database::TablePlace;
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, PRIMARY_INDEX, TableDescriptor};
 use sql_exec::OrSql;
 use sql_exec::from_txn;
 use sql_exec::row;
@@ -46,7 +47,7 @@ const MAX_TRIES: u32 = 100;
 /// An index that is being built by a statement of this node. Dropped, it is undone in the background.
 pub(crate) struct Build {
     leases: Arc<Leases>,
-    table: TableId,
+    table: TablePlace,
     index: IndexId,
     owner: u64,
     deadline: CommitDeadline,
@@ -75,7 +76,7 @@ impl Build {
     pub(super) fn claim(
         leases: &Arc<Leases>,
         txn: &mut Txn,
-        table: TableId,
+        table: TablePlace,
         index: IndexId,
     ) -> SqlResult<Build> {
         let until = leases.env().clock.now().saturating_add(ALIVE);
@@ -88,7 +89,7 @@ impl Build {
             life: Arc::default(),
             is_done: false,
         };
-        txn.put(keys::build(table, index), codec::encode(&build.beat(until))).or_sql()?;
+        txn.put(keys::build(table.id, index), codec::encode(&build.beat(until))).or_sql()?;
         txn.commit_before(build.deadline.clone());
         Ok(build)
     }
@@ -102,7 +103,7 @@ impl Build {
         mut self,
         duplicated: impl Fn(&TableDescriptor, &IndexDescriptor, &[sql_values::types::Datum]) -> SqlError,
     ) -> SqlResult<()> {
-        let (key, life) = (keys::build(self.table, self.index), Arc::downgrade(&self.life));
+        let (key, life) = (keys::build(self.table.id, self.index), Arc::downgrade(&self.life));
         let beats = beat(self.leases.clone(), key, self.owner, self.deadline.clone(), life);
         self.leases.env().tasks.spawn("index build", Box::pin(beats));
         let stop = match self.backfill().await {
@@ -221,10 +222,10 @@ impl Build {
     }
 
     async fn try_publish(&self) -> SqlResult<bool> {
-        let gate = ClosedGate::close(&self.leases, self.table, Patience::default()).await?;
+        let gate = ClosedGate::close(&self.leases, self.table.id, Patience::default()).await?;
         let mut txn = self.leases.db().begin(TxnOptions::default());
         gate.enter(&mut txn).await?;
-        open_with(&mut txn, self.table)?;
+        open_with(&mut txn, self.table.id)?;
         let Some(mut table) = read(&mut txn, self.table).await.or_sql()? else { return Ok(false) };
         // An earlier attempt may have succeeded without our hearing of it.
         if table.indexes.iter().any(|index| index.id == self.index) {
@@ -236,8 +237,9 @@ impl Build {
         let index = table.building.remove(at);
         table.indexes.push(index);
         table.version += 1;
-        txn.put(keys::descriptor(self.table), codec::encode_table(&table)).or_sql()?;
-        txn.delete(keys::build(self.table, self.index)).or_sql()?;
+        txn.put(keys::descriptor(self.table.database, self.table.id), codec::encode_table(&table))
+            .or_sql()?;
+        txn.delete(keys::build(self.table.id, self.index)).or_sql()?;
         txn.commit_before(self.deadline.clone());
         txn.commit().await.or_sql()?;
         Ok(true)
@@ -267,8 +269,8 @@ fn may_go_on(error: &SqlError) -> bool {
         || error.state == SqlState::LOCK_NOT_AVAILABLE
 }
 
-async fn read(txn: &mut Txn, table: TableId) -> Result<Option<TableDescriptor>, TxnError> {
-    let bytes = txn.get(keys::descriptor(table)).await?;
+async fn read(txn: &mut Txn, table: TablePlace) -> Result<Option<TableDescriptor>, TxnError> {
+    let bytes = txn.get(keys::descriptor(table.database, table.id)).await?;
     bytes.map(|bytes| codec::decode_table(&bytes)).transpose().map_err(invalid)
 }
 
@@ -333,7 +335,7 @@ fn duplicate(
 /// Removes an index that is not going to be built (U5): its owner's, or without an owner one whose beat has ended.
 async fn undo(
     leases: &Arc<Leases>,
-    table: TableId,
+    table: TablePlace,
     index: IndexId,
     owner: Option<u64>,
 ) -> SqlResult<()> {
@@ -349,11 +351,11 @@ async fn undo(
 /// May the build be undone? By its owner, or because nobody else is at it any more.
 async fn is_over(
     txn: &mut Txn,
-    table: TableId,
+    table: TablePlace,
     index: IndexId,
     owner: Option<u64>,
 ) -> Result<bool, TxnError> {
-    let Some(bytes) = txn.get(keys::build(table, index)).await? else { return Ok(false) };
+    let Some(bytes) = txn.get(keys::build(table.id, index)).await? else { return Ok(false) };
     let beat: Beat = codec::decode(&bytes).map_err(invalid)?;
     Ok(match owner {
         Some(owner) => beat.owner == owner,
@@ -363,7 +365,7 @@ async fn is_over(
 
 async fn try_undo(
     leases: &Arc<Leases>,
-    table: TableId,
+    table: TablePlace,
     index: IndexId,
     owner: Option<u64>,
 ) -> SqlResult<()> {
@@ -374,22 +376,23 @@ async fn try_undo(
     {
         return Ok(());
     }
-    let gate = ClosedGate::close(leases, table, Patience::default()).await?;
+    let gate = ClosedGate::close(leases, table.id, Patience::default()).await?;
     let mut txn = leases.db().begin(TxnOptions::default());
     gate.enter(&mut txn).await?;
-    open_with(&mut txn, table)?;
+    open_with(&mut txn, table.id)?;
     if !is_over(&mut txn, table, index, owner).await.or_sql()? {
         return Ok(());
     }
-    txn.delete(keys::build(table, index)).or_sql()?;
+    txn.delete(keys::build(table.id, index)).or_sql()?;
     let found = read(&mut txn, table).await.or_sql()?;
     let at = found.as_ref().and_then(|t| t.building.iter().position(|known| known.id == index));
     let prefix = Bytes::from(row::index_prefix(table, index));
     if let (Some(mut found), Some(at)) = (found, at) {
         let gone = found.building.remove(at);
         found.version += 1;
-        txn.delete(keys::name(&found.schema, &gone.name)).or_sql()?;
-        txn.put(keys::descriptor(table), codec::encode_table(&found)).or_sql()?;
+        txn.delete(keys::name(table.database, &found.schema, &gone.name)).or_sql()?;
+        txn.put(keys::descriptor(table.database, table.id), codec::encode_table(&found))
+            .or_sql()?;
         debris::leave(leases, &mut txn, &prefix).or_sql()?;
     }
     txn.commit().await.or_sql()?;
@@ -400,7 +403,7 @@ async fn try_undo(
 /// Undoes, in the background, builds of a table whose nodes have died.
 pub(super) fn sweep(leases: &Arc<Leases>, table: &TableDescriptor) {
     for index in &table.building {
-        let (leases, table, index) = (leases.clone(), table.id, index.id);
+        let (leases, table, index) = (leases.clone(), table.place(), index.id);
         let tasks = leases.env().tasks.clone();
         let task = async move {
             let _ = undo(&leases, table, index, None).await;

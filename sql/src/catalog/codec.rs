@@ -8,6 +8,7 @@ mod types;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::foreign_key::{
     ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
 };
@@ -54,6 +55,8 @@ const VERSION_9: u8 = 9;
 const VERSION_10: u8 = 10;
 /// The same of one that is somebody's, or whose privileges are, and of the one that has the roles: whoever writes it anew must keep that.
 const VERSION_11: u8 = 11;
+/// The same of the one that has the roles, when it says something of other databases than the first.
+const VERSION_12: u8 = 12;
 
 #[derive(Clone, PartialEq, Message)]
 struct Table {
@@ -114,6 +117,9 @@ struct Table {
     /// Since version 11.
     #[prost(message, optional, tag = "81")]
     roles: Option<People>,
+    /// None is the first. Builds that know no others never come to the keys of theirs.
+    #[prost(uint32, optional, tag = "90")]
+    database: Option<u32>,
 }
 
 /// What a view is made of.
@@ -542,7 +548,9 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
     let has_ranges = types.any(has_range) || table.user_type().is_some_and(|ty| has_range(ty.ty()));
     let family = encode_family(&table.family);
     let rights = encode_table_rights(&table.rights);
+    let roles = table.roles.as_ref().map(encode_roles);
     let version = match () {
+        () if roles.as_ref().is_some_and(People::has_databases) => VERSION_12,
         () if rights.is_some() || table.roles.is_some() => VERSION_11,
         () if !table.triggers.is_empty() => VERSION_10,
         () if table.kind == TableKind::Routines || has_ranges => VERSION_9,
@@ -578,7 +586,8 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         routines: table.routines.iter().map(encode_routine).collect(),
         triggers: table.triggers.iter().map(encode_trigger).collect(),
         rights,
-        roles: table.roles.as_ref().map(encode_roles),
+        roles,
+        database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
     encode_as(version, &table)
 }
@@ -815,7 +824,7 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
 
 /// See [`encode_table`].
 pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(VERSION_11, bytes)?;
+    let table: Table = decode_up_to(VERSION_12, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
         let ty = decode_column_type(ty, column.enumeration, column.made)?;
@@ -858,6 +867,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
     Ok(TableDescriptor {
         id: TableId(table.id),
         version: table.version,
+        database: table.database.map_or(DatabaseId::FIRST, DatabaseId),
         schema: table.schema,
         name: table.name,
         kind: match (table.sequence, made, &table.view) {

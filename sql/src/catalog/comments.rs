@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_exec::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
@@ -25,8 +26,13 @@ pub struct Comment {
 }
 
 /// Says something about an object, or nothing any more.
-pub(crate) fn put(txn: &mut Txn, place: Place, comment: Option<Comment>) -> SqlResult<()> {
-    let key = keys::comment(place.0, place.1);
+pub(crate) fn put(
+    txn: &mut Txn,
+    database: DatabaseId,
+    place: Place,
+    comment: Option<Comment>,
+) -> SqlResult<()> {
+    let key = keys::comment(database, place.0, place.1);
     match comment {
         Some(Comment { class, text }) => {
             txn.put(key, codec::encode(&codec::CommentRecord { class, text })).or_sql()
@@ -36,8 +42,8 @@ pub(crate) fn put(txn: &mut Txn, place: Place, comment: Option<Comment>) -> SqlR
 }
 
 /// Forgets what was said about an object and its columns.
-pub(crate) async fn forget(txn: &mut Txn, oid: u32) -> SqlResult<()> {
-    let (start, end) = keys::comments_on(oid);
+pub(crate) async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
+    let (start, end) = keys::comments_on(database, oid);
     for row in txn.scan(start, end, MAX_COMMENTS).await.or_sql()? {
         txn.delete(row.key).or_sql()?;
     }
@@ -45,8 +51,11 @@ pub(crate) async fn forget(txn: &mut Txn, oid: u32) -> SqlResult<()> {
 }
 
 /// All comments.
-pub(super) async fn read_all(txn: &mut Txn) -> SqlResult<BTreeMap<Place, Comment>> {
-    let (start, end) = keys::comments();
+pub(super) async fn read_all(
+    txn: &mut Txn,
+    database: DatabaseId,
+) -> SqlResult<BTreeMap<Place, Comment>> {
+    let (start, end) = keys::comments(database);
     let rows = txn.scan(start, end, MAX_COMMENTS).await.or_sql()?;
     let comments = rows.iter().filter_map(|row| {
         let place = keys::commented_in(&row.key)?;

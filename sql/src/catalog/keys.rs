@@ -18,10 +18,15 @@
 //! | `v` + table id + view id | a view reads a table, or another view |
 //! | `t` + schema oid | until when the session lives that a temporary schema belongs to |
 //! | `l` + table id + holder | a node's lease on a table; the holder is a random number of the node's present life |
+//! | `f` + name | a database |
+//! | `p` + database id + holder | a node has sessions in a database |
+//! | `e` + database id + kind + … | what the kinds `d`, `n`, `s`, `o`, `u`, `v` and `c` are for the first database, for another |
 //!
 //! Ids are big-endian, so that a scan gives them in order.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::AdvisoryKey;
 
@@ -39,12 +44,68 @@ fn key(kind: u8, rest: &[&[u8]]) -> Bytes {
     key.freeze()
 }
 
+/// A key of a kind that each database has for itself.
+fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
+    if database == DatabaseId::FIRST {
+        return key(kind, rest);
+    }
+    key(b'e', &[&database.0.to_be_bytes(), &[kind], &rest.concat()])
+}
+
+/// All of them that begin so.
+fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
+    let span = sql_exec::row::prefix_span(&own(database, kind, rest));
+    (span.start, span.end)
+}
+
+/// What follows the kind in such a key, or in any other.
+fn rest_of(key: &[u8]) -> Option<&[u8]> {
+    key.get(if key.get(1) == Some(&b'e') { 7 } else { 2 }..)
+}
+
+/// What all keys of a database's catalog begin with. Not of the first.
+pub(super) fn catalog_of(database: DatabaseId) -> Bytes {
+    key(b'e', &[&database.0.to_be_bytes()])
+}
+
+/// How a key ends that is among those of all databases: the first one has no mark.
+fn mark(database: DatabaseId) -> Vec<u8> {
+    if database == DatabaseId::FIRST { Vec::new() } else { database.0.to_be_bytes().to_vec() }
+}
+
+fn marked(mark: &[u8]) -> Option<DatabaseId> {
+    match mark {
+        [] => Some(DatabaseId::FIRST),
+        mark => Some(DatabaseId(u32::from_be_bytes(mark.try_into().ok()?))),
+    }
+}
+
+/// A database.
+pub(super) fn database(name: &str) -> Bytes {
+    key(b'f', &[name.as_bytes()])
+}
+
+/// All databases.
+pub(super) fn databases() -> (Bytes, Bytes) {
+    (key(b'f', &[]), key(b'g', &[]))
+}
+
+/// A node has sessions in a database.
+pub(super) fn presence(database: DatabaseId, holder: u64) -> Bytes {
+    key(b'p', &[&database.0.to_be_bytes(), &holder.to_be_bytes()])
+}
+
+/// All that have.
+pub(super) fn presences(database: DatabaseId) -> (Bytes, Bytes) {
+    of_table(b'p', TableId(database.0))
+}
+
 /// What an advisory lock locks.
-pub(crate) fn advisory(lock: AdvisoryKey) -> Bytes {
+pub(crate) fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
     match lock {
-        AdvisoryKey::One(number) => key(b'a', &[&[1], &number.to_be_bytes()]),
+        AdvisoryKey::One(number) => key(b'a', &[&[1], &number.to_be_bytes(), &mark(database)]),
         AdvisoryKey::Two(one, other) => {
-            key(b'a', &[&[2], &one.to_be_bytes(), &other.to_be_bytes()])
+            key(b'a', &[&[2], &one.to_be_bytes(), &other.to_be_bytes(), &mark(database)])
         }
     }
 }
@@ -55,12 +116,13 @@ pub(crate) fn all_advisory() -> (Bytes, Bytes) {
 }
 
 /// The advisory lock of a key.
-pub(crate) fn advisory_of(key: &[u8]) -> Option<AdvisoryKey> {
-    let (kind, number) = key.get(2..)?.split_first()?;
-    let number = i64::from_be_bytes(number.try_into().ok()?);
+pub(crate) fn advisory_of(key: &[u8]) -> Option<(DatabaseId, AdvisoryKey)> {
+    let (kind, rest) = key.get(2..)?.split_first()?;
+    let (number, mark) = rest.split_first_chunk()?;
+    let (number, database) = (i64::from_be_bytes(*number), marked(mark)?);
     match kind {
-        1 => Some(AdvisoryKey::One(number)),
-        2 => Some(AdvisoryKey::Two((number >> 32) as i32, number as i32)),
+        1 => Some((database, AdvisoryKey::One(number))),
+        2 => Some((database, AdvisoryKey::Two((number >> 32) as i32, number as i32))),
         _ => None,
     }
 }
@@ -82,38 +144,45 @@ pub(crate) fn all_notes() -> (Bytes, Bytes) {
 }
 
 /// A table's descriptor.
-pub(super) fn descriptor(id: TableId) -> Bytes {
-    key(b'd', &[&id.0.to_be_bytes()])
+pub(super) fn descriptor(database: DatabaseId, id: TableId) -> Bytes {
+    // All databases share the roles.
+    own(if id == ROLES { DatabaseId::FIRST } else { database }, b'd', &[&id.0.to_be_bytes()])
 }
 
 /// All descriptors.
-pub(super) fn descriptors() -> (Bytes, Bytes) {
-    (key(b'd', &[]), key(b'e', &[]))
+pub(super) fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b'd', &[])
 }
 
 /// What has a name. Names have no zero byte: text never has one.
-pub(super) fn name(schema: &str, name: &str) -> Bytes {
-    key(b'n', &[schema.as_bytes(), &[0], name.as_bytes()])
+pub(super) fn name(database: DatabaseId, schema: &str, name: &str) -> Bytes {
+    own(database, b'n', &[schema.as_bytes(), &[0], name.as_bytes()])
 }
 
 /// A schema.
-pub(super) fn schema(schema: &str) -> Bytes {
-    name("", schema)
+pub(super) fn schema(database: DatabaseId, schema: &str) -> Bytes {
+    name(database, "", schema)
 }
 
 /// All schemas that users have made.
-pub(super) fn schemas() -> (Bytes, Bytes) {
-    (key(b'n', &[&[0]]), key(b'n', &[&[1]]))
+pub(super) fn schemas(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b'n', &[&[0]])
 }
 
 /// What has a name in a schema.
-pub(super) fn names_in(schema: &str) -> (Bytes, Bytes) {
-    (key(b'n', &[schema.as_bytes(), &[0]]), key(b'n', &[schema.as_bytes(), &[1]]))
+pub(super) fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
+    all_own(database, b'n', &[schema.as_bytes(), &[0]])
 }
 
 /// The sign of life of a temporary schema's session.
-pub(super) fn temporary(schema: u32) -> Bytes {
-    key(b't', &[&schema.to_be_bytes()])
+pub(super) fn temporary(database: DatabaseId, schema: u32) -> Bytes {
+    key(b't', &[&schema.to_be_bytes(), &mark(database)])
+}
+
+/// The database and the schema.
+pub(super) fn temporary_in(key: &[u8]) -> Option<(DatabaseId, u32)> {
+    let (schema, mark) = key.get(2..)?.split_first_chunk()?;
+    Some((marked(mark)?, u32::from_be_bytes(*schema)))
 }
 
 /// Those of all temporary schemas.
@@ -123,7 +192,7 @@ pub(super) fn all_temporary() -> (Bytes, Bytes) {
 
 /// The name of a schema.
 pub(super) fn schema_in(key: &[u8]) -> Option<String> {
-    std::str::from_utf8(key.get(3..)?).ok().map(str::to_owned)
+    std::str::from_utf8(rest_of(key)?.get(1..)?).ok().map(str::to_owned)
 }
 
 /// The counter of ids.
@@ -148,7 +217,7 @@ pub(super) fn beats() -> (Bytes, Bytes) {
 
 /// The table that a gate or a sign of life is of.
 pub(super) fn table_of(key: &[u8]) -> Option<TableId> {
-    let id = key.get(2..)?.try_into().ok()?;
+    let id = rest_of(key)?.try_into().ok()?;
     Some(TableId(u32::from_be_bytes(id)))
 }
 
@@ -163,84 +232,102 @@ pub(super) fn build(id: TableId, index: IndexId) -> Bytes {
 }
 
 /// Where a sequence stands.
-pub(super) fn state(id: TableId) -> Bytes {
-    key(b's', &[&id.0.to_be_bytes()])
+pub(super) fn state(database: DatabaseId, id: TableId) -> Bytes {
+    own(database, b's', &[&id.0.to_be_bytes()])
 }
 
 /// Where all sequences stand.
-pub(super) fn states() -> (Bytes, Bytes) {
-    (key(b's', &[]), key(b't', &[]))
+pub(super) fn states(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b's', &[])
 }
 
 /// A sequence goes with a column.
-pub(super) fn owned(table: TableId, column: ColumnId, sequence: TableId) -> Bytes {
-    key(b'o', &[&table.0.to_be_bytes(), &column.0.to_be_bytes(), &sequence.0.to_be_bytes()])
+pub(super) fn owned(
+    database: DatabaseId,
+    table: TableId,
+    column: ColumnId,
+    sequence: TableId,
+) -> Bytes {
+    own(
+        database,
+        b'o',
+        &[&table.0.to_be_bytes(), &column.0.to_be_bytes(), &sequence.0.to_be_bytes()],
+    )
 }
 
 /// All that go with a table's columns.
-pub(super) fn all_owned(table: TableId) -> (Bytes, Bytes) {
-    of_table(b'o', table)
+pub(super) fn all_owned(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
+    all_own(database, b'o', &[&table.0.to_be_bytes()])
 }
 
 /// The column and the sequence.
 pub(super) fn owned_in(key: &[u8]) -> Option<(ColumnId, TableId)> {
-    let column = key.get(6..8)?.try_into().ok()?;
-    let sequence = key.get(8..)?.try_into().ok()?;
+    let column = rest_of(key)?.get(4..6)?.try_into().ok()?;
+    let sequence = rest_of(key)?.get(6..)?.try_into().ok()?;
     Some((ColumnId(u16::from_be_bytes(column)), TableId(u32::from_be_bytes(sequence))))
 }
 
 /// A column's default names a sequence.
-pub(super) fn used(sequence: TableId, table: TableId, column: ColumnId) -> Bytes {
-    key(b'u', &[&sequence.0.to_be_bytes(), &table.0.to_be_bytes(), &column.0.to_be_bytes()])
+pub(super) fn used(
+    database: DatabaseId,
+    sequence: TableId,
+    table: TableId,
+    column: ColumnId,
+) -> Bytes {
+    own(
+        database,
+        b'u',
+        &[&sequence.0.to_be_bytes(), &table.0.to_be_bytes(), &column.0.to_be_bytes()],
+    )
 }
 
 /// All whose defaults name it.
-pub(super) fn all_used(sequence: TableId) -> (Bytes, Bytes) {
-    of_table(b'u', sequence)
+pub(super) fn all_used(database: DatabaseId, sequence: TableId) -> (Bytes, Bytes) {
+    all_own(database, b'u', &[&sequence.0.to_be_bytes()])
 }
 
 /// The table and the column.
 pub(super) fn used_in(key: &[u8]) -> Option<(TableId, ColumnId)> {
-    let table = key.get(6..10)?.try_into().ok()?;
-    let column = key.get(10..)?.try_into().ok()?;
+    let table = rest_of(key)?.get(4..8)?.try_into().ok()?;
+    let column = rest_of(key)?.get(8..)?.try_into().ok()?;
     Some((TableId(u32::from_be_bytes(table)), ColumnId(u16::from_be_bytes(column))))
 }
 
 /// What was said about an object, or a column of it.
-pub(super) fn comment(oid: u32, column: u16) -> Bytes {
-    key(b'c', &[&oid.to_be_bytes(), &column.to_be_bytes()])
+pub(super) fn comment(database: DatabaseId, oid: u32, column: u16) -> Bytes {
+    own(database, b'c', &[&oid.to_be_bytes(), &column.to_be_bytes()])
 }
 
 /// All that was said about an object and its columns.
-pub(super) fn comments_on(oid: u32) -> (Bytes, Bytes) {
-    of_table(b'c', TableId(oid))
+pub(super) fn comments_on(database: DatabaseId, oid: u32) -> (Bytes, Bytes) {
+    all_own(database, b'c', &[&oid.to_be_bytes()])
 }
 
 /// All that was said.
-pub(super) fn comments() -> (Bytes, Bytes) {
-    (key(b'c', &[]), key(b'd', &[]))
+pub(super) fn comments(database: DatabaseId) -> (Bytes, Bytes) {
+    all_own(database, b'c', &[])
 }
 
 /// What it was said about.
 pub(super) fn commented_in(key: &[u8]) -> Option<(u32, u16)> {
-    let oid = key.get(2..6)?.try_into().ok()?;
-    let column = key.get(6..)?.try_into().ok()?;
+    let oid = rest_of(key)?.get(..4)?.try_into().ok()?;
+    let column = rest_of(key)?.get(4..)?.try_into().ok()?;
     Some((u32::from_be_bytes(oid), u16::from_be_bytes(column)))
 }
 
 /// A view reads a table.
-pub(super) fn viewed(table: TableId, view: TableId) -> Bytes {
-    key(b'v', &[&table.0.to_be_bytes(), &view.0.to_be_bytes()])
+pub(super) fn viewed(database: DatabaseId, table: TableId, view: TableId) -> Bytes {
+    own(database, b'v', &[&table.0.to_be_bytes(), &view.0.to_be_bytes()])
 }
 
 /// All views that read a table.
-pub(super) fn all_viewed(table: TableId) -> (Bytes, Bytes) {
-    of_table(b'v', table)
+pub(super) fn all_viewed(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
+    all_own(database, b'v', &[&table.0.to_be_bytes()])
 }
 
 /// The view.
 pub(super) fn viewed_in(key: &[u8]) -> Option<TableId> {
-    let view = key.get(6..)?.try_into().ok()?;
+    let view = rest_of(key)?.get(4..)?.try_into().ok()?;
     Some(TableId(u32::from_be_bytes(view)))
 }
 

@@ -31,6 +31,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
+use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_values::error::SqlError;
 use txn::db::{Db, TxnError, TxnOptions};
@@ -70,7 +72,7 @@ pub(super) struct Lease {
 #[derive(Default)]
 struct State {
     leases: BTreeMap<TableId, Lease>,
-    names: BTreeMap<(String, String), TableId>,
+    names: BTreeMap<(DatabaseId, String, String), TableId>,
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
     uses: BTreeMap<(TableId, u64), Uses>,
@@ -83,6 +85,8 @@ struct State {
 /// What this node's transactions have of all the leases on a version of a table that it ever had.
 #[derive(Default)]
 struct Uses {
+    /// Where the table is.
+    database: DatabaseId,
     /// One reference here, one of the present lease, and one of each transaction that relies on one.
     users: Arc<()>,
     /// The latest end.
@@ -149,22 +153,24 @@ impl Leases {
     /// The lease on the table of this name that a transaction with these reads may use.
     pub(super) fn by_name(
         self: &Arc<Self>,
+        database: DatabaseId,
         schema: &str,
         name: &str,
         read_ts: Timestamp,
     ) -> Option<Lease> {
-        let id = *self.state().names.get(&(schema.to_owned(), name.to_owned()))?;
+        let id = *self.state().names.get(&(database, schema.to_owned(), name.to_owned()))?;
         // The table may have another name by now, or lie elsewhere.
         let is_here = |lease: &Lease| (&*lease.table.schema, &*lease.table.name) == (schema, name);
-        self.by_id(id, read_ts).filter(is_here)
+        self.by_id(database.place(id), read_ts).filter(is_here)
     }
 
     /// The lease on this table that a transaction with these reads may use.
-    pub(super) fn by_id(self: &Arc<Self>, id: TableId, read_ts: Timestamp) -> Option<Lease> {
-        let lease = self.state().leases.get(&id).cloned()?;
+    pub(super) fn by_id(self: &Arc<Self>, table: TablePlace, read_ts: Timestamp) -> Option<Lease> {
+        let is_there = |lease: &Lease| lease.table.database == table.database || table.id == ROLES;
+        let lease = self.state().leases.get(&table.id).cloned().filter(is_there)?;
         let now = self.env.clock.now();
         if now.saturating_add(RENEW_BELOW) >= lease.end {
-            self.want(id);
+            self.want(table);
         }
         // A quarter of the renewal time must be left, or the deadline would kill more than the lease saves.
         let usable = now.max(read_ts).saturating_add(RENEW_BELOW / 4) < lease.end;
@@ -180,7 +186,7 @@ impl Leases {
             return end;
         }
         // Without one the commit is bound to the lease that it began with, and fails if that has ended.
-        Box::pin(self.take_or_renew(table.id, Some(table.version))).await;
+        Box::pin(self.take_or_renew(table.place(), Some(table.version))).await;
         self.end_of(table)
     }
 
@@ -190,35 +196,35 @@ impl Leases {
     }
 
     /// Takes or renews a lease in the background, unless that is under way.
-    pub(super) fn want(self: &Arc<Self>, id: TableId) {
-        self.in_background(id, None);
+    pub(super) fn want(self: &Arc<Self>, table: TablePlace) {
+        self.in_background(table, None);
     }
 
     /// Takes a lease, and waits for it a little.
-    pub(super) async fn acquire(self: &Arc<Self>, id: TableId) {
-        self.want(id);
+    pub(super) async fn acquire(self: &Arc<Self>, table: TablePlace) {
+        self.want(table);
         let give_up = self.env.clock.monotonic() + ACQUIRE;
-        while self.state().busy.contains(&id) && self.env.clock.monotonic() < give_up {
+        while self.state().busy.contains(&table.id) && self.env.clock.monotonic() < give_up {
             self.env.clock.sleep(Duration::from_millis(1)).await;
         }
     }
 
-    fn in_background(self: &Arc<Self>, id: TableId, version: Option<u64>) {
-        if !self.state().busy.insert(id) {
+    fn in_background(self: &Arc<Self>, table: TablePlace, version: Option<u64>) {
+        if !self.state().busy.insert(table.id) {
             return;
         }
         let leases = self.clone();
         let task = async move {
-            leases.take_or_renew(id, version).await;
-            leases.state().busy.remove(&id);
+            leases.take_or_renew(table, version).await;
+            leases.state().busy.remove(&table.id);
         };
         self.env.tasks.spawn("schema lease", Box::pin(task));
     }
 
-    async fn take_or_renew(self: &Arc<Self>, id: TableId, version: Option<u64>) {
-        match self.take(id, version).await {
+    async fn take_or_renew(self: &Arc<Self>, table: TablePlace, version: Option<u64>) {
+        match self.take(table, version).await {
             Ok(Some(taken)) => self.install(taken),
-            Ok(None) if version.is_none() => self.state().remove(id),
+            Ok(None) if version.is_none() => self.state().remove(table.id),
             // That it fails is no harm: a lease only saves a read.
             Ok(None) | Err(_) => {}
         }
@@ -226,7 +232,11 @@ impl Leases {
 
     /// One transaction: the gate is open, the descriptor is this, the lease is written. To renew a version it is enough
     /// that the gate is not shut.
-    async fn take(&self, id: TableId, version: Option<u64>) -> Result<Option<Taken>, TxnError> {
+    async fn take(
+        &self,
+        TablePlace { database, id }: TablePlace,
+        version: Option<u64>,
+    ) -> Result<Option<Taken>, TxnError> {
         let end = self.env.clock.now().saturating_add(DURATION);
         let own = keys::lease(id, self.holder);
         let found = self.db.run(TxnOptions::default(), move |txn| {
@@ -237,7 +247,9 @@ impl Leases {
                 if gate.is_some_and(|gate| gate.shut || version.is_none()) {
                     return Ok::<_, TxnError>(None);
                 }
-                let Some(bytes) = txn.get(keys::descriptor(id)).await? else { return Ok(None) };
+                let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
+                    return Ok(None);
+                };
                 let table = codec::decode_table(&bytes).map_err(invalid)?;
                 if version.is_some_and(|version| version != table.version) {
                     return Ok(None);
@@ -288,8 +300,8 @@ impl Leases {
                 self.give_back(id).await;
             }
             let ending = self.state().in_use_and_ending(now);
-            for (id, version) in ending {
-                self.in_background(id, Some(version));
+            for (table, version) in ending {
+                self.in_background(table, Some(version));
             }
             let time = self.env.clock.monotonic();
             if time.saturating_sub(swept) >= SWEEP {
@@ -387,7 +399,7 @@ impl State {
         }
         let id = taken.table.id;
         let uses = self.uses.entry((id, taken.table.version)).or_default();
-        uses.end = uses.end.max(taken.end);
+        (uses.database, uses.end) = (taken.table.database, uses.end.max(taken.end));
         let mut lease = Lease {
             table: taken.table,
             start: taken.start,
@@ -403,7 +415,8 @@ impl State {
         } else if !taken.is_open {
             return;
         }
-        self.names.insert((lease.table.schema.clone(), lease.table.name.clone()), id);
+        let TableDescriptor { database, schema, name, .. } = &*lease.table;
+        self.names.insert((*database, schema.clone(), name.clone()), id);
         self.leases.insert(id, lease);
     }
 
@@ -427,14 +440,15 @@ impl State {
     }
 
     /// Versions with a lease that must be renewed, because a transaction relies on it.
-    fn in_use_and_ending(&self, now: Timestamp) -> Vec<(TableId, u64)> {
+    fn in_use_and_ending(&self, now: Timestamp) -> Vec<(TablePlace, u64)> {
         let soon = now.saturating_add(RENEW_BELOW);
         let of = |(&(id, version), uses): (&(TableId, u64), &Uses)| {
             // What lapsed, its transaction may yet extend; but nobody waits for it.
             let is_ending = now < uses.end && uses.end <= soon;
             // The present lease is a user, too.
             let own = usize::from(self.leases.get(&id).is_some_and(|l| l.table.version == version));
-            (is_ending && Arc::strong_count(&uses.users) > 1 + own).then_some((id, version))
+            (is_ending && Arc::strong_count(&uses.users) > 1 + own)
+                .then_some((uses.database.place(id), version))
         };
         self.uses.iter().filter_map(of).collect()
     }

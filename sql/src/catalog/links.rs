@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::database::TablePlace;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
@@ -19,19 +20,19 @@ use super::{codec, keys};
 /// The links that a descriptor stands for.
 fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
     let owner = table.sequence().and_then(|sequence| sequence.owner);
-    let owned = owner.map(|owner| keys::owned(owner.table, owner.column, table.id));
+    let owned = owner.map(|owner| keys::owned(table.database, owner.table, owner.column, table.id));
     let used = table.columns.iter().flat_map(|column| {
         let relations = column.default.as_deref().map(relations_in).unwrap_or_default();
-        relations.into_iter().map(|id| keys::used(TableId(id), table.id, column.id))
+        relations.into_iter().map(|id| keys::used(table.database, TableId(id), table.id, column.id))
     });
     let names = table.view.iter().flat_map(|view| &view.names);
-    let viewed = names.map(|name| keys::viewed(name.table, table.id));
+    let viewed = names.map(|name| keys::viewed(table.database, name.table, table.id));
     // Of a view they are what its query gives.
     let own = table.columns.iter().filter(|_| table.view.is_none()).map(|column| column.ty);
     let types = table.routines.iter().flat_map(RoutineDescriptor::types).chain(own);
     let named = types.filter_map(|ty| {
         let (named, _) = table_of_row_type(ty.element().unwrap_or(ty).oid())?;
-        Some(keys::viewed(TableId(named), table.id))
+        Some(keys::viewed(table.database, TableId(named), table.id))
     });
     owned.into_iter().chain(used).chain(viewed).chain(named).collect()
 }
@@ -63,19 +64,22 @@ async fn scan(txn: &mut Txn, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Byte
 }
 
 /// The sequences that go with a table's columns: with the columns, in their order.
-pub(crate) async fn owned(txn: &mut Txn, table: TableId) -> SqlResult<Vec<(ColumnId, TableId)>> {
-    let links = scan(txn, keys::all_owned(table)).await?;
+pub(crate) async fn owned(txn: &mut Txn, table: TablePlace) -> SqlResult<Vec<(ColumnId, TableId)>> {
+    let links = scan(txn, keys::all_owned(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::owned_in(link)).collect())
 }
 
 /// The columns whose defaults name a sequence.
-pub(crate) async fn users(txn: &mut Txn, sequence: TableId) -> SqlResult<Vec<(TableId, ColumnId)>> {
-    let links = scan(txn, keys::all_used(sequence)).await?;
+pub(crate) async fn users(
+    txn: &mut Txn,
+    sequence: TablePlace,
+) -> SqlResult<Vec<(TableId, ColumnId)>> {
+    let links = scan(txn, keys::all_used(sequence.database, sequence.id)).await?;
     Ok(links.iter().filter_map(|link| keys::used_in(link)).collect())
 }
 
 /// The views that read a table, or another view; the functions that take or give its rows, and the tables with columns of them.
-pub(crate) async fn views(txn: &mut Txn, table: TableId) -> SqlResult<Vec<TableId>> {
-    let links = scan(txn, keys::all_viewed(table)).await?;
+pub(crate) async fn views(txn: &mut Txn, table: TablePlace) -> SqlResult<Vec<TableId>> {
+    let links = scan(txn, keys::all_viewed(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::viewed_in(link)).collect())
 }

@@ -7,6 +7,7 @@
 pub(crate) mod build;
 pub(crate) mod codec;
 pub(crate) mod comments;
+pub(crate) mod databases;
 mod debris;
 mod decoded;
 mod gate;
@@ -14,6 +15,7 @@ mod ids;
 pub(crate) mod keys;
 pub mod lease;
 pub(crate) mod links;
+pub(crate) mod presence;
 pub(crate) mod sequence;
 pub mod store;
 pub(crate) mod temporary;

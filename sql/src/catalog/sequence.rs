@@ -1,6 +1,7 @@
 //! Where sequences stand, as it is stored: read with what they are, and written, in whichever transaction.
 
 use bytes::Bytes;
+use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_exec::OrSql;
@@ -19,18 +20,20 @@ pub(crate) struct Stored {
 /// Reads a sequence; nobody else takes values from it before the transaction ends. None if nothing has the id.
 pub(crate) async fn lock(
     txn: &mut Txn,
-    id: TableId,
+    TablePlace { database, id }: TablePlace,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
-    let found = txn.get_many_for_update(&[keys::state(id), keys::descriptor(id)]).await?;
+    let found = txn
+        .get_many_for_update(&[keys::state(database, id), keys::descriptor(database, id)])
+        .await?;
     Ok(decode(&found))
 }
 
 /// Reads a sequence.
 pub(crate) async fn read(
     txn: &mut Txn,
-    id: TableId,
+    TablePlace { database, id }: TablePlace,
 ) -> Result<SqlResult<Option<Stored>>, TxnError> {
-    let found = txn.get_many(&[keys::state(id), keys::descriptor(id)]).await?;
+    let found = txn.get_many(&[keys::state(database, id), keys::descriptor(database, id)]).await?;
     Ok(decode(&found))
 }
 
@@ -41,8 +44,11 @@ fn decode(found: &[Option<Bytes>]) -> SqlResult<Option<Stored>> {
 }
 
 /// Where all sequences stand.
-pub(crate) async fn read_all(txn: &mut Txn) -> SqlResult<Vec<(TableId, SequenceState)>> {
-    let (start, end) = keys::states();
+pub(crate) async fn read_all(
+    txn: &mut Txn,
+    database: DatabaseId,
+) -> SqlResult<Vec<(TableId, SequenceState)>> {
+    let (start, end) = keys::states(database);
     let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
     let states = rows.iter().filter_map(|row| {
         let id = keys::table_of(&row.key)?;
@@ -52,8 +58,12 @@ pub(crate) async fn read_all(txn: &mut Txn) -> SqlResult<Vec<(TableId, SequenceS
 }
 
 /// A sequence stands here from now on.
-pub(crate) fn put(txn: &mut Txn, id: TableId, state: SequenceState) -> Result<(), TxnError> {
-    txn.put(keys::state(id), codec::encode_state(state))
+pub(crate) fn put(
+    txn: &mut Txn,
+    TablePlace { database, id }: TablePlace,
+    state: SequenceState,
+) -> Result<(), TxnError> {
+    txn.put(keys::state(database, id), codec::encode_state(state))
 }
 
 /// 42809 if a relation is no sequence.

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::database::{Database, DatabaseId, TablePlace};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{IndexId, Object, ObjectKind, TableDescriptor, TableId, TableKind};
@@ -25,7 +26,8 @@ use super::build::Build;
 use super::comments::{self, Comment, Place};
 use super::gate::{self, ClosedGate, Patience};
 use super::lease::{Lease, Leases};
-use super::{codec, debris, keys, links};
+use super::presence::Presence;
+use super::{codec, databases, debris, keys, links};
 
 /// What a schema's name has that would be there if it had not been dropped.
 const DROPPED: u32 = 0;
@@ -64,6 +66,11 @@ impl Gates {
 /// What one attempt of a transaction knows of the catalog.
 pub struct TxnCatalog {
     leases: Arc<Leases>,
+    database: DatabaseId,
+    /// Of a session in another database than the first.
+    presence: Option<Arc<Presence>>,
+    /// All databases, if they have been read.
+    databases: Option<Vec<Database>>,
     used: BTreeMap<TableId, Used>,
     names: BTreeMap<QualifiedName, TableId>,
     /// Changed or created here: never leased.
@@ -93,10 +100,13 @@ pub struct TxnCatalog {
 }
 
 impl TxnCatalog {
-    /// Nothing known yet.
-    pub fn new(leases: Arc<Leases>) -> Self {
+    /// Nothing known yet, of a database.
+    pub fn new(leases: Arc<Leases>, database: DatabaseId) -> Self {
         TxnCatalog {
             leases,
+            database,
+            presence: None,
+            databases: None,
             used: BTreeMap::new(),
             names: BTreeMap::new(),
             changing: BTreeSet::new(),
@@ -115,10 +125,30 @@ impl TxnCatalog {
         }
     }
 
+    /// The same for a session, which is in the first database if it has no presence.
+    pub(crate) fn of_session(leases: Arc<Leases>, presence: Option<Arc<Presence>>) -> Self {
+        let database = presence.as_ref().map_or(DatabaseId::FIRST, |known| known.database.id);
+        let mut catalog = TxnCatalog::new(leases, database);
+        catalog.presence = presence;
+        catalog
+    }
+
+    /// The database that it is of.
+    pub fn database(&self) -> DatabaseId {
+        self.database
+    }
+
+    fn place(&self, id: TableId) -> TablePlace {
+        self.database.place(id)
+    }
+
     /// The same for statements that one of the transaction's calls: what it knows they know, too.
     pub(crate) fn fork(&self) -> TxnCatalog {
         TxnCatalog {
             leases: self.leases.clone(),
+            database: self.database,
+            presence: self.presence.clone(),
+            databases: None,
             used: self.used.clone(),
             names: self.names.clone(),
             changing: self.changing.clone(),
@@ -152,7 +182,7 @@ impl TxnCatalog {
         (self.is_past, self.whole) = (true, false);
         self.used.clear();
         self.names.clear();
-        (self.schemas, self.comments) = (None, None);
+        (self.schemas, self.comments, self.databases) = (None, None, None);
     }
 
     /// From here on, nobody's schema change is waited for any longer.
@@ -183,15 +213,15 @@ impl TxnCatalog {
     /// A lease for a transaction that begins after it.
     async fn new_lease(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
         gate::pass(&self.leases, id, self.patience()).await?;
-        self.leases.acquire(id).await;
+        self.leases.acquire(self.place(id)).await;
         txn.catch_up().await.or_sql()?;
-        Ok(self.leases.by_id(id, txn.read_ts()))
+        Ok(self.leases.by_id(self.place(id), txn.read_ts()))
     }
 
     /// What has the name, as far as others know. Read beside the transaction, which is bound to no time by it.
     async fn look_up(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
         let mut txn = self.leases.db().begin(TxnOptions::default());
-        find_name(&mut txn, schema, name).await
+        find_name(&mut txn, self.database, schema, name).await
     }
 
     /// Waits for the change of a table that is under way, and reads at a time after it from here on. True if there was
@@ -219,7 +249,7 @@ impl TxnCatalog {
             return Ok(Some(used.table.clone()));
         }
         if !self.is_past
-            && let Some(lease) = self.leases.by_name(schema, name, txn.read_ts())
+            && let Some(lease) = self.leases.by_name(self.database, schema, name, txn.read_ts())
             && !self.changing.contains(&lease.table.id)
         {
             return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
@@ -234,7 +264,9 @@ impl TxnCatalog {
             return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
         }
         for _ in 0..MAX_NAMESAKES {
-            let Some(Object { kind, table, .. }) = find_name(txn, schema, name).await? else {
+            let Some(Object { kind, table, .. }) =
+                find_name(txn, self.database, schema, name).await?
+            else {
                 return Ok(None);
             };
             if !kind.has_descriptor() {
@@ -260,7 +292,7 @@ impl TxnCatalog {
         }
         if !self.changing.contains(&id)
             && !self.is_past
-            && let Some(lease) = self.leases.by_id(id, txn.read_ts())
+            && let Some(lease) = self.leases.by_id(self.place(id), txn.read_ts())
         {
             return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
         }
@@ -280,9 +312,11 @@ impl TxnCatalog {
                 return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
             }
             self.pass_gate(txn, id).await?;
-            self.leases.want(id);
+            self.leases.want(self.place(id));
         }
-        let Some(bytes) = txn.get(keys::descriptor(id)).await.or_sql()? else { return Ok(None) };
+        let Some(bytes) = txn.get(keys::descriptor(self.database, id)).await.or_sql()? else {
+            return Ok(None);
+        };
         let table = Arc::new(codec::decode_table(&bytes)?);
         Ok(Some(self.enter(table, None)))
     }
@@ -294,7 +328,7 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        match find_name(txn, schema, name).await? {
+        match find_name(txn, self.database, schema, name).await? {
             Some(Object { kind: ObjectKind::Index, table, .. }) => {
                 self.table_by_id(txn, table).await
             }
@@ -309,10 +343,14 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Object>> {
-        find_name(txn, schema, name).await
+        find_name(txn, self.database, schema, name).await
     }
 
     fn enter(&mut self, table: Arc<TableDescriptor>, lease: Option<Lease>) -> Arc<TableDescriptor> {
+        let table = match &self.presence {
+            Some(presence) => presence.seen(table),
+            None => table,
+        };
         self.names.insert((table.schema.clone(), table.name.clone()), table.id);
         self.used.insert(table.id, Used { table: table.clone(), lease });
         table
@@ -331,7 +369,7 @@ impl TxnCatalog {
         }
         let made = match &self.schemas {
             Some(schemas) => schemas.get(name).copied(),
-            None => find_name(txn, "", name).await?.map(|object| object.oid),
+            None => find_name(txn, self.database, "", name).await?.map(|object| object.oid),
         };
         Ok(made.or(always).filter(|oid| *oid != DROPPED))
     }
@@ -348,7 +386,7 @@ impl TxnCatalog {
         schema: &str,
     ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         let mut found = Vec::new();
-        for id in super::temporary::relations(txn, schema).await? {
+        for id in super::temporary::relations(txn, self.database, schema).await? {
             found.extend(self.table_by_id(txn, id).await?);
         }
         Ok(found)
@@ -359,7 +397,7 @@ impl TxnCatalog {
         if self.schemas.is_some() {
             return Ok(());
         }
-        let (start, end) = keys::schemas();
+        let (start, end) = keys::schemas(self.database);
         let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
         let schemas = rows.iter().filter_map(|row| {
             let name = keys::schema_in(&row.key)?;
@@ -389,7 +427,7 @@ impl TxnCatalog {
 
     fn put_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
         let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
-        txn.put(keys::schema(name), codec::encode_object(object)).or_sql()?;
+        txn.put(keys::schema(self.database, name), codec::encode_object(object)).or_sql()?;
         if let Some(schemas) = &mut self.schemas {
             schemas.insert(name.to_owned(), oid);
         }
@@ -405,7 +443,7 @@ impl TxnCatalog {
     }
 
     fn forget_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
-        txn.delete(keys::schema(name)).or_sql()?;
+        txn.delete(keys::schema(self.database, name)).or_sql()?;
         if let Some(schemas) = &mut self.schemas {
             schemas.remove(name);
         }
@@ -415,26 +453,54 @@ impl TxnCatalog {
     /// Reads every descriptor.
     pub async fn load_whole(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if self.comments.is_none() {
-            self.comments = Some(comments::read_all(txn).await?);
+            self.comments = Some(comments::read_all(txn, self.database).await?);
         }
         if self.whole {
             return Ok(());
         }
         self.load_schemas(txn).await?;
-        let (start, end) = keys::descriptors();
+        let (start, end) = keys::descriptors(self.database);
         let rows = txn.scan(start, end, MAX_TABLES + 1).await.or_sql()?;
         if rows.len() > MAX_TABLES {
             let text = format!("the catalog has more than {MAX_TABLES} tables");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        for table in self.leases.decoded.tables(&rows)? {
+        let decoded = self.presence.as_ref().map_or(&self.leases.decoded, |known| &known.decoded);
+        for table in decoded.tables(&rows)? {
             // What was leased stays so: the commit is bound to it already.
             if !self.used.contains_key(&table.id) {
                 self.enter(table, None);
             }
         }
+        if self.database != DatabaseId::FIRST {
+            // They lie among the first one's.
+            self.roles(txn).await?;
+        }
         self.whole = true;
         Ok(())
+    }
+
+    /// Reads which databases there are, for a query that may ask. Nobody else does: what is read must not change before the commit.
+    pub(crate) async fn load_databases_for(&mut self, txn: &mut Txn, query: &str) -> SqlResult<()> {
+        let query = query.to_ascii_lowercase();
+        if self.databases.is_none()
+            && ["pg_database", "has_database"].iter().any(|word| query.contains(word))
+        {
+            self.databases = Some(databases::all(txn).await?);
+        }
+        Ok(())
+    }
+
+    /// All databases, if they have been read.
+    pub(super) fn known_databases(&self) -> Option<&[Database]> {
+        self.databases.as_deref()
+    }
+
+    /// Removes all that a database has, behind the commit. Nobody is in it (`presence`), so no gate has to be closed.
+    pub(crate) fn drop_database(&mut self, txn: &mut Txn, database: &Database) -> SqlResult<()> {
+        databases::forget(txn, &database.name)?;
+        self.leave(txn, keys::catalog_of(database.id).to_vec())?;
+        self.leave(txn, row::database_prefix(database.id))
     }
 
     /// What was said about objects, as far as it was read.
@@ -526,8 +592,10 @@ impl TxnCatalog {
         if let Some(used) = self.used.get(&ROLES) {
             return Ok(Some(used.table.clone()));
         }
-        let is_leased = || self.leases.by_id(ROLES, txn.read_ts()).is_some();
-        if self.whole || !is_leased() && txn.get(keys::descriptor(ROLES)).await.or_sql()?.is_none()
+        let is_leased = || self.leases.by_id(self.place(ROLES), txn.read_ts()).is_some();
+        if self.whole
+            || !is_leased()
+                && txn.get(keys::descriptor(self.database, ROLES)).await.or_sql()?.is_none()
         {
             return Ok(None);
         }
@@ -575,21 +643,25 @@ impl TxnCatalog {
         &mut self,
         txn: &mut Txn,
         old: Option<&TableDescriptor>,
-        table: TableDescriptor,
+        mut table: TableDescriptor,
     ) -> SqlResult<()> {
+        if table.id != ROLES {
+            table.database = self.database;
+        }
         let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
         for (name, object) in &gone {
             if here.get(name) != Some(object) {
-                txn.delete(keys::name(&name.0, &name.1)).or_sql()?;
+                txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;
             }
         }
         for (name, object) in here {
             if gone.get(&name) != Some(&object) {
-                txn.put(keys::name(&name.0, &name.1), codec::encode_object(object)).or_sql()?;
+                txn.put(keys::name(self.database, &name.0, &name.1), codec::encode_object(object))
+                    .or_sql()?;
             }
         }
         links::write(txn, old, Some(&table))?;
-        txn.put(keys::descriptor(table.id), codec::encode_table(&table)).or_sql()?;
+        txn.put(keys::descriptor(self.database, table.id), codec::encode_table(&table)).or_sql()?;
         self.names.retain(|_, id| *id != table.id);
         self.enter(Arc::new(table), None);
         Ok(())
@@ -605,7 +677,7 @@ impl TxnCatalog {
         if table.building.iter().any(|building| building.id == index) {
             txn.delete(keys::build(table.id, index)).or_sql()?;
         }
-        self.leave(txn, row::index_prefix(table.id, index))
+        self.leave(txn, row::index_prefix(table.place(), index))
     }
 
     fn leave(&mut self, txn: &mut Txn, prefix: Vec<u8>) -> SqlResult<()> {
@@ -621,23 +693,23 @@ impl TxnCatalog {
         table: TableId,
         index: IndexId,
     ) -> SqlResult<Build> {
-        Build::claim(&self.leases, txn, table, index)
+        Build::claim(&self.leases, txn, self.place(table), index)
     }
 
     /// Removes a table from the catalog, and its rows behind the commit.
     pub fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
         for name in names_of(table).keys() {
-            txn.delete(keys::name(&name.0, &name.1)).or_sql()?;
+            txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;
         }
         for index in &table.building {
             txn.delete(keys::build(table.id, index.id)).or_sql()?;
         }
         links::write(txn, Some(table), None)?;
-        txn.delete(keys::descriptor(table.id)).or_sql()?;
+        txn.delete(keys::descriptor(self.database, table.id)).or_sql()?;
         match table.sequence() {
-            Some(_) => txn.delete(keys::state(table.id)).or_sql()?,
+            Some(_) => txn.delete(keys::state(self.database, table.id)).or_sql()?,
             None if !table.is_relation() => {}
-            None => self.leave(txn, row::table_prefix(table.id))?,
+            None => self.leave(txn, row::table_prefix(table.place()))?,
         }
         self.used.remove(&table.id);
         self.names.retain(|_, id| *id != table.id);
@@ -648,7 +720,7 @@ impl TxnCatalog {
     /// next statement sees another time. Leases stay, and so do gates.
     pub fn forget_read(&mut self) {
         self.whole = false;
-        (self.schemas, self.comments) = (None, None);
+        (self.schemas, self.comments, self.databases) = (None, None, None);
         self.used.retain(|_, used| used.lease.is_some());
         let used = &self.used;
         self.names.retain(|_, id| used.contains_key(id));
@@ -659,7 +731,7 @@ impl TxnCatalog {
     pub fn rely_on(&self, txn: &mut Txn, tables: impl Iterator<Item = TableId>) {
         let is_leased = |id: &TableId| self.used.get(id).is_none_or(|used| used.lease.is_some());
         let read = tables.filter(|id| !is_leased(id) && !self.changing.contains(id));
-        read.for_each(|id| txn.rely_on(&keys::descriptor(id)));
+        read.for_each(|id| txn.rely_on(&keys::descriptor(self.database, id)));
     }
 
     /// The transaction is rolled back, and will not go on: no change waits for it any more.
@@ -671,6 +743,9 @@ impl TxnCatalog {
     /// Gives the commit its deadlines: the ends of the leases that the transaction relies on. Those that were renewed
     /// meanwhile count with their present end.
     pub async fn bind_commit(&mut self, txn: &mut Txn) -> SqlResult<()> {
+        if let Some(presence) = &self.presence {
+            presence.bind(txn, self.leases.env().clock.now())?;
+        }
         for table in std::mem::take(&mut self.entered) {
             gate::open_with(txn, table)?;
         }
@@ -720,8 +795,13 @@ fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
     indexes.chain([named(table.object_kind(), &table.name, table.id.0)]).collect()
 }
 
-async fn find_name(txn: &mut Txn, schema: &str, name: &str) -> SqlResult<Option<Object>> {
-    match txn.get(keys::name(schema, name)).await.or_sql()? {
+async fn find_name(
+    txn: &mut Txn,
+    database: DatabaseId,
+    schema: &str,
+    name: &str,
+) -> SqlResult<Option<Object>> {
+    match txn.get(keys::name(database, schema, name)).await.or_sql()? {
         Some(bytes) => codec::decode_object(&bytes).map(Some),
         None => Ok(None),
     }
@@ -730,20 +810,30 @@ async fn find_name(txn: &mut Txn, schema: &str, name: &str) -> SqlResult<Option<
 /// Who there is, as far as others know; none as long as there is only the first role.
 pub(crate) async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
     let mut txn = db.begin(TxnOptions::default());
-    match txn.get(keys::descriptor(ROLES)).await.or_sql()? {
+    match txn.get(keys::descriptor(DatabaseId::FIRST, ROLES)).await.or_sql()? {
         Some(bytes) => Ok(codec::decode_table(&bytes)?.roles),
         None => Ok(None),
     }
 }
 
 /// True iff there is a schema of this name, as far as others know.
-pub(crate) async fn schema_exists(db: &Db, name: &str) -> SqlResult<bool> {
+pub(crate) async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResult<bool> {
     if system::exists(name) && name != system::PUBLIC {
         return Ok(true);
     }
     let mut txn = db.begin(TxnOptions::default());
-    Ok(match find_name(&mut txn, "", name).await? {
+    Ok(match find_name(&mut txn, database, "", name).await? {
         Some(made) => made.oid != DROPPED,
         None => name == system::PUBLIC,
     })
+}
+
+/// The descriptors of a database, as they are stored.
+pub(crate) async fn descriptors_of(
+    txn: &mut Txn,
+    database: DatabaseId,
+) -> SqlResult<Vec<TableDescriptor>> {
+    let (start, end) = keys::descriptors(database);
+    let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
+    rows.iter().map(|row| codec::decode_table(&row.value)).collect()
 }

@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{Object, ObjectKind, TableId};
 use sql_catalog::system::TEMPORARY_PREFIX;
 use sql_exec::OrSql;
@@ -41,6 +42,7 @@ const MAX_SWEPT: usize = 1_000;
 /// A session's temporary schema. Dropped, all of it is removed in the background.
 pub(crate) struct TemporarySchema {
     leases: Arc<Leases>,
+    database: DatabaseId,
     name: Arc<str>,
     oid: u32,
     owner: u64,
@@ -53,11 +55,16 @@ pub(crate) struct TemporarySchema {
 
 impl TemporarySchema {
     /// Makes one, in a transaction of its own.
-    pub(crate) async fn create(leases: &Arc<Leases>, oid: u32) -> SqlResult<TemporarySchema> {
+    pub(crate) async fn create(
+        leases: &Arc<Leases>,
+        database: DatabaseId,
+        oid: u32,
+    ) -> SqlResult<TemporarySchema> {
         let name: Arc<str> = format!("{TEMPORARY_PREFIX}{oid}").into();
         let until = leases.env().clock.now().saturating_add(ALIVE);
         let mut schema = TemporarySchema {
             leases: leases.clone(),
+            database,
             name,
             oid,
             owner: leases.env().rng.next_u64(),
@@ -70,15 +77,15 @@ impl TemporarySchema {
             let name = name.clone();
             Box::pin(async move {
                 let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
-                txn.put(keys::schema(&name), codec::encode_object(object))?;
-                txn.put(keys::temporary(oid), codec::encode(&beat))?;
+                txn.put(keys::schema(database, &name), codec::encode_object(object))?;
+                txn.put(keys::temporary(database, oid), codec::encode(&beat))?;
                 Ok::<_, TxnError>(())
             })
         });
         created.await.or_sql()?;
         schema.born = leases.env().clock.now();
         let (deadline, life) = (schema.deadline.clone(), Arc::downgrade(&schema.life));
-        let beats = live(leases.clone(), oid, schema.owner, deadline, life);
+        let beats = live(leases.clone(), database, oid, schema.owner, deadline, life);
         leases.env().tasks.spawn("temporary schema", Box::pin(beats));
         Ok(schema)
     }
@@ -103,7 +110,7 @@ impl TemporarySchema {
         if txn.read_ts() < self.born {
             txn.catch_up().await.or_sql()?;
         }
-        if txn.get(keys::schema(&self.name)).await.or_sql()?.is_none() {
+        if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
             let text = "the session's temporary tables are gone: it was not heard of for too long";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
@@ -114,15 +121,23 @@ impl TemporarySchema {
 
 impl Drop for TemporarySchema {
     fn drop(&mut self) {
-        let (leases, oid, owner) = (self.leases.clone(), self.oid, self.owner);
+        let (leases, database, oid, owner) =
+            (self.leases.clone(), self.database, self.oid, self.owner);
         let tasks = leases.env().tasks.clone();
-        let task = async move { remove(&leases, oid, Some(owner)).await };
+        let task = async move { remove(&leases, database, oid, Some(owner)).await };
         tasks.spawn("temporary schema", Box::pin(task));
     }
 }
 
 /// Says that the session lives, until it does not (E1).
-async fn live(leases: Arc<Leases>, oid: u32, owner: u64, deadline: CommitDeadline, life: Weak<()>) {
+async fn live(
+    leases: Arc<Leases>,
+    database: DatabaseId,
+    oid: u32,
+    owner: u64,
+    deadline: CommitDeadline,
+    life: Weak<()>,
+) {
     let clock = leases.env().clock.clone();
     let mut pause = BEAT;
     while clock.now() < deadline.get() {
@@ -132,7 +147,7 @@ async fn live(leases: Arc<Leases>, oid: u32, owner: u64, deadline: CommitDeadlin
         }
         let until = clock.now().saturating_add(ALIVE);
         let beat = Beat { owner, until: until.raw() };
-        pause = match super::gate::renew(&leases, &keys::temporary(oid), beat).await {
+        pause = match super::gate::renew(&leases, &keys::temporary(database, oid), beat).await {
             Ok(true) => {
                 deadline.extend(until);
                 BEAT
@@ -144,9 +159,9 @@ async fn live(leases: Arc<Leases>, oid: u32, owner: u64, deadline: CommitDeadlin
 }
 
 /// Removes a schema with all that is in it: its owner's, or without an owner one that nobody lives for.
-async fn remove(leases: &Arc<Leases>, oid: u32, owner: Option<u64>) {
+async fn remove(leases: &Arc<Leases>, database: DatabaseId, oid: u32, owner: Option<u64>) {
     for _ in 0..MAX_TRIES {
-        match remove_some(leases, oid, owner).await {
+        match remove_some(leases, database, oid, owner).await {
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => {
@@ -158,9 +173,14 @@ async fn remove(leases: &Arc<Leases>, oid: u32, owner: Option<u64>) {
 }
 
 /// True if nothing is left.
-async fn remove_some(leases: &Arc<Leases>, oid: u32, owner: Option<u64>) -> SqlResult<bool> {
+async fn remove_some(
+    leases: &Arc<Leases>,
+    database: DatabaseId,
+    oid: u32,
+    owner: Option<u64>,
+) -> SqlResult<bool> {
     let mut txn = leases.db().begin(TxnOptions::default());
-    let Some(bytes) = txn.get_for_update(keys::temporary(oid)).await.or_sql()? else {
+    let Some(bytes) = txn.get_for_update(keys::temporary(database, oid)).await.or_sql()? else {
         return Ok(true);
     };
     let beat: Beat = codec::decode(&bytes)?;
@@ -172,17 +192,17 @@ async fn remove_some(leases: &Arc<Leases>, oid: u32, owner: Option<u64>) -> SqlR
         return Ok(true);
     }
     let name = format!("{TEMPORARY_PREFIX}{oid}");
-    let found = relations(&mut txn, &name).await?;
-    let (mut gates, mut catalog) = (Gates::default(), TxnCatalog::new(leases.clone()));
+    let found = relations(&mut txn, database, &name).await?;
+    let (mut gates, mut catalog) = (Gates::default(), TxnCatalog::new(leases.clone(), database));
     for id in found.iter().take(PORTION) {
         let table = catalog.begin_change(&mut txn, &mut gates, *id).await?;
         catalog.drop_table(&mut txn, &table)?;
-        comments::forget(&mut txn, id.0).await?;
+        comments::forget(&mut txn, database, id.0).await?;
     }
     let is_last = found.len() <= PORTION;
     if is_last {
-        txn.delete(keys::schema(&name)).or_sql()?;
-        txn.delete(keys::temporary(oid)).or_sql()?;
+        txn.delete(keys::schema(database, &name)).or_sql()?;
+        txn.delete(keys::temporary(database, oid)).or_sql()?;
     }
     catalog.bind_commit(&mut txn).await?;
     let result = txn.commit().await;
@@ -192,8 +212,12 @@ async fn remove_some(leases: &Arc<Leases>, oid: u32, owner: Option<u64>) -> SqlR
 }
 
 /// The relations of a schema, by what has names there.
-pub(super) async fn relations(txn: &mut Txn, schema: &str) -> SqlResult<Vec<TableId>> {
-    let (start, end) = keys::names_in(schema);
+pub(super) async fn relations(
+    txn: &mut Txn,
+    database: DatabaseId,
+    schema: &str,
+) -> SqlResult<Vec<TableId>> {
+    let (start, end) = keys::names_in(database, schema);
     let rows = txn.scan(start, end, super::store::MAX_TABLES).await.or_sql()?;
     let mut found = Vec::new();
     for row in rows {
@@ -211,13 +235,13 @@ pub(super) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let (start, end) = keys::all_temporary();
     for row in txn.scan(start, end, MAX_SWEPT).await? {
         let beat: Beat = codec::decode(&row.value).map_err(invalid)?;
-        let Some(TableId(oid)) = keys::table_of(&row.key) else { continue };
+        let Some((database, oid)) = keys::temporary_in(&row.key) else { continue };
         let mark = Bytes::copy_from_slice(&row.key);
         if Timestamp::from_raw(beat.until) < txn.read_ts() && leases.begin_clearing(&mark) {
             let leases = leases.clone();
             let tasks = leases.env().tasks.clone();
             let task = async move {
-                remove(&leases, oid, None).await;
+                remove(&leases, database, oid, None).await;
                 leases.end_clearing(&mark);
             };
             tasks.spawn("temporary schema", Box::pin(task));

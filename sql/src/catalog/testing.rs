@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::CatalogView;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_testing::TestCatalog;
 use sql_values::error::SqlResult;
@@ -30,7 +31,9 @@ impl World {
         let (here, there) = (leases(), leases());
         let table = TestCatalog::new().table(None, "t").unwrap().unwrap();
         let mut txn = db.begin(TxnOptions::default());
-        TxnCatalog::new(here.clone()).create(&mut txn, (*table).clone()).unwrap();
+        TxnCatalog::new(here.clone(), DatabaseId::FIRST)
+            .create(&mut txn, (*table).clone())
+            .unwrap();
         txn.commit().await.unwrap();
         World { db, here, there, table }
     }
@@ -50,7 +53,7 @@ impl World {
 
     /// A lease is taken, in the background.
     pub(super) async fn lease(&self, leases: &Arc<Leases>) {
-        leases.want(self.id());
+        leases.want(self.table.place());
         self.sleep(Duration::from_millis(10)).await;
         assert!(self.has_lease(leases));
     }
@@ -58,11 +61,11 @@ impl World {
     /// A lease of this node, as a transaction has it.
     pub(super) async fn used_here(&self) -> Lease {
         self.lease(&self.here).await;
-        self.here.by_id(self.id(), self.here.env().clock.now()).unwrap()
+        self.here.by_id(self.table.place(), self.here.env().clock.now()).unwrap()
     }
 
     pub(super) fn has_lease(&self, leases: &Arc<Leases>) -> bool {
-        leases.by_id(self.id(), leases.env().clock.now()).is_some()
+        leases.by_id(self.table.place(), leases.env().clock.now()).is_some()
     }
 
     pub(super) async fn close(&self, leases: &Arc<Leases>) -> ClosedGate {

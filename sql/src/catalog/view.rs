@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::group_name;
 use sql_catalog::descriptor::view::ViewDescriptor;
@@ -278,6 +279,22 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn database(&self) -> &str {
         self.identity.database
+    }
+
+    fn database_id(&self) -> DatabaseId {
+        self.catalog.database()
+    }
+
+    fn databases(&self) -> Vec<Database> {
+        let own = Database::new(self.database_id(), self.database());
+        let Some(all) = self.catalog.known_databases() else { return vec![own] };
+        // The own one is called as the session calls it.
+        let others = all.iter().filter(|known| known.id == own.id || known.name != own.name);
+        let named = |known: &Database| match known.id == own.id {
+            true => Database { name: own.name.clone(), ..known.clone() },
+            false => known.clone(),
+        };
+        others.map(named).collect()
     }
 
     fn style(&self) -> TextStyle {

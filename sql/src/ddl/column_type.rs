@@ -58,7 +58,7 @@ impl Work<'_> {
             let sequence = sequence_in(found.default.as_deref())?;
             self.change_sequence(sequence, &[SequenceOption::As(ty)]).await?;
         }
-        for view in links::views(&mut self.open.txn, old.id).await? {
+        for view in links::views(&mut self.open.txn, old.place()).await? {
             let open = &mut *self.open;
             let view = open.catalog.table_by_id(&mut open.txn, view).await?;
             let mut names = view.iter().flat_map(|view| &view.view).flat_map(|view| &view.names);

@@ -23,10 +23,17 @@ impl Run for Comment {
     const NAME: &str = "COMMENT";
 
     async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
-        if let Some((class, place)) = work.commented(&self.on).await? {
+        let commented = match work.commented(&self.on).await {
+            // A dump may be restored under another name than it says something of.
+            Err(error) if error.state == SqlState::INVALID_CATALOG_NAME => {
+                return Ok((Self::NAME.into(), vec![error]));
+            }
+            commented => commented?,
+        };
+        if let Some((class, place)) = commented {
             let text = self.text.clone().filter(|text| !text.is_empty());
             let comment = text.map(|text| comments::Comment { class, text });
-            comments::put(&mut work.open.txn, place, comment)?;
+            comments::put(&mut work.open.txn, work.engine.database, place, comment)?;
             work.open.catalog.forget_comments();
         }
         Ok((Self::NAME.into(), Vec::new()))
@@ -100,11 +107,11 @@ impl Work<'_> {
                 self.check_owner(&rights, &format!("schema {name}"))?;
                 (PG_NAMESPACE, (oid, 0))
             }
-            Commented::Database(name) if name != self.database => {
-                let text = format!("database \"{name}\" does not exist");
-                return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
+            Commented::Database(name) => {
+                let database = self.database_named(name).await?;
+                return self.check_owns_database(&database).await.map(|()| None);
             }
-            Commented::Database(_) | Commented::Extension => return Ok(None),
+            Commented::Extension => return Ok(None),
         }))
     }
 

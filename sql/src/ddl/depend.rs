@@ -399,12 +399,12 @@ impl Work<'_> {
             let child = self.relation(child.table).await?;
             found.extend(child.map(|child| (Thing::Relation(child), is_told)));
         }
-        for (_, id) in links::owned(&mut self.open.txn, table.id).await? {
+        for (_, id) in links::owned(&mut self.open.txn, table.place()).await? {
             found.extend(
                 self.relation(id).await?.map(|sequence| (Thing::Relation(sequence), false)),
             );
         }
-        for view in links::views(&mut self.open.txn, table.id).await? {
+        for view in links::views(&mut self.open.txn, table.place()).await? {
             let Some(view) = self.relation(view).await? else { continue };
             let rows = system::row_type(table);
             if view.kind == TableKind::Stored && view.view.is_none() {
@@ -421,7 +421,7 @@ impl Work<'_> {
             let part = |oid| (Thing::Part(view.clone(), Part::Routine(oid)), true);
             found.extend(view.routines.iter().filter(takes).map(|routine| part(routine.oid)));
         }
-        for (user, column) in links::users(&mut self.open.txn, table.id).await? {
+        for (user, column) in links::users(&mut self.open.txn, table.place()).await? {
             let default = |user| (Thing::Part(user, Part::Default(column)), true);
             found.extend(self.relation(user).await?.map(default));
         }
@@ -459,13 +459,13 @@ impl Work<'_> {
         id: ColumnId,
     ) -> SqlResult<Vec<Dependent>> {
         let mut found = self.referring(table, |columns| columns.contains(&id)).await?;
-        for (owner, sequence) in links::owned(&mut self.open.txn, table.id).await? {
+        for (owner, sequence) in links::owned(&mut self.open.txn, table.place()).await? {
             if owner == id {
                 let sequence = self.relation(sequence).await?;
                 found.extend(sequence.map(|sequence| (Thing::Relation(sequence), false)));
             }
         }
-        for view in links::views(&mut self.open.txn, table.id).await? {
+        for view in links::views(&mut self.open.txn, table.place()).await? {
             let reads = |view: &Table| {
                 let mut names = view.view.iter().flat_map(|view| &view.names);
                 names.any(|name| name.table == table.id && name.used.contains(&id))
@@ -543,7 +543,7 @@ impl Work<'_> {
             if let Thing::Relation(table) = thing {
                 let table = self.follow_change(table.id).await?;
                 self.open.catalog.drop_table(&mut self.open.txn, &table)?;
-                comments::forget(&mut self.open.txn, table.id.0).await?;
+                comments::forget(&mut self.open.txn, self.engine.database, table.id.0).await?;
             }
         }
         for thing in gone {
@@ -594,12 +594,12 @@ impl Work<'_> {
             Part::Check(name) => table.checks.retain(|check| check.name != *name),
             Part::Trigger(oid) => {
                 table.triggers.retain(|trigger| trigger.oid != *oid);
-                comments::forget(&mut self.open.txn, *oid).await?;
+                comments::forget(&mut self.open.txn, self.engine.database, *oid).await?;
             }
             Part::Routine(oid) => {
                 table.routines.retain(|routine| routine.oid != *oid);
                 table.rights.parts.remove(oid);
-                comments::forget(&mut self.open.txn, *oid).await?;
+                comments::forget(&mut self.open.txn, self.engine.database, *oid).await?;
                 if table.routines.is_empty() {
                     return self.open.catalog.drop_table(&mut self.open.txn, &old);
                 }

@@ -109,7 +109,7 @@ impl Work<'_> {
         for table in &tables {
             self.clear_table(table).await?;
             if truncate.restart_identity {
-                for (_, sequence) in links::owned(&mut self.open.txn, table.id).await? {
+                for (_, sequence) in links::owned(&mut self.open.txn, table.place()).await? {
                     self.restart_sequence(sequence).await?;
                 }
             }

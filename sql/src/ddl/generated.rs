@@ -289,7 +289,7 @@ impl Work<'_> {
         }
         self.put_table(old, table)?;
         let mut gone = Vec::new();
-        for (owner, sequence) in links::owned(&mut self.open.txn, old.id).await? {
+        for (owner, sequence) in links::owned(&mut self.open.txn, old.place()).await? {
             let open = &mut *self.open;
             if owner == id {
                 let sequence = open.catalog.table_by_id(&mut open.txn, sequence).await?;

@@ -335,14 +335,10 @@ impl Work<'_> {
             GrantedOn::Databases(names) => {
                 let wanted = (wanted(specs, Securable::Database)?, is_all(specs));
                 for name in names {
-                    if name != self.database {
-                        let text = format!("database \"{name}\" does not exist");
-                        return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
-                    }
-                    let acting = self.acting.clone();
-                    let told = self.change_roles(|roles| {
-                        let (rights, kind) = (&mut roles.database, Securable::Database);
-                        giving.apply_as(&acting, rights, kind, name, wanted)
+                    let (database, acting) =
+                        (self.database_named(name).await?, self.acting.clone());
+                    let told = self.change_rights_of(&database, |rights| {
+                        giving.apply_as(&acting, rights, Securable::Database, name, wanted)
                     });
                     notices.extend(told.await?);
                 }

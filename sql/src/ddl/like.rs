@@ -188,7 +188,7 @@ impl Work<'_> {
             }
         }
         for (column, comment) in found {
-            comments::put(&mut open.txn, (id.0, column.0), Some(comment))?;
+            comments::put(&mut open.txn, open.catalog.database(), (id.0, column.0), Some(comment))?;
         }
         open.catalog.forget_comments();
         Ok(())

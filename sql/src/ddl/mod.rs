@@ -18,6 +18,7 @@ mod column_type;
 mod comment;
 mod composite;
 mod create;
+mod database;
 mod depend;
 mod do_block;
 mod domain;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::rights::{Privileges, Rights, Securable, TableRights};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{TableDescriptor, TableId, TableKind};
@@ -33,12 +34,17 @@ impl Run for ReassignOwned {
                 }
                 work.put_table(&old, new)?;
             }
+            let databases = work.all_databases().await?;
             work.change_roles(|roles| {
                 for (_, rights) in roles.schemas.iter_mut().filter(|(_, r)| r.owner == role) {
                     rights.give_to(to);
                 }
-                if roles.database.owner == role {
-                    roles.database.give_to(to);
+                for database in &databases {
+                    let mut rights = roles.of(database);
+                    if rights.owner == role {
+                        rights.give_to(to);
+                        roles.set_of(database, rights);
+                    }
                 }
                 Ok(())
             })
@@ -169,6 +175,7 @@ impl Work<'_> {
         self.change_roles(|roles| {
             roles.schemas.iter_mut().for_each(|(_, rights)| forget(rights, role));
             forget(&mut roles.database, role);
+            roles.elsewhere.values_mut().for_each(|there| forget(&mut there.database, role));
             roles.defaults.retain(|known| {
                 let mut grants = known.grants.iter();
                 known.role != role && !grants.any(|grant| grant.grantee == role)
@@ -183,7 +190,7 @@ impl Work<'_> {
         let old = self.begin_change(table).await?;
         let role = self.new_owner(&old.schema, to).await?;
         let mut all = vec![old];
-        for (_, id) in links::owned(&mut self.open.txn, table).await? {
+        for (_, id) in links::owned(&mut self.open.txn, self.engine.database.place(table)).await? {
             all.push(self.follow_change(id).await?);
         }
         for old in all.into_iter().filter(|old| old.rights.own.owner != role) {
@@ -252,9 +259,11 @@ impl Work<'_> {
     ) -> SqlResult<T> {
         if self.roles().await?.is_none() {
             // What is changed of nobody may leave everything as it is.
-            let mut roles = Roles::default();
+            let here = Database::new(self.engine.database, self.database);
+            let nobody = Roles::default().seen_from(&here);
+            let mut roles = nobody.clone();
             let done = change(&mut roles)?;
-            if roles != Roles::default() {
+            if roles != nobody {
                 let table = TableDescriptor { roles: Some(roles), ..Roles::first() };
                 self.open.catalog.create(&mut self.open.txn, table)?;
             }

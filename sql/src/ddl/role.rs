@@ -208,7 +208,10 @@ fn check_name(name: &str) -> SqlResult<()> {
 
 impl Work<'_> {
     /// Whoever runs the statement has been allowed something whatever it was granted.
-    async fn has_option(&mut self, option: impl Fn(&RoleOptions) -> bool) -> SqlResult<bool> {
+    pub(super) async fn has_option(
+        &mut self,
+        option: impl Fn(&RoleOptions) -> bool,
+    ) -> SqlResult<bool> {
         let (role, is_bound) = (self.acting.role, self.acting.bound.is_some());
         let table = self.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles.as_ref());
@@ -285,9 +288,6 @@ impl Work<'_> {
                 lines.push(format!("privileges for schema {name}"));
             }
         }
-        if roles.database.names(role) {
-            lines.push(format!("privileges for database {}", self.database));
-        }
         for known in &roles.defaults {
             let mut grants = known.grants.iter();
             if known.role == role || grants.any(|grant| grant.grantee == role) {
@@ -299,6 +299,7 @@ impl Work<'_> {
                 ));
             }
         }
+        lines.extend(self.uses_in_databases(role).await?);
         Ok(lines)
     }
 

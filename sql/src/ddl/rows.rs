@@ -48,19 +48,19 @@ impl Work<'_> {
         table: &TableDescriptor,
         index: &IndexDescriptor,
     ) -> SqlResult<()> {
-        self.clear(row::index_span(table.id, index.id)).await
+        self.clear(row::index_span(table.place(), index.id)).await
     }
 
     /// More than are worth more than one transaction.
     pub(super) async fn has_many_rows(&mut self, table: &TableDescriptor) -> SqlResult<bool> {
-        let span = row::index_span(table.id, PRIMARY_INDEX);
+        let span = row::index_span(table.place(), PRIMARY_INDEX);
         let rows = self.open.txn.scan(span.start, span.end, FEW + 1).await.or_sql()?;
         Ok(rows.len() > FEW)
     }
 
     /// Deletes every entry of every index.
     pub(super) async fn clear_table(&mut self, table: &TableDescriptor) -> SqlResult<()> {
-        self.clear(row::table_span(table.id)).await
+        self.clear(row::table_span(table.place())).await
     }
 
     /// Some rows of a table, and where the next ones begin.
@@ -69,7 +69,7 @@ impl Work<'_> {
         table: &TableDescriptor,
         from: Option<Bytes>,
     ) -> SqlResult<(Vec<Row>, Option<Bytes>)> {
-        let span = row::index_span(table.id, PRIMARY_INDEX);
+        let span = row::index_span(table.place(), PRIMARY_INDEX);
         let entries =
             self.open.txn.scan(from.unwrap_or(span.start), span.end, BATCH).await.or_sql()?;
         let next = match entries.last() {

@@ -246,7 +246,7 @@ impl Work<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
         let mut all = vec![old.clone()];
-        for (_, id) in crate::catalog::links::owned(&mut self.open.txn, old.id).await? {
+        for (_, id) in crate::catalog::links::owned(&mut self.open.txn, old.place()).await? {
             all.extend(self.open.catalog.table_by_id(&mut self.open.txn, id).await?);
         }
         for table in all {

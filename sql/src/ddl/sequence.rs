@@ -78,7 +78,7 @@ impl Work<'_> {
             persistence => persistence,
         };
         self.open.catalog.create(&mut self.open.txn, table)?;
-        sequence::put(&mut self.open.txn, id, state).or_sql()?;
+        sequence::put(&mut self.open.txn, self.engine.database.place(id), state).or_sql()?;
         Ok(id)
     }
 
@@ -184,7 +184,8 @@ impl Work<'_> {
     /// A sequence that is being changed, and where it stands.
     async fn begin_change_of_sequence(&mut self, id: TableId) -> SqlResult<(Table, Stored)> {
         let old = self.begin_change(id).await?;
-        let stored = sequence::lock(&mut self.open.txn, id).await.or_sql()??;
+        let stored =
+            sequence::lock(&mut self.open.txn, self.engine.database.place(id)).await.or_sql()??;
         let stored = stored.ok_or_else(|| SqlError::internal("a sequence that is gone"))?;
         Ok((old, stored))
     }
@@ -210,7 +211,7 @@ impl Work<'_> {
             sequence.owner = owner;
         }
         if next != state {
-            sequence::put(&mut self.open.txn, id, next).or_sql()?;
+            sequence::put(&mut self.open.txn, self.engine.database.place(id), next).or_sql()?;
         }
         let table = TableDescriptor { kind: TableKind::Sequence(sequence), ..(*old).clone() };
         self.put_table(&old, table)

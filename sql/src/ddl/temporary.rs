@@ -33,7 +33,7 @@ impl Work<'_> {
         }
         let persistence = if logged { Persistence::Permanent } else { Persistence::Unlogged };
         self.put_table(old, TableDescriptor { persistence, ..(**old).clone() })?;
-        for (_, sequence) in links::owned(&mut self.open.txn, old.id).await? {
+        for (_, sequence) in links::owned(&mut self.open.txn, old.place()).await? {
             let old = self.begin_change(sequence).await?;
             self.put_table(&old, TableDescriptor { persistence, ..(*old).clone() })?;
         }

@@ -197,7 +197,7 @@ impl Work<'_> {
     /// 0A000 if a column has rows of a table for its values.
     pub(super) async fn check_rows_unused(&mut self, table: &Table) -> SqlResult<()> {
         let oid = system::row_type(table);
-        for user in links::views(&mut self.open.txn, table.id).await? {
+        for user in links::views(&mut self.open.txn, table.place()).await? {
             let open = &mut *self.open;
             let user = open.catalog.table_by_id(&mut open.txn, user).await?;
             let Some(user) = user.filter(|user| user.view.is_none()) else { continue };
@@ -213,7 +213,7 @@ impl Work<'_> {
 
     /// The rows of a table have become others: so have the values of columns that are such rows.
     pub(super) async fn renew_rows(&mut self, before: &Table) -> SqlResult<()> {
-        let users = links::views(&mut self.open.txn, before.id).await?;
+        let users = links::views(&mut self.open.txn, before.place()).await?;
         if users.is_empty() {
             return Ok(());
         }

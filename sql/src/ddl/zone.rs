@@ -95,7 +95,7 @@ fn check_voters(terms: &Terms) -> SqlResult<()> {
 impl Work<'_> {
     /// Whose ranges are meant.
     pub(crate) async fn zone(&mut self, of: &RangesOf) -> SqlResult<Zone> {
-        let (all, data) = (Bytes::new(), Bytes::from_static(&[row::DATA_PREFIX]));
+        let (all, data) = (Bytes::new(), Bytes::from(row::database_prefix(self.engine.database)));
         let end = Bytes::from_static(&[0xff]);
         Ok(match of {
             RangesOf::All => Zone {
@@ -104,13 +104,9 @@ impl Work<'_> {
                 around: Vec::new(),
                 table: None,
             },
-            RangesOf::Database(name) if name != self.database => {
-                let text = format!("database \"{name}\" does not exist");
-                return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text));
-            }
             RangesOf::Database(name) => Zone {
                 name: format!("DATABASE {}", quote(name)),
-                span: data..end,
+                span: row::prefix_span(&row::database_prefix(self.database_named(name).await?.id)),
                 around: vec![all],
                 table: None,
             },
@@ -118,7 +114,7 @@ impl Work<'_> {
                 let table = self.stored_table(name).await?;
                 Zone {
                     name: format!("TABLE {}", quoted(&table)),
-                    span: row::table_span(table.id),
+                    span: row::table_span(table.place()),
                     around: vec![all, data],
                     table: Some(table),
                 }
@@ -127,8 +123,8 @@ impl Work<'_> {
                 let (table, index) = self.index_or_primary(name, true).await?;
                 Zone {
                     name: format!("INDEX {}.{}", quote(&table.schema), quote(&index.name)),
-                    span: row::index_span(table.id, index.id),
-                    around: vec![all, data, row::table_span(table.id).start],
+                    span: row::index_span(table.place(), index.id),
+                    around: vec![all, data, row::table_span(table.place()).start],
                     table: Some(table),
                 }
             }

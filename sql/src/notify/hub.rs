@@ -129,6 +129,7 @@ impl Hub {
         txn: &mut Txn,
         pid: i32,
         notes: &Notes,
+        named: impl Fn(&str) -> String,
     ) -> SqlResult<()> {
         let now = self.env.clock.now();
         let id = [self.env.rng.next_u64(), self.env.rng.next_u64()];
@@ -136,7 +137,7 @@ impl Hub {
         let mut said = notes.said().peekable();
         while let Some((channel, payload)) = said.next().map(|said| &**said) {
             bytes += channel.len() + payload.len();
-            row.said.push(Said { channel: channel.clone(), payload: payload.clone() });
+            row.said.push(Said { channel: named(channel), payload: payload.clone() });
             if bytes >= ROW_BYTES || said.peek().is_none() {
                 txn.make_room().await.or_sql()?;
                 txn.put(keys::notes(now.wall_ms(), id, part), codec::encode(&row)).or_sql()?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use tokio::sync::Notify;
 use txn::db::Txn;
@@ -34,6 +35,7 @@ impl Drop for Ear {
 /// On what a session listens.
 #[derive(Default)]
 pub(crate) struct Listening {
+    database: DatabaseId,
     ear: Option<Ear>,
     channels: BTreeSet<String>,
     /// On what it will listen if the transaction commits that is about to. It hears already.
@@ -42,7 +44,20 @@ pub(crate) struct Listening {
     said: Option<Timestamp>,
 }
 
+/// What the cluster knows a database's channel by. No name has a zero byte.
+fn in_cluster(database: DatabaseId, channel: &str) -> String {
+    match database {
+        DatabaseId::FIRST => channel.to_owned(),
+        DatabaseId(id) => format!("{channel}\0{id}"),
+    }
+}
+
 impl Listening {
+    /// On nothing yet, of a session in a database: each has channels of its own.
+    pub(crate) fn new(database: DatabaseId) -> Self {
+        Listening { database, ..Listening::default() }
+    }
+
     /// The channels, in their order.
     pub(crate) fn channels(&self) -> &BTreeSet<String> {
         &self.channels
@@ -61,7 +76,8 @@ impl Listening {
             let text = format!("a session listens on {CHANNELS_MAX} channels at most");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        let new: Vec<String> = planned.difference(&self.channels).cloned().collect();
+        let named = |channel: &str| in_cluster(self.database, channel);
+        let new: Vec<String> = planned.difference(&self.channels).map(|new| named(new)).collect();
         self.planned = Some(planned);
         if !new.is_empty() {
             let ear = self.ear.get_or_insert_with(|| {
@@ -70,7 +86,7 @@ impl Listening {
             });
             hub.listen(ear.id, new.iter()).await?;
         }
-        hub.write(txn, pid, notes).await
+        hub.write(txn, pid, notes, named).await
     }
 
     /// The transaction has committed, then: what it has said is to be heard before the client goes on, if the session listens.
@@ -89,8 +105,8 @@ impl Listening {
             false => (std::mem::take(&mut self.channels), planned),
         };
         if let Some(ear) = &self.ear {
-            let gone = go.difference(&stay);
-            ear.hub.log(|log| gone.for_each(|channel| log.unlisten(ear.id, channel)));
+            let gone = go.difference(&stay).map(|channel| in_cluster(self.database, channel));
+            ear.hub.log(|log| gone.for_each(|channel| log.unlisten(ear.id, &channel)));
         }
         self.channels = stay;
         if self.channels.is_empty() {
@@ -125,7 +141,9 @@ impl Listening {
     /// The next that the client is to be told.
     pub(crate) fn next(&self) -> Option<Notification> {
         let ear = self.ear.as_ref()?;
-        ear.hub.log(|log| log.next(ear.id))
+        let mut next = ear.hub.log(|log| log.next(ear.id))?;
+        next.channel.truncate(next.channel.find('\0').unwrap_or(usize::MAX));
+        Some(next)
     }
 
     /// Told when there may be more; none if the session does not listen.

@@ -152,6 +152,8 @@ impl Session {
         let statement_time = engine.now();
         let interrupt = Interrupt::new(Surroundings(engine.env.clone()));
         Ok(Session {
+            advisory: SessionAdvisory::new(engine.database),
+            listening: Listening::new(engine.database),
             engine,
             interrupt,
             connected: Connected::first(user),
@@ -160,8 +162,6 @@ impl Session {
             seat: None,
             settings,
             sequences: SessionSequences::default(),
-            advisory: SessionAdvisory::default(),
-            listening: Listening::default(),
             temporary: None,
             state: State::Idle,
             gates: Gates::default(),
@@ -193,7 +193,11 @@ impl Session {
     /// The session with the number that its client knows its connection by.
     pub fn with_number(mut self, number: u32) -> Session {
         self.number = i32::try_from(number).unwrap_or(0);
-        let seat = self.engine.activities.enter(self.number, self.engine.now());
+        let seat = self.engine.activities.enter(
+            self.number,
+            (self.engine.database, self.database.as_str().into()),
+            self.engine.now(),
+        );
         seat.set_role(self.connected.role());
         self.seat = Some(seat);
         self
@@ -255,7 +259,8 @@ impl Session {
 
     /// Why the connection has to end, if it has.
     pub fn must_end(&self) -> Option<SqlError> {
-        self.advisory.lost().or_else(|| self.listening.lost())
+        let evicted = || self.engine.presence.as_ref()?.lost();
+        self.advisory.lost().or_else(evicted).or_else(|| self.listening.lost())
     }
 
     /// The session's time zone and the time, as values are written and read.
@@ -510,7 +515,8 @@ impl Session {
             return Ok(());
         }
         let oid = self.work()?.open.catalog.allocate(1).await?;
-        let schema = TemporarySchema::create(&self.engine.leases, oid).await?;
+        let schema =
+            TemporarySchema::create(&self.engine.leases, self.engine.database, oid).await?;
         self.settings.set_temporary(Some(schema.name().clone()));
         self.temporary = Some(schema);
         Ok(())
@@ -552,7 +558,7 @@ impl Session {
     pub fn close(&mut self) {
         self.end_transaction(false);
         self.advisory.close();
-        self.listening = Listening::default();
+        self.listening = Listening::new(self.engine.database);
         self.temporary = None;
         self.seat = None;
         self.portals.clear();

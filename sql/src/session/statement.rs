@@ -217,7 +217,8 @@ impl Session {
     /// beside the transaction, which is bound to no time by it.
     pub(super) async fn find_schema_of_user(&mut self) -> SqlResult<()> {
         if self.settings.lacks_schema_of_user() {
-            let exists = schema_exists(&self.engine.db, self.settings.user()).await?;
+            let exists =
+                schema_exists(&self.engine.db, self.engine.database, self.settings.user()).await?;
             self.settings.set_schema_of_user(Some(exists));
         }
         Ok(())

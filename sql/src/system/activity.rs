@@ -3,7 +3,7 @@
 use sql_catalog::function::EvalContext;
 use sql_values::types::Datum;
 
-use super::{Builder, SystemTables, oids, text};
+use super::{Builder, SystemTables, text};
 use crate::activity::Doing;
 
 impl SystemTables<'_> {
@@ -12,8 +12,8 @@ impl SystemTables<'_> {
         let time = |micros: Option<i64>| micros.map_or(Datum::Null, Datum::TimestampTz);
         for (number, of_it) in self.activities.all() {
             let known = [
-                ("datid", Datum::Oid(oids::DATABASE)),
-                ("datname", text(ctx.catalog.database())),
+                ("datid", Datum::Oid(of_it.database.0.0)),
+                ("datname", text(of_it.database.1)),
                 ("pid", Datum::Int4(number)),
                 ("usesysid", Datum::Oid(of_it.role)),
                 ("usename", text(rows.known.name(of_it.role))),

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{
     AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function, Volatility,
@@ -139,19 +140,7 @@ impl SystemTables<'_> {
             "pg_opclass" => operator_classes::classes(rows),
             "pg_opfamily" => operator_classes::families(rows),
             "pg_cast" => self.casts(rows),
-            "pg_database" => rows.add(&[
-                ("oid", Datum::Oid(oids::DATABASE)),
-                ("datname", text(ctx.catalog.database())),
-                ("datdba", Datum::Oid(rows.known.database().owner)),
-                ("datacl", rows.known.grants(rows.known.database())),
-                ("encoding", Datum::Int4(6)),
-                ("datlocprovider", letter('c')),
-                ("datallowconn", Datum::Bool(true)),
-                ("datconnlimit", Datum::Int4(-1)),
-                ("dattablespace", Datum::Oid(oids::TABLESPACE)),
-                ("datcollate", text("C")),
-                ("datctype", text("C")),
-            ]),
+            "pg_database" => ctx.catalog.databases().iter().for_each(|one| database(rows, one)),
             "pg_settings" => {
                 for setting in self.settings.described() {
                     let bound = |bound: Option<i64>| {
@@ -454,17 +443,35 @@ fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction) {
     ]);
 }
 
+fn database(rows: &mut Builder<'_>, database: &Database) {
+    let rights = rows.known.database(database);
+    rows.add(&[
+        ("oid", Datum::Oid(database.id.0)),
+        ("datname", text(database.name.as_str())),
+        ("datdba", Datum::Oid(rights.owner)),
+        ("datacl", rows.known.grants(&rights)),
+        ("encoding", Datum::Int4(6)),
+        ("datlocprovider", letter('c')),
+        ("datistemplate", Datum::Bool(database.is_template)),
+        ("datallowconn", Datum::Bool(database.allows_connections)),
+        ("datconnlimit", Datum::Int4(-1)),
+        ("dattablespace", Datum::Oid(oids::TABLESPACE)),
+        ("datcollate", text("C")),
+        ("datctype", text("C")),
+    ]);
+}
+
 /// A lock as PostgreSQL shows it: a number in two halves, two smaller ones as they are.
 fn advisory_lock(rows: &mut Builder<'_>, lock: &ShownLock) {
-    let (class, object, kind) = match keys::advisory_of(&lock.key) {
-        Some(AdvisoryKey::One(number)) => ((number >> 32) as u32, number as u32, 1),
-        Some(AdvisoryKey::Two(one, other)) => (one as u32, other as u32, 2),
-        None => return,
+    let Some((database, key)) = keys::advisory_of(&lock.key) else { return };
+    let (class, object, kind) = match key {
+        AdvisoryKey::One(number) => ((number >> 32) as u32, number as u32, 1),
+        AdvisoryKey::Two(one, other) => (one as u32, other as u32, 2),
     };
     let is_shared = lock.strength() == LockStrength::Share;
     rows.add(&[
         ("locktype", text("advisory")),
-        ("database", Datum::Oid(oids::DATABASE)),
+        ("database", Datum::Oid(database.0)),
         ("classid", Datum::Oid(class)),
         ("objid", Datum::Oid(object)),
         ("objsubid", Datum::Int2(kind)),

@@ -1,6 +1,7 @@
 //! System tables about roles and privileges.
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Rights, Securable, Shown};
 use sql_catalog::descriptor::roles::{
     Authority, DATABASE_OWNER, Role, RoleOptions, Roles, name_of_role, role_of_name,
@@ -48,9 +49,9 @@ impl Known {
         self.roles.schema(name)
     }
 
-    /// Those of the database.
-    pub(super) fn database(&self) -> &Rights {
-        &self.roles.database
+    /// Those of a database.
+    pub(super) fn database(&self, database: &Database) -> Rights {
+        self.roles.of(database)
     }
 }
 

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
 use sql_exec::{AdvisoryLocks, OrSql};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -44,11 +45,12 @@ struct Counts {
 }
 
 /// A session's advisory locks.
-#[derive(Default)]
 pub(crate) struct SessionAdvisory(Mutex<State>);
 
 #[derive(Default)]
 struct State {
+    /// Each has locks of its own.
+    database: DatabaseId,
     /// None: the session has no lock.
     cluster: Option<Arc<SessionLocks>>,
     /// What the session has of the cluster, with the lock's number there.
@@ -82,13 +84,18 @@ impl State {
             return ended.into_iter().collect();
         }
         let unlock = |((key, _), (number, _)): (Name, (u32, Counts))| {
-            cluster.unlock(number, &keys::advisory(key))
+            cluster.unlock(number, &keys::advisory(self.database, key))
         };
         free.into_iter().map(unlock).collect()
     }
 }
 
 impl SessionAdvisory {
+    /// None yet, of a session in a database.
+    pub(crate) fn new(database: DatabaseId) -> Self {
+        SessionAdvisory(Mutex::new(State { database, ..State::default() }))
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         // Nothing panics while it is held.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -227,7 +234,7 @@ impl StatementAdvisory<'_> {
                 policy: if wait { WaitPolicy::Block } else { WaitPolicy::Error },
             };
             let cluster = self.cluster();
-            let place = keys::advisory(key);
+            let place = keys::advisory(self.session.state().database, key);
             let locked = cluster.lock(&place, lock, self.lock_timeout, Some(txn.meta())).await;
             let number = match locked {
                 Ok(number) => number,

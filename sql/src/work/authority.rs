@@ -81,8 +81,13 @@ impl Connected {
     }
 }
 
-/// The role of a name that somebody gives who connects; 28000 if there is none that may, 42501 if it may not here.
-pub async fn login(engine: &SqlEngine, name: &str, database: &str) -> SqlResult<Login> {
+/// The role of a name that somebody gives who connects, and the engine of the database that is asked for. 28000 if there is no such
+/// role that may, then what [`SqlEngine::of_database`] says, then 42501 if it may not there.
+pub async fn login(
+    engine: &Arc<SqlEngine>,
+    name: &str,
+    database: &str,
+) -> SqlResult<(Login, Arc<SqlEngine>)> {
     let refused = |text| Err(SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, text));
     let roles = roles_now(&engine.db).await?.unwrap_or_default();
     let Some(role) = roles.named(name) else {
@@ -91,12 +96,17 @@ pub async fn login(engine: &SqlEngine, name: &str, database: &str) -> SqlResult<
     if !role.options.login {
         return refused(format!("role \"{name}\" is not permitted to log in"));
     }
-    let authority = roles.authority(role.oid);
+    let (role, engine) = (role.oid, engine.of_database(database).await?);
+    let roles = match &engine.presence {
+        Some(presence) => roles.seen_from(&presence.database),
+        None => roles,
+    };
+    let authority = roles.authority(role);
     if !authority.privileges(&roles.database, Securable::Database).has(Privileges::CONNECT) {
         let text = format!("permission denied for database \"{database}\"");
         return Err(denied(text).detail("User does not have CONNECT privilege."));
     }
-    Ok(Login { role: role.oid, is_superuser: authority.is_superuser })
+    Ok((Login { role, is_superuser: authority.is_superuser }, engine))
 }
 
 impl Who<'_> {

@@ -5,16 +5,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::{DatabaseId, FIRST_NAME};
+use sql_exec::OrSql;
 use sql_plan::Plan;
 use sql_planner::bind::Arguments;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::World;
 use sql_values::memory::Memory;
 use sql_values::types::{DateOrder, SqlType};
 use txn::Env;
-use txn::db::Db;
+use txn::db::{Db, TxnOptions};
 
 use crate::activity::Activities;
+use crate::catalog::databases;
 use crate::catalog::lease::Leases;
+use crate::catalog::presence::{Presence, Presences};
 use crate::notify::Hub;
 
 /// Plans that a node keeps.
@@ -28,15 +33,20 @@ const PART_BYTES: usize = 160;
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 const EPOCH_MS: i64 = 946_684_800_000;
 
-/// A node's SQL: its gateway to the data, its schema leases, its notifications, its plans, and what its sessions are doing.
+/// A node's SQL: its gateway to the data, its schema leases, its notifications, its plans, and what its sessions are doing. It is
+/// seen from one database: the first, unless it was made for another ([`SqlEngine::of_database`]).
+#[derive(Clone)]
 pub struct SqlEngine {
+    pub(crate) database: DatabaseId,
+    pub(crate) presence: Option<Arc<Presence>>,
+    presences: Arc<Presences>,
     pub(crate) db: Db,
     pub(crate) env: Env,
     pub(crate) leases: Arc<Leases>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) memory: Memory,
     pub(crate) activities: Arc<Activities>,
-    plans: Mutex<Plans>,
+    plans: Arc<Mutex<Plans>>,
 }
 
 /// A node's environment, as statements that are stopped and give way see it.
@@ -63,6 +73,7 @@ impl World for Surroundings {
 /// What a plan depends on besides the tables that it names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PlanKey {
+    pub(crate) database: DatabaseId,
     pub(crate) text: String,
     pub(crate) search_path: Arc<[String]>,
     /// What has come and gone in the session's temporary schema.
@@ -155,8 +166,41 @@ impl SqlEngine {
     pub fn new(db: Db, env: Env, memory: Memory) -> Arc<Self> {
         let leases = Leases::new(db.clone(), env.clone());
         let hub = Hub::new(db.clone(), env.clone());
-        let (activities, plans) = (Arc::default(), Mutex::default());
-        Arc::new(SqlEngine { db, env, leases, hub, memory, activities, plans })
+        let (activities, plans) = (Arc::default(), Arc::default());
+        let presences = Presences::new(leases.clone(), Arc::clone(&activities));
+        let (database, presence) = (DatabaseId::FIRST, None);
+        Arc::new(SqlEngine {
+            database,
+            presence,
+            presences,
+            db,
+            env,
+            leases,
+            hub,
+            memory,
+            activities,
+            plans,
+        })
+    }
+
+    /// The same for a session in the database of a name, which is not dropped as long as this is held, but by force. 3D000 if there is
+    /// none, 55000 if it takes no connections. For the first one nothing is read.
+    pub async fn of_database(self: &Arc<Self>, name: &str) -> SqlResult<Arc<Self>> {
+        let (mut database, mut presence) = (DatabaseId::FIRST, None);
+        if name != FIRST_NAME {
+            let found =
+                databases::find(&mut self.db.begin(TxnOptions::default()), name).await.or_sql()?;
+            let found = found.ok_or_else(|| databases::unknown(name))?;
+            if !found.allows_connections {
+                let text = format!("database \"{name}\" is not currently accepting connections");
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+            }
+            (database, presence) = (found.id, Some(self.presences.enter(found).await?));
+        }
+        Ok(match database == self.database {
+            true => self.clone(),
+            false => Arc::new(SqlEngine { database, presence, ..SqlEngine::clone(self) }),
+        })
     }
 
     /// Microseconds since 2000-01-01 UTC.
@@ -203,6 +247,7 @@ mod tests {
     fn key(number: usize) -> PlanKey {
         let (search_path, parameters) = (Arc::new([]), Vec::new());
         PlanKey {
+            database: DatabaseId::FIRST,
             text: number.to_string(),
             search_path,
             shadows: 0,

@@ -230,6 +230,7 @@ impl Work<'_> {
     ) -> SqlResult<(Arc<Plan>, bool)> {
         let present = self.settings.present();
         let key = PlanKey {
+            database: self.engine.database,
             text: text.to_owned(),
             search_path: present.search_path.clone(),
             shadows: present.shadows,
@@ -241,6 +242,7 @@ impl Work<'_> {
         let reads_catalog = reads_catalog(text);
         if reads_catalog {
             self.open.catalog.load_whole(&mut self.open.txn).await?;
+            self.open.catalog.load_databases_for(&mut self.open.txn, text).await?;
         } else if text.to_ascii_lowercase().contains("current_schema") {
             self.open.catalog.load_schemas(&mut self.open.txn).await?;
         }
@@ -268,7 +270,10 @@ impl Work<'_> {
         for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_ID) {
             let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
             let view = table.as_ref().and_then(|table| table.view.as_ref());
-            shows |= view.is_some_and(|view| reads_catalog(&view.query));
+            if let Some(view) = view.filter(|view| reads_catalog(&view.query)) {
+                self.open.catalog.load_databases_for(&mut self.open.txn, &view.query).await?;
+                shows = true;
+            }
             let mut columns = table.iter().flat_map(|table| &table.columns);
             shows |= columns.any(|column| column.ty.holds_names());
         }

@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::{Block, SequenceState};
@@ -132,6 +133,7 @@ type Step<T> = for<'t> fn(&'t mut Txn, Request) -> BoxFuture<'t, Result<SqlResul
 /// What a step is asked for.
 #[derive(Clone, Copy)]
 struct Request {
+    database: DatabaseId,
     id: TableId,
     /// So many values, or those that CACHE says.
     size: u64,
@@ -161,7 +163,7 @@ type Taking = (Block, SequenceState, Option<u64>);
 fn take(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<Taking>, TxnError>> {
     Box::pin(async move {
         txn.set_lock_timeout(request.lock_timeout);
-        let stored = sequence::lock(txn, request.id).await?;
+        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
         let taken =
             stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
                 let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
@@ -172,7 +174,7 @@ fn take(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<Takin
                 Ok((block, state, cached))
             });
         if let Ok((_, state, _)) = &taken {
-            sequence::put(txn, request.id, *state)?;
+            sequence::put(txn, request.database.place(request.id), *state)?;
         }
         Ok(taken)
     })
@@ -182,7 +184,7 @@ fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, T
     Box::pin(async move {
         let is_blind = txn.mutation(Mutant::SequenceSetBack);
         txn.set_lock_timeout(request.lock_timeout);
-        let stored = sequence::lock(txn, request.id).await?;
+        let stored = sequence::lock(txn, request.database.place(request.id)).await?;
         let state =
             stored.and_then(|stored| found(stored, request.id)).and_then(|(table, state)| {
                 let Some(sequence) = table.sequence() else { return Err(not_a_sequence(&table)) };
@@ -194,7 +196,7 @@ fn set(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<()>, T
         match state {
             Ok(state) => {
                 if let Some(state) = state {
-                    sequence::put(txn, request.id, state)?;
+                    sequence::put(txn, request.database.place(request.id), state)?;
                 }
                 Ok(Ok(()))
             }
@@ -230,7 +232,15 @@ impl<'a> StatementSequences<'a> {
 
     fn request(&self, id: TableId) -> Request {
         let lock_timeout = self.lock_timeout;
-        Request { id, size: 1, value: 0, is_called: true, stamp: None, lock_timeout }
+        Request {
+            database: self.catalog.database(),
+            id,
+            size: 1,
+            value: 0,
+            is_called: true,
+            stamp: None,
+            lock_timeout,
+        }
     }
 
     fn check_may_write(&self, id: TableId, what: &str) -> SqlResult<()> {
@@ -321,10 +331,11 @@ impl<'a> StatementSequences<'a> {
         txn: &mut Txn,
         id: TableId,
     ) -> SqlResult<(TableDescriptor, SequenceState)> {
+        let place = self.catalog.database().place(id);
         let stored = if self.catalog.is_changed(id) {
-            sequence::read(txn, id).await
+            sequence::read(txn, place).await
         } else {
-            sequence::read(&mut self.db.begin(TxnOptions::default()), id).await
+            sequence::read(&mut self.db.begin(TxnOptions::default()), place).await
         };
         found(stored.or_sql()??, id)
     }
@@ -488,9 +499,10 @@ pub(crate) async fn all_states(
     txn: &mut Txn,
 ) -> SqlResult<BTreeMap<TableId, SequenceState>> {
     let mut other = db.begin(TxnOptions::default());
-    let mut states: BTreeMap<_, _> = sequence::read_all(&mut other).await?.into_iter().collect();
+    let mut states: BTreeMap<_, _> =
+        sequence::read_all(&mut other, catalog.database()).await?.into_iter().collect();
     for id in catalog.changed() {
-        match sequence::read(txn, id).await.or_sql()?? {
+        match sequence::read(txn, catalog.database().place(id)).await.or_sql()?? {
             Some(Stored { state: Some(state), .. }) => drop(states.insert(id, state)),
             _ => drop(states.remove(&id)),
         }

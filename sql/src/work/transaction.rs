@@ -153,7 +153,7 @@ impl Open {
         let txn = engine.db.begin(options);
         Box::new(Open {
             txn,
-            catalog: TxnCatalog::new(engine.leases.clone()),
+            catalog: TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone()),
             explicit,
             read_only,
             isolation,
@@ -212,7 +212,9 @@ impl Open {
                 table.kind == TableKind::Routines || !table.triggers.is_empty()
             })
         };
-        let concerns = |id: TableId| unwritten.concerns(id, plan.writes) || calls(id);
+        let database = self.catalog.database();
+        let concerns =
+            |id: TableId| unwritten.concerns(database.place(id), plan.writes) || calls(id);
         if plan.tables.iter().any(|(id, _)| concerns(*id)) {
             unwritten.give(&mut self.txn)?;
         }

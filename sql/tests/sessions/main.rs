@@ -26,9 +26,12 @@ use txn::testing::LocalCluster;
 
 use told::Told;
 
+fn db(cluster: &Arc<LocalCluster>) -> Db {
+    Db::new(cluster.env.clone(), cluster.clone(), Config::default())
+}
+
 fn engine(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
-    let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
-    SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES))
+    SqlEngine::new(db(cluster), cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES))
 }
 
 fn session(engine: &Arc<SqlEngine>) -> Session {

@@ -3,13 +3,14 @@
 //! `a: "SQL"` runs a text in A's session and shows what comes back, rows as their values between commas. With the tag `[bg]`
 //! it goes on by itself, until `wait a`. A name with `@2` is of a client of another node. The time is tokio's, paused: it
 //! passes only where everybody waits. Notifications are shown behind whatever a session is asked, if only `""`.
+//! `connect a DATABASE [ROLE]` begins a session elsewhere than in the first database, or as another than the first role.
 
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use sql::session::{Notification, Session, SqlEngine};
+use sql::session::{Notification, Session, SqlEngine, login};
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -70,6 +71,29 @@ impl World {
         });
     }
 
+    fn connect(&mut self, name: &str, database: &str, role: Option<&str>) -> String {
+        let engine = &self.engines[usize::from(name.ends_with("@2"))];
+        let opened = self.runtime.block_on(async {
+            let Some(role) = role else {
+                return Session::new(
+                    engine.of_database(database).await?,
+                    "postgres",
+                    database,
+                    &[],
+                );
+            };
+            let (login, engine) = login(engine, role, database).await?;
+            Ok(Session::new(engine, role, database, &[])?.of_role(login))
+        });
+        match opened {
+            Ok(session) => {
+                drop(self.sessions.insert(name.to_owned(), Arc::new(Mutex::new(session))))
+            }
+            Err(error) => return format!("FATAL {}: {}", error.state.0, error.message),
+        }
+        String::new()
+    }
+
     fn of_session(&mut self, name: &str, text: &str, goes_on: bool) -> Answer {
         let engine = &self.engines[usize::from(name.ends_with("@2"))];
         let opened = || Arc::new(Mutex::new(session(engine)));
@@ -109,6 +133,21 @@ impl goldenscript::Runner for World {
             "wait" => {
                 let run = self.running.remove(first).ok_or("nothing runs")?;
                 return Ok(self.runtime.block_on(run)?);
+            }
+            "connect" => {
+                let database = args.next_pos().ok_or("no database")?;
+                return Ok(self.connect(first, database, args.next_pos()));
+            }
+            // How many keys there are of the databases but the first: of their catalogs, and of their tables.
+            "keys" => {
+                let mut txn = super::db(&self.cluster).begin(txn::db::TxnOptions::default());
+                let mut count = |prefix: &[u8]| {
+                    let span = sql::row::prefix_span(prefix);
+                    self.runtime
+                        .block_on(txn.scan(span.start, span.end, 100_000))
+                        .map(|rows| rows.len())
+                };
+                return Ok(format!("{} {}", count(b"\x02e")?, count(b"\x04")?));
             }
             "sleep" => {
                 let pause = Duration::from_millis(first.parse()?);

@@ -199,6 +199,8 @@ states! {
     DUPLICATE_ALIAS = "42712";
     /// A schema twice.
     DUPLICATE_SCHEMA = "42P06";
+    /// A database of this name exists.
+    DUPLICATE_DATABASE = "42P04";
     /// A privilege that there is not on such a thing.
     INVALID_GRANT_OPERATION = "0LP01";
     /// Somebody who cannot be a role here.

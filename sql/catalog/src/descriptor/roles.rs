@@ -1,13 +1,15 @@
 //! Who there is, and what each of them may.
 //!
-//! - A1. Roles, who is a member of which, and the privileges on schemas and the database are one descriptor ([`ROLES`]): sessions
+//! - A1. Roles, who is a member of which, and the privileges on schemas and databases are one descriptor ([`ROLES`]): sessions
 //!   hold it by lease, so whoever has lost something has it no longer when the change has been committed.
 //! - A2. A role has what those have whose member it is, if it inherits; it may become them in any case (SET ROLE). A superuser has
 //!   everything.
 //! - A3. The role that a cluster begins with is in no list. Whoever connects by a name that no role has is that one.
+//! - A4. A session sees the descriptor from its own database ([`Roles::seen_from`]): what is said of the others lies aside.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::database::{Database, DatabaseId};
 use super::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Privileges, Rights, Securable};
 use super::{ColumnId, TableDescriptor, TableId, TableKind};
 
@@ -92,9 +94,61 @@ pub struct Roles {
     pub database: Rights,
     /// What new objects have.
     pub defaults: Vec<DefaultRights>,
+    /// The database that the three above are about (A4).
+    pub here: DatabaseId,
+    /// The same of other databases, as far as anything was said.
+    pub elsewhere: BTreeMap<DatabaseId, DatabaseRights>,
+}
+
+/// What is said of one database: as the fields of [`Roles`] with the same names.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DatabaseRights {
+    /// Its schemas.
+    pub schemas: Vec<(String, Rights)>,
+    /// It.
+    pub database: Rights,
+    /// Its new objects.
+    pub defaults: Vec<DefaultRights>,
 }
 
 impl Roles {
+    /// The same, from another database (A4).
+    pub fn seen_from(&self, database: &Database) -> Roles {
+        let mut roles = self.clone();
+        if database.id == self.here {
+            return roles;
+        }
+        let there = roles.elsewhere.remove(&database.id);
+        let DatabaseRights { schemas, database: own, defaults } = there.unwrap_or_else(|| {
+            DatabaseRights { database: self.of(database), ..Default::default() }
+        });
+        let left = DatabaseRights {
+            schemas: std::mem::replace(&mut roles.schemas, schemas),
+            database: std::mem::replace(&mut roles.database, own),
+            defaults: std::mem::replace(&mut roles.defaults, defaults),
+        };
+        roles.elsewhere.insert(std::mem::replace(&mut roles.here, database.id), left);
+        roles
+    }
+
+    /// Whose a database is, and what others may with it.
+    pub fn of(&self, database: &Database) -> Rights {
+        match self.elsewhere.get(&database.id) {
+            _ if database.id == self.here => self.database.clone(),
+            Some(there) => there.database.clone(),
+            None => Rights { owner: database.first_owner, grants: None },
+        }
+    }
+
+    /// Something else is said of a database.
+    pub fn set_of(&mut self, database: &Database, rights: Rights) {
+        if database.id == self.here {
+            self.database = rights;
+        } else if rights != self.of(database) {
+            self.elsewhere.entry(database.id).or_default().database = rights;
+        }
+    }
+
     /// The descriptor of a cluster that gets its first.
     pub fn first() -> TableDescriptor {
         let table = TableDescriptor::new(ROLES, "pg_catalog", "pg_authid", TableKind::Stored);

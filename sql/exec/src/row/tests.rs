@@ -212,11 +212,11 @@ fn entries_lead_to_their_rows() {
     let table = table();
     for row in [row(7, Some("a\0b"), "1.50"), row(-7, None, "-0.001"), row(0, Some(""), "NaN")] {
         let primary = primary_key(&table, &row).unwrap();
-        assert!(table_span(table.id).contains(&primary));
-        assert!(index_span(table.id, PRIMARY_INDEX).contains(&primary));
+        assert!(table_span(table.place()).contains(&primary));
+        assert!(index_span(table.place(), PRIMARY_INDEX).contains(&primary));
         for index in &table.indexes[1..] {
             let (key, value) = index_entry(&table, index, &row).unwrap();
-            assert!(index_span(table.id, index.id).contains(&key));
+            assert!(index_span(table.place(), index.id).contains(&key));
             assert_eq!(primary_key_of_entry(&table, index, &key, &value).unwrap(), primary);
             let decoded = decode_key(&table, index, &key).unwrap();
             assert_eq!(decoded.len(), index.key.len());
@@ -340,7 +340,7 @@ fn the_formats_bytes_do_not_change() {
         hex(&encode_row(&table, &row).unwrap()),
         "01010502020901610408000000000002020001".to_owned() + "1388"
     );
-    assert_eq!(table_prefix(TableId(7)), [SYSTEM_PREFIX, 0x17]);
+    assert_eq!(table_prefix(DatabaseId::FIRST.place(TableId(7))), [SYSTEM_PREFIX, 0x17]);
 }
 
 #[test]

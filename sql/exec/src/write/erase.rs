@@ -60,7 +60,7 @@ impl Run<'_> {
         }
         let Some(primary) = table.primary() else { return Ok(None) };
         let others = table.maintained().filter(|index| index.id != PRIMARY_INDEX);
-        let others = others.map(|index| row::index_span(table.id, index.id));
+        let others = others.map(|index| row::index_span(table.place(), index.id));
         let others: Vec<_> = others.map(|span| (span.start, span.end)).collect();
         if !others.is_empty() && !spans.is_empty() {
             return Ok(None);

@@ -8,6 +8,7 @@ mod column;
 mod comment;
 mod create_index;
 mod create_table;
+mod database;
 mod do_block;
 mod domain;
 mod drop;
@@ -43,6 +44,9 @@ pub use column::{
 pub use comment::{Comment, Commented};
 pub use create_index::{CreateIndex, IndexPart};
 pub use create_table::CreateTable;
+pub use database::{
+    AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase,
+};
 pub use do_block::DoBlock;
 pub use domain::{AlterDomain, AlterDomainAction, CreateDomain, DropDomain, VALUE};
 pub use drop::{Drop, DropIndex, DropTable, Truncate};
@@ -111,6 +115,9 @@ macro_rules! changes {
             DropOperator: "drop";
             DropExtension: "drop";
             DropView: "drop";
+            CreateDatabase: "create";
+            AlterDatabase: "alter";
+            DropDatabase: "drop";
             CreateRole: "create";
             AlterRole: "alter";
             DropRole: "drop";

@@ -1,8 +1,11 @@
 //! How owners, privileges and roles are stored.
 
 use prost::Message;
+use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights, Securable, TableRights};
-use sql_catalog::descriptor::roles::{DefaultRights, Membership, Role, RoleOptions, Roles};
+use sql_catalog::descriptor::roles::{
+    DatabaseRights, DefaultRights, Membership, Role, RoleOptions, Roles,
+};
 use sql_values::error::SqlResult;
 
 use super::{number_of, numbered};
@@ -123,6 +126,28 @@ pub(super) struct People {
     database: Option<Owned>,
     #[prost(message, repeated, tag = "5")]
     defaults: Vec<Default>,
+    /// Since version 12: of the databases but the first, which the three above are about.
+    #[prost(message, repeated, tag = "6")]
+    elsewhere: Vec<Elsewhere>,
+}
+
+/// What is said of a database.
+#[derive(Clone, PartialEq, Message)]
+struct Elsewhere {
+    #[prost(uint32, tag = "1")]
+    id: u32,
+    #[prost(message, repeated, tag = "3")]
+    schemas: Vec<OwnedSchema>,
+    #[prost(message, optional, tag = "4")]
+    database: Option<Owned>,
+    #[prost(message, repeated, tag = "5")]
+    defaults: Vec<Default>,
+}
+
+impl People {
+    pub(super) fn has_databases(&self) -> bool {
+        !self.elsewhere.is_empty()
+    }
 }
 
 fn encode_grants(grants: &[Grant]) -> Vec<Given> {
@@ -209,12 +234,20 @@ pub(super) fn encode_roles(roles: &Roles) -> People {
         kind: number_of(&Securable::ALL, &known.kind),
         grants: encode_grants(&known.grants),
     };
+    let elsewhere = |(id, there): (&DatabaseId, &DatabaseRights)| Elsewhere {
+        id: id.0,
+        schemas: there.schemas.iter().map(schema).collect(),
+        database: Some(encode_rights(&there.database)),
+        defaults: there.defaults.iter().map(default).collect(),
+    };
+    let roles = roles.seen_from(&Database::new(DatabaseId::FIRST, FIRST_NAME));
     People {
         roles: roles.roles.iter().map(role).collect(),
         members: roles.members.iter().map(member).collect(),
         schemas: roles.schemas.iter().map(schema).collect(),
         database: Some(encode_rights(&roles.database)),
         defaults: roles.defaults.iter().map(default).collect(),
+        elsewhere: roles.elsewhere.iter().map(elsewhere).collect(),
     }
 }
 
@@ -247,7 +280,17 @@ pub(super) fn decode_roles(people: People) -> SqlResult<Roles> {
             grants: decode_grants(known.grants),
         })
     };
+    let elsewhere = |there: Elsewhere| {
+        let rights = DatabaseRights {
+            schemas: there.schemas.into_iter().map(schema).collect(),
+            database: decode_rights(there.database),
+            defaults: there.defaults.into_iter().map(default).collect::<SqlResult<_>>()?,
+        };
+        Ok((DatabaseId(there.id), rights))
+    };
     Ok(Roles {
+        here: DatabaseId::FIRST,
+        elsewhere: people.elsewhere.into_iter().map(elsewhere).collect::<SqlResult<_>>()?,
         roles: people.roles.into_iter().map(role).collect(),
         members: people.members.into_iter().map(member).collect(),
         schemas: people.schemas.into_iter().map(schema).collect(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use sql_catalog::descriptor::database::DatabaseId;
 use txn::db::TxnOptions;
 
 use super::*;
@@ -23,7 +24,7 @@ async fn a_long_change_keeps_its_gate_closed() {
     let gate = world.close(&world.here).await;
     let (changed, refused) = futures::join!(world.change(&gate, ALIVE * 5), async {
         world.sleep(ALIVE * 2).await;
-        world.there.want(world.id());
+        world.there.want(world.table.place());
         world.sleep(Duration::from_secs(1)).await;
         assert!(!world.has_lease(&world.there));
         world.try_close(&world.there, IMPATIENT).await.err()
@@ -39,7 +40,7 @@ async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
     let world = World::new().await;
     let mut dead = world.close(&world.here).await;
     let mut txn = world.db.begin(TxnOptions::default());
-    txn.put(keys::name("public", "mark"), Bytes::from_static(b"1")).unwrap();
+    txn.put(keys::name(DatabaseId::FIRST, "public", "mark"), Bytes::from_static(b"1")).unwrap();
     die(&mut dead);
     dead.enter(&mut txn).await.unwrap();
     // Its lock on the gate is nobody's after a while.
@@ -84,7 +85,7 @@ async fn gates_of_builds_without_beats_are_kept() {
     let gate = Gate { until: until.raw(), owner: 7, renewable: false };
     txn.put(keys::gate(world.id()), codec::encode(&gate)).unwrap();
     txn.commit().await.unwrap();
-    world.there.want(world.id());
+    world.there.want(world.table.place());
     world.sleep(Duration::from_secs(1)).await;
     assert!(!world.has_lease(&world.there));
     let refused = world.try_close(&world.here, IMPATIENT).await.err();
@@ -171,7 +172,7 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     let begin = world.time();
     for attempt in 1..=3 {
         let mut txn = world.db.begin(TxnOptions::default());
-        let mut catalog = TxnCatalog::new(world.here.clone());
+        let mut catalog = TxnCatalog::new(world.here.clone(), DatabaseId::FIRST);
         catalog.know_gates(&gates);
         let found = catalog.table(&mut txn, &world.table.schema, &world.table.name);
         let clock = &world.here.env().clock;
@@ -191,7 +192,7 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     world.sleep(Duration::from_millis(50)).await;
     // Others go on at once, with what the last attempt made of it.
     let mut txn = world.db.begin(TxnOptions::default());
-    let mut catalog = TxnCatalog::new(world.there.clone());
+    let mut catalog = TxnCatalog::new(world.there.clone(), DatabaseId::FIRST);
     let table = catalog.table(&mut txn, &world.table.schema, "t3").await.unwrap().unwrap();
     assert_eq!(table.version, world.table.version + 1);
 }

@@ -10,11 +10,11 @@ use crate::catalog::testing::World;
 impl World {
     /// A temporary schema with a table in it.
     async fn temporary(&self) -> TemporarySchema {
-        let schema = TemporarySchema::create(&self.here, 20_000).await.unwrap();
+        let schema = TemporarySchema::create(&self.here, DatabaseId::FIRST, 20_000).await.unwrap();
         let mut txn = self.db.begin(TxnOptions::default());
         schema.enter(&mut txn).await.unwrap();
         let table = TableDescriptor::new(TableId(20_001), schema.name(), "x", TableKind::Stored);
-        TxnCatalog::new(self.here.clone()).create(&mut txn, table).unwrap();
+        TxnCatalog::new(self.here.clone(), DatabaseId::FIRST).create(&mut txn, table).unwrap();
         txn.commit().await.unwrap();
         schema
     }
@@ -22,8 +22,8 @@ impl World {
     /// How many relations there are in the schema, if it is there.
     async fn left(&self) -> Option<usize> {
         let mut txn = self.db.begin(TxnOptions::default());
-        let found = relations(&mut txn, "pg_temp_20000").await.unwrap().len();
-        txn.get(keys::schema("pg_temp_20000")).await.unwrap().map(|_| found)
+        let found = relations(&mut txn, DatabaseId::FIRST, "pg_temp_20000").await.unwrap().len();
+        txn.get(keys::schema(DatabaseId::FIRST, "pg_temp_20000")).await.unwrap().map(|_| found)
     }
 }
 
@@ -48,7 +48,8 @@ async fn the_schema_of_a_dead_node_is_removed_by_others() {
     schema.life = Arc::default();
     let mut late = world.db.begin(TxnOptions::default());
     schema.enter(&mut late).await.unwrap();
-    late.put(keys::name("pg_temp_20000", "late"), Bytes::from_static(b"\x01")).unwrap();
+    late.put(keys::name(DatabaseId::FIRST, "pg_temp_20000", "late"), Bytes::from_static(b"\x01"))
+        .unwrap();
     mem::forget(schema);
     sweep(&world.there).await.unwrap();
     world.sleep(ALIVE / 2).await;

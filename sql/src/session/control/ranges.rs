@@ -11,6 +11,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::{Run, Tag, number, output};
+use crate::catalog::store::descriptors_of;
 use crate::session::Session;
 
 const COLUMNS: [(&str, SqlType); 6] = [
@@ -30,15 +31,16 @@ impl Run for ShowRanges {
         let database = RangesOf::Database(work.database.to_owned());
         let zone = work.zone(self.of.as_ref().unwrap_or(&database)).await?;
         let ranges = work.engine.db.ranges(zone.span.clone()).await.map_err(sql_exec::from_txn)?;
-        let mut tables = Tables::default();
-        match &zone.table {
-            Some(table) => tables.add(table),
-            None => {
-                let open = &mut *work.open;
-                open.catalog.load_whole(&mut open.txn).await?;
-                open.catalog.known().for_each(|table| tables.add(table));
+        let mut all = Vec::new();
+        if zone.table.is_none() {
+            for database in work.all_databases().await? {
+                if zone.span.contains(&bytes::Bytes::from(row::database_prefix(database.id))) {
+                    all.extend(descriptors_of(&mut work.open.txn, database.id).await?);
+                }
             }
         }
+        let mut tables = Tables::default();
+        all.iter().chain(zone.table.as_deref()).for_each(|table| tables.add(table));
         sink.columns(&output(&COLUMNS))?;
         for range in ranges {
             // Of a boundary in another table nothing is said.
@@ -70,7 +72,7 @@ struct Tables<'t>(BTreeMap<Vec<u8>, &'t TableDescriptor>);
 
 impl<'t> Tables<'t> {
     fn add(&mut self, table: &'t TableDescriptor) {
-        self.0.insert(row::table_prefix(table.id), table);
+        self.0.insert(row::table_prefix(table.place()), table);
     }
 
     /// A boundary as the table, the index and the key columns that it has: `t`, `t_pkey (10, x)`, `t (end)`. It need not be the
@@ -82,7 +84,7 @@ impl<'t> Tables<'t> {
                 Some([]) => Some(table.name.clone()),
                 Some(_) => within(table, key),
                 None => {
-                    let is_end = row::table_span(table.id).end == key;
+                    let is_end = row::table_span(table.place()).end == key;
                     is_end.then(|| format!("{} (end)", table.name))
                 }
             }
@@ -95,10 +97,10 @@ impl<'t> Tables<'t> {
 /// A boundary in the midst of a table.
 fn within(table: &TableDescriptor, key: &[u8]) -> Option<String> {
     let of_index = table.maintained().find_map(|index| {
-        Some((index, key.strip_prefix(&row::index_prefix(table.id, index.id)[..])?))
+        Some((index, key.strip_prefix(&row::index_prefix(table.place(), index.id)[..])?))
     });
     let Some((index, mut rest)) = of_index else {
-        let ends = |index: &&IndexDescriptor| row::index_span(table.id, index.id).end == key;
+        let ends = |index: &&IndexDescriptor| row::index_span(table.place(), index.id).end == key;
         return Some(format!("{} (end)", table.maintained().find(ends)?.name));
     };
     let mut values = Vec::new();

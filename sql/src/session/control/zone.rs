@@ -70,16 +70,18 @@ impl Work<'_> {
     /// What can have a rule, by its first key.
     async fn zone_names(&mut self) -> SqlResult<BTreeMap<Bytes, String>> {
         let mut names = BTreeMap::new();
-        for of in [RangesOf::All, RangesOf::Database(self.database.to_owned())] {
-            let zone = self.zone(&of).await?;
-            names.insert(zone.span.start, zone.name);
+        let all = self.zone(&RangesOf::All).await?;
+        names.insert(all.span.start, all.name);
+        for database in self.all_databases().await? {
+            let name = format!("DATABASE {}", quote(&database.name));
+            names.insert(row::database_prefix(database.id).into(), name);
         }
         self.open.catalog.load_whole(&mut self.open.txn).await?;
         for table in self.open.catalog.known() {
-            names.insert(row::table_span(table.id).start, format!("TABLE {}", quoted(table)));
+            names.insert(row::table_span(table.place()).start, format!("TABLE {}", quoted(table)));
             for index in table.maintained() {
                 let name = format!("INDEX {}.{}", quote(&table.schema), quote(&index.name));
-                names.insert(row::index_span(table.id, index.id).start, name);
+                names.insert(row::index_span(table.place(), index.id).start, name);
             }
         }
         Ok(names)

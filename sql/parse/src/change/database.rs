@@ -1,0 +1,132 @@
+//! CREATE DATABASE, DROP DATABASE, ALTER DATABASE.
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::Token;
+
+use super::role::RoleSpec;
+use crate::cursor::Cursor;
+
+/// Something that is said of a database.
+#[derive(Clone, Debug)]
+pub struct DatabaseOption {
+    /// What, in lower case: `encoding`, `connection_limit`.
+    pub name: String,
+    /// Its value, whether that is written as a word, a string or a number; none is DEFAULT.
+    pub value: Option<String>,
+    /// Where it stands.
+    pub position: Option<u32>,
+}
+
+/// `[WITH] name [=] value …`, to the statement's end.
+fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<DatabaseOption>> {
+    cursor.eat("with");
+    let mut all: Vec<DatabaseOption> = Vec::new();
+    while !cursor.at_end() {
+        let position = cursor.position();
+        let name = match cursor.eat("connection limit") {
+            true => "connection_limit".to_owned(),
+            false => cursor.ident()?,
+        };
+        cursor.eat_token(&Token::Eq);
+        let word = ["true", "false", "on"].into_iter().find(|word| cursor.eat(word));
+        let value =
+            match word.map(str::to_owned).or_else(|| cursor.string()).or_else(|| cursor.number()) {
+                Some(value) => Some(value),
+                None if cursor.eat("default") => None,
+                None => Some(cursor.ident()?),
+            };
+        if all.iter().any(|known| known.name == name) {
+            let text = "conflicting or redundant options";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        all.push(DatabaseOption { name, value, position });
+    }
+    Ok(all)
+}
+
+/// CREATE DATABASE.
+#[derive(Clone, Debug)]
+pub struct CreateDatabase {
+    /// Its name.
+    pub name: String,
+    /// What is said of it.
+    pub options: Vec<DatabaseOption>,
+}
+
+impl CreateDatabase {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("database") {
+            return Ok(None);
+        }
+        Ok(Some(CreateDatabase { name: cursor.ident()?, options: options(cursor)? }))
+    }
+}
+
+/// DROP DATABASE.
+#[derive(Clone, Debug)]
+pub struct DropDatabase {
+    /// Its name.
+    pub name: String,
+    /// IF EXISTS.
+    pub if_exists: bool,
+    /// WITH (FORCE): its sessions are ended.
+    pub force: bool,
+}
+
+impl DropDatabase {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("database") {
+            return Ok(None);
+        }
+        let (if_exists, name) = (cursor.eat("if exists"), cursor.ident()?);
+        let force = !cursor.at_end();
+        if force {
+            cursor.eat("with");
+            cursor.expect_token(&Token::LParen)?;
+            cursor.list(|cursor| cursor.expect("force"))?;
+            cursor.expect_token(&Token::RParen)?;
+        }
+        Ok(Some(DropDatabase { name, if_exists, force }))
+    }
+}
+
+/// What ALTER DATABASE does.
+#[derive(Clone, Debug)]
+pub enum AlterDatabaseAction {
+    /// RENAME TO.
+    Rename(String),
+    /// OWNER TO.
+    Owner(RoleSpec),
+    /// Says something else of it.
+    Options(Vec<DatabaseOption>),
+}
+
+/// ALTER DATABASE.
+#[derive(Clone, Debug)]
+pub struct AlterDatabase {
+    /// Its name.
+    pub name: String,
+    /// What is done.
+    pub action: AlterDatabaseAction,
+}
+
+impl AlterDatabase {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("database") {
+            return Ok(None);
+        }
+        let name = cursor.ident()?;
+        let action = if cursor.eat("rename to") {
+            AlterDatabaseAction::Rename(cursor.ident()?)
+        } else if cursor.eat("owner to") {
+            AlterDatabaseAction::Owner(RoleSpec::parse(cursor)?)
+        } else if cursor.eat("refresh collation version") {
+            AlterDatabaseAction::Options(Vec::new())
+        } else if cursor.is("set") || cursor.is("reset") {
+            return Err(SqlError::unsupported("ALTER DATABASE ... SET or RESET"));
+        } else {
+            AlterDatabaseAction::Options(options(cursor)?)
+        };
+        Ok(Some(AlterDatabase { name, action }))
+    }
+}

@@ -1,0 +1,94 @@
+//! Which databases there are: a row under each one's name.
+//!
+//! Those that every cluster has need none. Of these only `postgres` can be changed; a row without an id says that it is gone.
+
+use prost::Message;
+use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTENANCE, TEMPLATES};
+use sql_exec::OrSql;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Txn, TxnError};
+
+use super::lease::invalid;
+use super::{codec, keys};
+
+/// Databases that a cluster may have. Those that are made at the same time may come to be a few more.
+pub(crate) const MAX_DATABASES: usize = 10_000;
+
+#[derive(Clone, PartialEq, Message)]
+struct Record {
+    #[prost(uint32, optional, tag = "1")]
+    id: Option<u32>,
+    #[prost(string, tag = "2")]
+    name: String,
+    #[prost(uint32, tag = "3")]
+    first_owner: u32,
+    #[prost(bool, tag = "4")]
+    allows_connections: bool,
+    #[prost(bool, tag = "5")]
+    is_template: bool,
+}
+
+fn decode(bytes: &[u8]) -> Result<Option<Database>, TxnError> {
+    let Record { id, name, first_owner, allows_connections, is_template } =
+        codec::decode(bytes).map_err(invalid)?;
+    let id = id.map(DatabaseId);
+    Ok(id.map(|id| Database { id, name, first_owner, allows_connections, is_template }))
+}
+
+/// Those that stay as they are.
+fn fixed() -> impl Iterator<Item = Database> {
+    let template = |(id, name)| Database {
+        allows_connections: false,
+        is_template: true,
+        ..Database::new(id, name)
+    };
+    TEMPLATES.into_iter().map(template).chain([Database::new(DatabaseId::FIRST, FIRST_NAME)])
+}
+
+fn maintenance() -> Database {
+    Database::new(MAINTENANCE.0, MAINTENANCE.1)
+}
+
+/// 3D000.
+pub(crate) fn unknown(name: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+}
+
+/// The database of a name.
+pub(crate) async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, TxnError> {
+    if let Some(fixed) = fixed().find(|fixed| fixed.name == name) {
+        return Ok(Some(fixed));
+    }
+    match txn.get(keys::database(name)).await? {
+        Some(bytes) => decode(&bytes),
+        None => Ok((name == MAINTENANCE.1).then(maintenance)),
+    }
+}
+
+/// All of them, in the order of their ids.
+pub(crate) async fn all(txn: &mut Txn) -> SqlResult<Vec<Database>> {
+    let (start, end) = keys::databases();
+    let rows = txn.scan(start, end, 2 * MAX_DATABASES).await.or_sql()?;
+    let is_said = rows.iter().any(|row| row.key == keys::database(MAINTENANCE.1));
+    let mut all: Vec<Database> = fixed().chain((!is_said).then(maintenance)).collect();
+    for row in rows {
+        all.extend(decode(&row.value).or_sql()?);
+    }
+    all.sort_by_key(|database| database.id);
+    Ok(all)
+}
+
+/// Writes a database under its name.
+pub(crate) fn put(txn: &mut Txn, database: &Database) -> SqlResult<()> {
+    let Database { id, name, first_owner, allows_connections, is_template } = database.clone();
+    let record = Record { id: Some(id.0), name, first_owner, allows_connections, is_template };
+    txn.put(keys::database(&database.name), codec::encode(&record)).or_sql()
+}
+
+/// No database has this name any more.
+pub(crate) fn forget(txn: &mut Txn, name: &str) -> SqlResult<()> {
+    match name == MAINTENANCE.1 {
+        true => txn.put(keys::database(name), codec::encode(&Record::default())).or_sql(),
+        false => txn.delete(keys::database(name)).or_sql(),
+    }
+}
