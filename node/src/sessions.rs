@@ -33,7 +33,9 @@ impl Sessions {
     /// Sessions whose transactions begin on this node, and whose statements hold so many bytes at most, together.
     pub fn new(node: &Node, memory: usize) -> Self {
         let memory = Memory::new(memory);
-        Sessions { engine: SqlEngine::new(node.db().clone(), node.env().clone(), memory) }
+        let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
+        sql::session::resume_jobs(&engine);
+        Sessions { engine }
     }
 }
 

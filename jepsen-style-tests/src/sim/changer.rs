@@ -9,7 +9,7 @@ use kv::env::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::linger;
+use super::{linger, reshaped};
 use crate::rng::SeedRng;
 use crate::sim::cluster::{Cluster, NODES};
 use crate::sql_client::{Servers, SqlClient, Trouble, read_every_way};
@@ -57,12 +57,12 @@ pub(crate) fn disturb(
         cluster.clone(),
         rng(0),
         CHANGES.map(str::to_owned).to_vec(),
-        PAUSE,
+        (PAUSE, &[]),
         [calm, end],
     ))];
     for table in 0..linger::TABLES {
         let (rng, changes) = (rng(1 + table), linger::changes(table));
-        let changing = change_schema(cluster.clone(), rng, changes, PAUSE / 5, [calm, end]);
+        let changing = change_schema(cluster.clone(), rng, changes, (PAUSE / 5, &[]), [calm, end]);
         tasks.push(tokio::task::spawn_local(changing));
     }
     for number in 0..linger::CLIENTS {
@@ -70,14 +70,23 @@ pub(crate) fn disturb(
         let lingering = linger::linger(cluster.clone(), rng, number, end);
         tasks.push(tokio::task::spawn_local(lingering));
     }
+    let (rng, changes) = (rng(1 + linger::TABLES), reshaped::CHANGES.map(str::to_owned).to_vec());
+    let changing =
+        change_schema(cluster.clone(), rng, changes, (PAUSE / 2, reshaped::REFUSALS), [calm, end]);
+    tasks.push(tokio::task::spawn_local(changing));
+    for number in 0..reshaped::CLIENTS {
+        let rng = SeedRng::stream(seed, "reshaped", number);
+        tasks.push(tokio::task::spawn_local(reshaped::write(cluster.clone(), rng, number, end)));
+    }
     tasks
 }
 
+/// Makes changes one after the other, with pauses of at most so long. To be told one of the `refusals` is an end of a change too.
 async fn change_schema(
     cluster: Rc<Cluster>,
     rng: SeedRng,
     changes: Vec<String>,
-    pause: Duration,
+    (pause, refusals): (Duration, &'static [&'static str]),
     [calm, end]: [Instant; 2],
 ) {
     let client = SqlClient::new("schema".into(), cluster.clone(), rng);
@@ -87,11 +96,12 @@ async fn change_schema(
         tokio::time::sleep(client.rng.duration_between(Duration::ZERO, pause)).await;
         let text = &changes[turn % changes.len()];
         if Instant::now() >= calm {
-            succeed(&cluster, &client, text).await;
+            succeed(&cluster, &client, text, refusals).await;
             turn += 1;
             continue;
         }
         let Some(mut link) = client.link(*client.rng.pick(&NODES)).await else { continue };
+        link.expect(refusals);
         turn += 1;
         if client.rng.percent(CANCEL_PERCENT) {
             link.cancel_within(Duration::from_secs(12));
@@ -106,16 +116,27 @@ async fn change_schema(
 }
 
 /// Asks for a change until it succeeds, which it must before long.
-async fn succeed(cluster: &Cluster, client: &SqlClient, text: &str) {
+async fn succeed(
+    cluster: &Cluster,
+    client: &SqlClient,
+    text: &str,
+    refusals: &'static [&'static str],
+) {
     let deadline = Instant::now() + CHANGE_MAX;
     let mut last = None;
     let tries = async {
         loop {
             if let Some(mut link) = client.link(*client.rng.pick(&NODES)).await {
+                link.expect(refusals);
                 let done = link.run(text, &[]).await;
                 client.keep(link);
                 match done {
                     Ok(_) => return,
+                    Err(Trouble::Fail(said))
+                        if refusals.iter().any(|code| said.starts_with(code)) =>
+                    {
+                        return;
+                    }
                     Err(trouble) => last = Some(trouble),
                 }
             }
@@ -142,7 +163,7 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
                 link.run(&linger::index(table), &[]).await?;
                 linger::check(&mut link, table).await?;
             }
-            Ok(())
+            reshaped::final_check(&mut link).await
         };
         match tokio::time::timeout(PATIENCE, work).await {
             Ok(Ok(_)) => return Vec::new(),

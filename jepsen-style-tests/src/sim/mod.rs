@@ -36,6 +36,7 @@ mod parcels;
 mod past;
 mod present;
 mod replicas;
+mod reshaped;
 mod schema;
 mod seed;
 mod settings;

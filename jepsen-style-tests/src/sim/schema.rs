@@ -8,7 +8,7 @@ use sql::catalog::descriptor::{IndexId, PRIMARY_INDEX, TableId};
 use sql::row::{encode_key_datum, index_prefix};
 use sql::types::{Datum, SqlType};
 
-use super::{library, linger, parcels, sweep};
+use super::{library, linger, parcels, reshaped, sweep};
 use crate::client::{Key, Workload};
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
@@ -33,6 +33,7 @@ pub(super) async fn load(
             .chain(&sweep::CREATION)
             .chain(&library::CREATION)
             .chain(&parcels::CREATION)
+            .chain(&reshaped::CREATION)
             .map(|text| (*text).to_owned()),
     );
     let mut statements: Vec<_> = creation.into_iter().map(|text| (text, Vec::new())).collect();

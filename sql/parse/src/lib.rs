@@ -132,7 +132,7 @@ fn statement(
             Ok(Statement::Explain { analyze, verbose, query })
         }
         "create" | "alter" | "drop" | "truncate" | "refresh" | "comment" | "do" | "grant"
-        | "revoke" | "reassign" => {
+        | "revoke" | "reassign" | "pause" | "resume" | "cancel" => {
             cursor.index = 1;
             match change::parse(&mut cursor, &word)? {
                 Some(change) => Ok(Statement::Change(change)),

@@ -7,7 +7,10 @@
 //! | `i` | next id |
 //! | `g` + table id | gate: a schema change is under way |
 //! | `h` + table id | heartbeat of that change |
-//! | `b` + table id + index number | heartbeat of the build of an index |
+//! | `j` + table id + job id | a job that has not ended |
+//! | `r` + job id | heartbeat of whoever runs it |
+//! | `k` + job id | a job that has ended |
+//! | `b` + table id + index number | heartbeat of the build of an index, by a node that knows no jobs |
 //! | `x` + what keys begin with | keys of something that was dropped, which must be deleted |
 //! | `s` + table id | where a sequence stands |
 //! | `o` + table id + column + sequence id | a sequence goes with a table's column |
@@ -226,7 +229,43 @@ pub(super) fn beat(id: TableId) -> Bytes {
     key(b'h', &[&id.0.to_be_bytes()])
 }
 
-/// The sign of life of an index's build.
+/// A job that has not ended.
+pub(super) fn job(table: TableId, id: u32) -> Bytes {
+    key(b'j', &[&table.0.to_be_bytes(), &id.to_be_bytes()])
+}
+
+/// Those of a table, or all.
+pub(super) fn jobs(table: Option<TableId>) -> (Bytes, Bytes) {
+    table.map_or_else(|| (key(b'j', &[]), key(b'k', &[])), |table| of_table(b'j', table))
+}
+
+/// A job that has ended.
+pub(super) fn ended_job(id: u32) -> Bytes {
+    key(b'k', &[&id.to_be_bytes()])
+}
+
+/// All that have.
+pub(super) fn ended_jobs() -> (Bytes, Bytes) {
+    (key(b'k', &[]), key(b'l', &[]))
+}
+
+/// The sign of life of whoever runs a job.
+pub(super) fn runner(job: u32) -> Bytes {
+    key(b'r', &[&job.to_be_bytes()])
+}
+
+/// The signs of life of all builds without a job.
+pub(super) fn builds() -> (Bytes, Bytes) {
+    (key(b'b', &[]), key(b'c', &[]))
+}
+
+/// The table and the index.
+pub(super) fn build_in(key: &[u8]) -> Option<(TableId, IndexId)> {
+    let (table, index) = key.get(2..)?.split_first_chunk()?;
+    Some((TableId(u32::from_be_bytes(*table)), IndexId(u32::from_be_bytes(index.try_into().ok()?))))
+}
+
+/// The sign of life of an index's build without a job.
 pub(super) fn build(id: TableId, index: IndexId) -> Bytes {
     key(b'b', &[&id.0.to_be_bytes(), &index.0.to_be_bytes()])
 }

@@ -42,7 +42,7 @@ use super::codec::{self, LeaseRecord};
 use super::decoded::Decoded;
 use super::gate::{Closed, closed_by, closed_gates};
 use super::ids::Ids;
-use super::{build, debris, keys, temporary};
+use super::{debris, keys, temporary};
 
 /// How long a lease lasts: the longest that a schema change waits for a node that is dead or cut off.
 const DURATION: Duration = Duration::from_secs(10);
@@ -313,14 +313,6 @@ impl Leases {
 
     /// Looks for what changes have left that came to no end.
     async fn sweep(self: &Arc<Self>) {
-        let tables: Vec<_> = {
-            let state = self.state();
-            let used = state.leases.values().filter(|lease| !lease.table.building.is_empty());
-            used.map(|lease| lease.table.clone()).collect()
-        };
-        for table in tables {
-            build::sweep(self, &table);
-        }
         // Without an answer there is the next time.
         let _ = debris::sweep(self).await;
         let _ = temporary::sweep(self).await;

@@ -4,7 +4,6 @@
 //! time, and a transaction's commit carries the ends of those that it used. A change waits behind a closed gate (`gate`)
 //! until none is left. What a transaction creates is visible to itself at once.
 
-pub(crate) mod build;
 pub(crate) mod codec;
 pub(crate) mod comments;
 pub(crate) mod databases;
@@ -12,6 +11,7 @@ mod debris;
 mod decoded;
 mod gate;
 mod ids;
+pub(crate) mod jobs;
 pub(crate) mod keys;
 pub mod lease;
 pub(crate) mod links;

@@ -22,7 +22,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Mutant;
 use txn::db::{CommitDeadline, Db, Txn, TxnOptions};
 
-use super::build::Build;
 use super::comments::{self, Comment, Place};
 use super::gate::{self, ClosedGate, Patience};
 use super::lease::{Lease, Leases};
@@ -684,16 +683,6 @@ impl TxnCatalog {
         debris::leave(&self.leases, txn, &prefix).or_sql()?;
         self.debris.push(prefix.into());
         Ok(())
-    }
-
-    /// Claims an index that the transaction adds to a table's `building`.
-    pub(crate) fn claim_build(
-        &self,
-        txn: &mut Txn,
-        table: TableId,
-        index: IndexId,
-    ) -> SqlResult<Build> {
-        Build::claim(&self.leases, txn, self.place(table), index)
     }
 
     /// Removes a table from the catalog, and its rows behind the commit.

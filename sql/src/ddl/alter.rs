@@ -13,6 +13,15 @@ use super::rows::check_none_is_built;
 use super::{Table, about, notice, quoted};
 use crate::work::Work;
 
+/// 23514 for rows that are there.
+pub(super) fn violated(table: &Table, check: &CheckDescriptor) -> SqlError {
+    let text = format!(
+        "check constraint \"{}\" of relation \"{}\" is violated by some row",
+        check.name, table.name
+    );
+    SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(table, None, Some(&check.name)))
+}
+
 impl Work<'_> {
     /// ADD CONSTRAINT.
     pub(super) async fn alter_add_constraint(
@@ -35,6 +44,14 @@ impl Work<'_> {
             table.indexes.pop();
             return self.add_index(old, table, index).await;
         }
+        if let Some(check) = table.checks.get_mut(old.checks.len()).filter(|check| check.validated)
+            && self.is_for_a_job(old).await?
+        {
+            // What is wrong with its text is found now.
+            self.bind_condition(&check.expr, old).await?;
+            check.validated = false;
+            self.leave_job(old, &check.name, super::job::of_check(check), true).await?;
+        }
         self.put_table(old, table.clone())?;
         match table.checks.get(old.checks.len()) {
             Some(check) if check.validated => self.check_rows(old, check).await,
@@ -50,15 +67,7 @@ impl Work<'_> {
     ) -> SqlResult<()> {
         let text =
             format!("select 1 from only {} where not ({}) limit 1", quoted(table), check.expr);
-        if self.query(&text).await?.is_empty() {
-            return Ok(());
-        }
-        let text = format!(
-            "check constraint \"{}\" of relation \"{}\" is violated by some row",
-            check.name, table.name
-        );
-        let about = about(table, None, Some(&check.name));
-        Err(SqlError::new(SqlState::CHECK_VIOLATION, text).about(about))
+        if self.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, check)) }
     }
 
     /// ADD PRIMARY KEY: the rows move from their hidden key to the declared one. A deferrable key is an index beside it.

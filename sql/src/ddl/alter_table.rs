@@ -110,6 +110,8 @@ impl Work<'_> {
         let mut notices = Vec::new();
         // Together they are one change.
         self.open.alone &= alter.actions.len() == 1 && found.family.children.is_empty();
+        self.begin_change(found.id).await?;
+        self.check_none_is_validated(found.id).await?;
         for action in &alter.actions {
             let old = self.begin_change(found.id).await?;
             self.check_family(&old, action, alter.only).await?;

@@ -97,6 +97,7 @@ impl Work<'_> {
             return self.put_table(old, table);
         }
         check_none_is_built(old)?;
+        self.check_none_is_validated(old.id).await?;
         table.columns[at].missing = None;
         let mut values = self.values_of_rows(old, &table)?;
         values[at] = value;

@@ -16,6 +16,7 @@ use sql_values::types::SqlType;
 
 use super::index::MAX_KEY;
 use super::{Table, about, column, column_name, duplicate_constraint, quote, quoted};
+use crate::catalog::jobs::Task;
 use crate::work::Work;
 
 /// What is said of when a constraint is checked.
@@ -212,6 +213,8 @@ impl Work<'_> {
             }
         }
         let target_id = target.id;
+        let is_left =
+            !constraint.not_valid && !is_new && self.is_validated_by_a_job(&old, &target).await?;
         let key = ForeignKeyDescriptor {
             oid: self.allocate(1).await?,
             name,
@@ -224,7 +227,7 @@ impl Work<'_> {
             set_columns,
             on_update: action_of(spec.on_update),
             deferral: deferral_of(constraint.deferrable),
-            validated: !constraint.not_valid,
+            validated: !constraint.not_valid && !is_left,
             parent: None,
         };
         let mut table = (*old).clone();
@@ -238,7 +241,9 @@ impl Work<'_> {
             columns: key.target_columns.clone(),
         });
         self.put_table(&old_target, target)?;
-        if key.validated && !is_new {
+        if is_left {
+            self.leave_job(&old, &key.name, Task::ForeignKey(key.oid), true).await?;
+        } else if key.validated && !is_new {
             let table = self.follow_change(old.id).await?;
             self.check_foreign_key(&table, &key).await?;
         }
@@ -248,6 +253,11 @@ impl Work<'_> {
             return Ok(());
         }
         Box::pin(self.fit_below(target_id, &mut Vec::new())).await
+    }
+
+    /// Where either table has partitions, the key has parts that would all have to follow the job.
+    async fn is_validated_by_a_job(&mut self, table: &Table, target: &Table) -> SqlResult<bool> {
+        Ok(!table.is_partitioned() && !target.is_partitioned() && self.is_for_a_job(table).await?)
     }
 
     /// 23503 if a row refers to nothing.
@@ -313,7 +323,10 @@ impl Work<'_> {
     }
 
     async fn check_again(&mut self, table: &Table, key: &ForeignKeyDescriptor) -> SqlResult<()> {
-        if key.validated { self.check_foreign_key(table, key).await } else { Ok(()) }
+        match key.validated {
+            true => self.check_foreign_key(table, key).await,
+            false => self.check_none_is_validated(table.id).await,
+        }
     }
 
     async fn with_tables_below(&mut self, table: TableId) -> SqlResult<Vec<Table>> {
@@ -372,6 +385,12 @@ impl Work<'_> {
             if key.validated {
                 return Ok(());
             }
+            let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
+            if let Some(target) = target
+                && self.is_validated_by_a_job(old, &target).await?
+            {
+                return self.leave_job(old, name, Task::ForeignKey(key.oid), false).await;
+            }
             key.validated = true;
             let key = key.clone();
             self.check_foreign_key(old, &key).await?;
@@ -380,6 +399,9 @@ impl Work<'_> {
         if let Some(check) = table.checks.iter_mut().find(|check| check.name == name) {
             if check.validated {
                 return Ok(());
+            }
+            if self.is_for_a_job(old).await? {
+                return self.leave_job(old, name, super::job::of_check(check), false).await;
             }
             check.validated = true;
             let check = check.clone();

@@ -3,9 +3,9 @@
 //!
 //! A change is part of its transaction: it is visible there at once, and gone if that is rolled back. What is dropped is
 //! deleted behind the commit, in the background (`catalog::debris`); a column that is added with a constant default
-//! touches no row; an index of a table with many rows is built while others write (`catalog::build`), if CREATE INDEX or
-//! ADD UNIQUE is a statement by itself. In a block an index gets its entries in the block's transaction. This, a default
-//! that differs from row to row and a new primary key are bounded by what a transaction may write: beyond, 54000.
+//! touches no row; where a table has many rows, an index is built and a constraint is validated by a job while others write (`backfill`),
+//! if the change is a statement by itself. In a block that is done in the block's transaction. This, a default that differs from row
+//! to row, a new type and a new primary key are bounded by what a transaction may write: beyond, 54000.
 //!
 //! - D1. A table that this transaction did not create is changed only behind its closed gate (`catalog::lease`).
 //! - D2. Rows are read after the gate, so none that was written by the old descriptor is missed.
@@ -14,6 +14,7 @@
 mod aggregate;
 mod alter;
 mod alter_table;
+mod backfill;
 mod column_type;
 mod comment;
 mod composite;
@@ -31,6 +32,7 @@ mod generated;
 mod grant;
 mod index;
 mod inherit;
+mod job;
 mod like;
 mod owner;
 mod partition;
@@ -59,7 +61,6 @@ use sql_values::types::{Datum, SqlType, TextFormat};
 
 use crate::catalog::store::TxnCatalog;
 use crate::work::{Work, quote, quoted};
-pub(crate) use rows::duplicated;
 
 /// Columns of a table.
 const MAX_COLUMNS: usize = 1_600;

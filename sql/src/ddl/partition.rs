@@ -423,6 +423,8 @@ impl Work<'_> {
         }
         let child = self.stored_table(name).await?;
         let child = self.begin_change(child.id).await?;
+        super::rows::check_none_is_built(&child)?;
+        self.check_none_is_validated(child.id).await?;
         let name = &child.name;
         if child.family.is_partition {
             return Err(wrong_type(format!("\"{name}\" is already a partition")));

@@ -24,6 +24,7 @@ mod copy_lines;
 mod copy_out;
 mod cursor;
 mod extended;
+mod job;
 mod kept;
 mod notify;
 mod past;
@@ -61,6 +62,7 @@ use crate::work::transaction::State;
 pub use copy_in::CopyFormat;
 use copy_in::CopyIn;
 pub use extended::Value;
+pub use job::resume_jobs;
 pub use portal::Description;
 use portal::{Portal, Prepared};
 use repeat::{MAX_REPEATS, Stretch};
@@ -474,14 +476,14 @@ impl Session {
         let State::Open(open) = &mut self.state else { return Ok(()) };
         self.advisory.bind(&mut open.txn, true);
         open.txn.set_commit_wait(self.settings.present().commit_wait);
+        // Of a commit that fails they are nobody's, and undone should it have happened all the same.
+        let jobs = job::Begun::all(&self.engine, &mut open.jobs);
         let result = open.commit().await;
         drop(commits);
         if let Ok(ts) = &result {
             self.commits += 1;
             self.listening.committed(*ts, &open.notes);
         }
-        // Of a commit that failed they are nobody's, and undone should it have happened all the same.
-        let builds = std::mem::take(&mut open.builds);
         // A schema change that is run again finds its gates still closed, and who waits for them waiting. If it is not,
         // `failed` opens them.
         let again = result.as_ref().is_err_and(SqlError::asks_for_another_attempt);
@@ -491,8 +493,8 @@ impl Session {
         tell(sink, &changes)?;
         result?;
         self.tell_notices(sink)?;
-        for build in builds {
-            Box::pin(build.finish(crate::ddl::duplicated)).await?;
+        for job in jobs {
+            Box::pin(job.committed()).await?;
         }
         Ok(())
     }

@@ -35,6 +35,13 @@ pub struct Login {
     pub is_superuser: bool,
 }
 
+impl Login {
+    /// Of work that goes on for a role without a connection.
+    pub(crate) fn on_behalf_of(role: u32) -> Login {
+        Login { role, is_superuser: false }
+    }
+}
+
 /// Whose name and rights the statements of a function have (SECURITY DEFINER).
 pub(crate) struct Definer {
     pub(crate) role: u32,

@@ -292,7 +292,7 @@ impl Work<'_> {
                 return Ok(());
             }
             let keys: Vec<&Key> = noted.changes.iter().filter_map(|c| c.new.as_deref()).collect();
-            return self.require_referred(&link, &keys).await;
+            return self.require_referred(&link, &keys, true).await;
         }
         for (action, is_deleted) in [(link.key.on_delete, true), (link.key.on_update, false)] {
             let Some(part) = noted.only(|change| change.new.is_none() == is_deleted) else {
@@ -453,8 +453,33 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23503 if a row refers to a key that is not there. Nobody takes the others away before the transaction ends.
-    async fn require_referred(&mut self, link: &Link, keys: &[&Key]) -> SqlResult<()> {
+    /// 23503 if one of some rows of a table refers to nothing. Nothing is locked.
+    pub(crate) async fn check_referring(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        key: &ForeignKeyDescriptor,
+        rows: &[Vec<Datum>],
+    ) -> SqlResult<()> {
+        let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
+        let target = target.ok_or_else(|| SqlError::internal("a foreign key to no table"))?;
+        let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
+        let keys: Vec<Vec<Datum>> =
+            rows.iter().map(|row| places.iter().map(|at| row[*at].clone()).collect()).collect();
+        let refers = |values: &&Key| match key.match_full {
+            true => !values.iter().all(Datum::is_null),
+            false => !values.iter().any(Datum::is_null),
+        };
+        let keys: Vec<&Key> = keys.iter().map(Vec::as_slice).filter(refers).collect();
+        let link = Link {
+            referring: Columns { table: table.clone(), ids: key.columns.clone() },
+            referred: Columns { table: target, ids: key.target_columns.clone() },
+            key: key.clone(),
+        };
+        self.require_referred(&link, &keys, false).await
+    }
+
+    /// 23503 if a row refers to a key that is not there. If it `holds` them, nobody takes the others away before the transaction ends.
+    async fn require_referred(&mut self, link: &Link, keys: &[&Key], holds: bool) -> SqlResult<()> {
         let types = link.referring.types();
         let mut seen = BTreeSet::new();
         let mut distinct = Vec::new();
@@ -471,7 +496,7 @@ impl Work<'_> {
             }
         }
         let referred = own(&link.referred.table);
-        let lock = match self.engine.env.mutation(Mutant::ReferredKeyUnlocked) {
+        let lock = match !holds || self.engine.env.mutation(Mutant::ReferredKeyUnlocked) {
             true => "",
             false => " for key share",
         };

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::database::{DatabaseId, FIRST_NAME};
+use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_exec::OrSql;
 use sql_plan::Plan;
 use sql_planner::bind::Arguments;
@@ -186,21 +186,28 @@ impl SqlEngine {
     /// The same for a session in the database of a name, which is not dropped as long as this is held, but by force. 3D000 if there is
     /// none, 55000 if it takes no connections. For the first one nothing is read.
     pub async fn of_database(self: &Arc<Self>, name: &str) -> SqlResult<Arc<Self>> {
-        let (mut database, mut presence) = (DatabaseId::FIRST, None);
-        if name != FIRST_NAME {
-            let found =
-                databases::find(&mut self.db.begin(TxnOptions::default()), name).await.or_sql()?;
-            let found = found.ok_or_else(|| databases::unknown(name))?;
-            if !found.allows_connections {
-                let text = format!("database \"{name}\" is not currently accepting connections");
-                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
-            }
-            (database, presence) = (found.id, Some(self.presences.enter(found).await?));
+        if name == FIRST_NAME {
+            return self.within(Database::new(DatabaseId::FIRST, name)).await;
         }
-        Ok(match database == self.database {
-            true => self.clone(),
-            false => Arc::new(SqlEngine { database, presence, ..SqlEngine::clone(self) }),
-        })
+        let found =
+            databases::find(&mut self.db.begin(TxnOptions::default()), name).await.or_sql()?;
+        let found = found.ok_or_else(|| databases::unknown(name))?;
+        if !found.allows_connections {
+            let text = format!("database \"{name}\" is not currently accepting connections");
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+        }
+        self.within(found).await
+    }
+
+    /// The same of a database that has been found.
+    pub(crate) async fn within(self: &Arc<Self>, found: Database) -> SqlResult<Arc<Self>> {
+        let database = found.id;
+        let presence = match database {
+            _ if database == self.database => return Ok(self.clone()),
+            DatabaseId::FIRST => None,
+            _ => Some(self.presences.enter(found).await?),
+        };
+        Ok(Arc::new(SqlEngine { database, presence, ..SqlEngine::clone(self) }))
     }
 
     /// Microseconds since 2000-01-01 UTC.

@@ -22,7 +22,7 @@ use txn::{Mutant, Timestamp};
 
 use super::constraints::Constraints;
 use super::engine::SqlEngine;
-use crate::catalog::build::Build;
+use crate::catalog::jobs::JobKey;
 use crate::catalog::store::TxnCatalog;
 use crate::notify::Notes;
 use crate::settings::Modes;
@@ -90,8 +90,8 @@ pub(crate) struct Open {
     pub(crate) asked: Vec<(String, String, bool)>,
     /// The statement that runs is all of an implicit transaction.
     pub(crate) alone: bool,
-    /// Indexes that are to be built when it is committed.
-    pub(crate) builds: Vec<Build>,
+    /// Jobs that want a runner when it is committed, and whether its client waits for their ends.
+    pub(crate) jobs: Vec<(JobKey, bool)>,
     /// Constraints that are still to be looked at.
     pub(crate) constraints: Constraints,
     /// How many savepoints there are around it, of one that is lent (`work::routines`).
@@ -163,7 +163,7 @@ impl Open {
             statements: 0,
             asked: Vec::new(),
             alone: false,
-            builds: Vec::new(),
+            jobs: Vec::new(),
             constraints: Constraints::default(),
             below: 0,
             shown: None,
@@ -334,7 +334,7 @@ impl Open {
         let Some((mark, notes)) = self.mark else { return Ok(()) };
         self.catalog.forget_read();
         self.asked.clear();
-        self.builds.clear();
+        self.jobs.clear();
         self.notes.truncate(notes);
         self.restarts = self.restarts.saturating_add(1);
         self.txn.repeat_statement(mark).await.or_sql()

@@ -7,6 +7,7 @@ mod bulk;
 mod copy;
 mod cursors;
 mod enums;
+mod jobs;
 mod locks;
 mod schema;
 mod scripts;

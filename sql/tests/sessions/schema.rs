@@ -20,7 +20,7 @@ use super::{engine, ok, run, session};
 /// A change that waits for nobody's transaction: looks for closed gates, and a few requests.
 const SHORT: Duration = Duration::from_secs(2);
 
-async fn pause(millis: u64) {
+pub(super) async fn pause(millis: u64) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
@@ -225,7 +225,7 @@ async fn lock_timeout_and_statement_timeout_end_the_waits() {
 }
 
 /// Locks a row beside everything that sessions do.
-async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) -> Txn {
+pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) -> Txn {
     let oid = ok(session, "select 't'::regclass::oid").await[0].parse().expect("an oid");
     let mut key = index_prefix(DatabaseId::FIRST.place(TableId(oid)), PRIMARY_INDEX);
     encode_key_datum(&mut key, SqlType::Int4, &Datum::Int4(a), false).expect("a key");
@@ -236,7 +236,7 @@ async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) ->
 }
 
 /// More rows than a change's own transaction indexes.
-async fn large(session: &mut Session) {
+pub(super) async fn large(session: &mut Session) {
     ok(session, "create table t (a int primary key, b int, c text)").await;
     let rows = "insert into t select g, g % 700, 'x' || g from generate_series(1, 1400) g";
     ok(session, rows).await;

@@ -198,7 +198,7 @@ impl Run<'_> {
             if !self.before(own, Event::Delete, Some(&old), None).await? {
                 return Ok(None);
             }
-            self.remove_entries(&leaf.table, &old)?;
+            self.remove_entries(&leaf.table, &old).await?;
             self.note_after(own, Event::Delete, Some(&old), None).await?;
             let shows = leaf.rules.shows.as_ref();
             self.ctx.changes.show(shows, Event::Update, Some(&old), None)?;
@@ -231,7 +231,7 @@ impl Run<'_> {
         {
             return Ok(None);
         }
-        self.remove_entries(&leaf.table, &old)?;
+        self.remove_entries(&leaf.table, &old).await?;
         self.after(own, Some(&old), None).await?;
         Ok(Some(input))
     }

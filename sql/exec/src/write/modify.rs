@@ -1,7 +1,7 @@
 //! UPDATE and DELETE.
 
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{TableDescriptor, TableKind};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor, TableKind};
 use sql_plan::{Expr, Rules};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::Datum;
@@ -54,23 +54,41 @@ impl Run<'_> {
             return Ok(None);
         }
         if table.kind != TableKind::View {
-            self.remove_entries(table, old)?;
+            self.remove_entries(table, old).await?;
             self.after((table, rules), Some(old), None).await?;
         }
         Ok(Some(input))
     }
 
     /// Deletes what a row has in the indexes.
-    pub(super) fn remove_entries(
+    pub(super) async fn remove_entries(
         &mut self,
         table: &TableDescriptor,
         row: &[Datum],
     ) -> SqlResult<()> {
-        for index in table.maintained() {
+        for (position, index) in table.maintained().enumerate() {
+            if position >= table.indexes.len()
+                && Box::pin(self.is_anothers(table, index, row)).await?
+            {
+                continue;
+            }
             let key = store::entry_key(table, index, row)?;
             self.shared.pending.give_up(key)?;
         }
         Ok(())
+    }
+
+    /// While a unique index is being built, a row may have no entry yet and a duplicate that has one. That one stays: the build may have
+    /// passed its row.
+    async fn is_anothers(
+        &mut self,
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        row: &[Datum],
+    ) -> SqlResult<bool> {
+        let entry = store::entry(table, index, row)?;
+        Ok(entry.exclusive
+            && self.locked(&entry.key).await?.is_some_and(|found| found != entry.value))
     }
 
     /// Puts a row in the place of another. Entries that stay as they are are not touched, but for the row's own: it is
@@ -86,8 +104,10 @@ impl Run<'_> {
         for (position, index) in table.maintained().enumerate() {
             let before = store::entry_key(table, index, old)?;
             let after = store::entry(table, index, new)?;
+            let is_anothers = position >= table.indexes.len()
+                && Box::pin(self.is_anothers(table, index, old)).await?;
             if before != after.key {
-                if !self.txn.mutation(Mutant::IndexEntryStays) {
+                if !is_anothers && !self.txn.mutation(Mutant::IndexEntryStays) {
                     self.shared.pending.give_up(before)?;
                 }
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
@@ -101,6 +121,8 @@ impl Run<'_> {
                 }
             } else if position > 0 && store::entry(table, index, old)?.value == after.value {
                 continue;
+            } else if is_anothers {
+                return Err(self.duplicate(table, index, new));
             }
             self.shared.pending.set(after.key, Some(after.value))?;
         }

@@ -17,6 +17,7 @@ mod enumeration;
 mod extension;
 mod grant;
 mod identity;
+pub(crate) mod job;
 mod lasting;
 mod like;
 mod partition;
@@ -55,6 +56,7 @@ pub use enumeration::{AlterType, AlterTypeAction, CreateType, DropType, NewType}
 pub use extension::{CreateExtension, DropExtension};
 pub use grant::{DefaultPrivileges, Grant, Granted, GrantedOn, Granting, PrivilegeSpec, Revoke};
 pub use identity::{Generated, IdentityChange};
+pub use job::{CancelJob, PauseJob, ResumeJob};
 pub use lasting::{CommitAction, Lasting, TEMPORARY_SCHEMA};
 pub use like::{Like, LikePart};
 pub use partition::{PartitionBound, PartitionBy, PartitionEdge, PartitionKeyPart, PartitionOf};
@@ -130,6 +132,9 @@ macro_rules! changes {
             Comment: "comment";
             Truncate: "truncate";
             DoBlock: "do";
+            PauseJob: "pause";
+            ResumeJob: "resume";
+            CancelJob: "cancel";
         }
     };
 }

@@ -1,7 +1,8 @@
-//! SHOW CLUSTER.
+//! SHOW CLUSTER, SHOW JOBS.
 
 use sql_values::error::SqlResult;
 
+use crate::change::job::job;
 use crate::cursor::Cursor;
 
 /// SHOW CLUSTER.
@@ -11,5 +12,21 @@ pub struct ShowCluster;
 impl ShowCluster {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         Ok(cursor.eat("cluster").then_some(ShowCluster))
+    }
+}
+
+/// SHOW JOBS, SHOW JOB.
+#[derive(Clone, Copy, Debug)]
+pub struct ShowJobs {
+    /// The id of the one that is asked for.
+    pub only: Option<u64>,
+}
+
+impl ShowJobs {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if cursor.eat("jobs") {
+            return Ok(Some(ShowJobs { only: None }));
+        }
+        Ok(job(cursor)?.map(|id| ShowJobs { only: Some(id) }))
     }
 }

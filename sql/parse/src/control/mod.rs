@@ -42,6 +42,7 @@ macro_rules! controls {
             Set: "set";
             ShowRanges: "show";
             ShowCluster: "show";
+            ShowJobs: "show";
             ShowZone: "show";
             Show: "show";
             Reset: "reset";

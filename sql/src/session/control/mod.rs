@@ -2,6 +2,7 @@
 //! the file of its family; which there are, [`sql_parse::controls`] lists: one that nobody runs does not compile.
 
 mod cluster;
+mod jobs;
 mod maintenance;
 mod notification;
 mod prepared;

@@ -1,0 +1,130 @@
+//! A table of a thousand rows that is written to while jobs go through it, and its columns change.
+//!
+//! Its rows refer to those of another, with a foreign key or without, and clients delete those whether anything refers to them or not. The
+//! nodes that run the jobs crash like any other.
+//!
+//! - H1. An index that queries use has what the table has.
+//! - H2. While the foreign key is said to be valid, no row refers to nothing.
+//! - H3. With all healed, the jobs that are left come to their ends: both can be had.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::rng::SeedRng;
+use crate::sim::cluster::{Cluster, NODES};
+use crate::sql_client::{Link, Param, SqlClient, Trouble};
+use crate::worker::OP_TIMEOUT;
+
+/// Clients that write.
+pub(super) const CLIENTS: u64 = 2;
+const ROWS: u64 = 1_000;
+const RACKS: u64 = 50;
+/// Longest pause between two statements of a client.
+const REST: Duration = Duration::from_millis(600);
+/// One in so many turns of a client looks at the whole table.
+const CHECK_EVERY: u64 = 25;
+
+/// What a change may be told whatever the faults: a row refers to nothing; a job is in the way; the key is there already.
+pub(super) const REFUSALS: &[&str] = &["23503", "55006", "42710"];
+
+pub(super) const CREATION: [&str; 4] = [
+    "CREATE TABLE IF NOT EXISTS rack (id INT PRIMARY KEY)",
+    RESTOCK,
+    "CREATE TABLE IF NOT EXISTS crate (id INT PRIMARY KEY, rack INT NOT NULL, weight INT NOT NULL)",
+    "INSERT INTO crate SELECT g, g % 50, g FROM generate_series(0, 999) g ON CONFLICT DO NOTHING",
+];
+const RESTOCK: &str = "INSERT INTO rack SELECT generate_series(0, 49) ON CONFLICT DO NOTHING";
+const INDEX: &str = "CREATE INDEX IF NOT EXISTS crate_heavy ON crate ((weight % 7))";
+const KEY: &str = "ALTER TABLE crate ADD CONSTRAINT crate_rack FOREIGN KEY (rack) REFERENCES rack";
+const NO_KEY: &str = "ALTER TABLE crate DROP CONSTRAINT IF EXISTS crate_rack";
+const BY_INDEX: &str = "SELECT id, weight::bigint FROM crate WHERE weight % 7 BETWEEN 0 AND 6";
+
+/// What is done to the schema, in this order.
+pub(super) const CHANGES: [&str; 8] = [
+    INDEX,
+    KEY,
+    "ALTER TABLE crate ADD COLUMN IF NOT EXISTS label INT NOT NULL DEFAULT 3",
+    "ALTER TABLE crate ALTER COLUMN weight TYPE BIGINT",
+    NO_KEY,
+    "DROP INDEX IF EXISTS crate_heavy",
+    "ALTER TABLE crate DROP COLUMN IF EXISTS label",
+    "ALTER TABLE crate ALTER COLUMN weight TYPE INT",
+];
+
+/// Writes until `end`.
+pub(super) async fn write(cluster: Rc<Cluster>, rng: SeedRng, number: u64, end: Instant) {
+    let client = SqlClient::new(format!("reshaped {number}"), cluster, rng);
+    while Instant::now() < end {
+        tokio::time::sleep(client.rng.duration_between(Duration::ZERO, REST)).await;
+        let Some(mut link) = client.link(*client.rng.pick(&NODES)).await else { continue };
+        link.expect(&["23503", "23505"]);
+        let work = async {
+            // Any outcome will do.
+            let _ = turn(&mut link).await;
+            link.leave_block().await;
+        };
+        if tokio::time::timeout(OP_TIMEOUT, work).await.is_err() {
+            link.give_up();
+        }
+        client.keep(link);
+    }
+}
+
+async fn turn(link: &mut Link) -> Result<(), Trouble> {
+    if link.roll(CHECK_EVERY) == 0 {
+        return check(link).await;
+    }
+    let (id, rack) = (link.roll(ROWS) as i32, link.roll(RACKS) as i32);
+    let (text, value) = match link.roll(6) {
+        0 => ("UPDATE crate SET weight = weight + 1 WHERE id = $1", id),
+        1 => ("DELETE FROM crate WHERE id = $1", id),
+        // To where a job has been.
+        2 => ("UPDATE crate SET id = -id WHERE id = $1", id),
+        3 => (
+            "INSERT INTO crate (id, rack, weight) VALUES ($1::int + 1000, $1::int % 50, $1::int)",
+            id,
+        ),
+        4 => {
+            link.run("DELETE FROM rack WHERE id = $1", &[Param::Int(rack)]).await?;
+            tokio::time::sleep(REST / 2).await;
+            return link.run(RESTOCK, &[]).await.map(drop);
+        }
+        _ => return link.run(RESTOCK, &[]).await.map(drop),
+    };
+    link.run(text, &[Param::Int(value)]).await.map(drop)
+}
+
+/// H1 and H2.
+async fn check(link: &mut Link) -> Result<(), Trouble> {
+    link.begin().await?;
+    let table = link.run("SELECT id, weight::bigint FROM crate ORDER BY id", &[]).await?.rows;
+    let mut index = link.run(BY_INDEX, &[]).await?.rows;
+    let orphans = "SELECT id FROM crate c WHERE NOT EXISTS (SELECT FROM rack r WHERE r.id = c.rack) \
+                   AND EXISTS (SELECT FROM pg_constraint WHERE conname = 'crate_rack' AND convalidated)";
+    let orphans = link.run(orphans, &[]).await?.rows;
+    link.commit().await?;
+    index.sort();
+    if table != index {
+        let missing: Vec<_> = table.iter().filter(|row| !index.contains(row)).collect();
+        let beyond: Vec<_> = index.iter().filter(|row| !table.contains(row)).collect();
+        link.complain(format!("the index of crate lacks {missing:?} and has {beyond:?} too many"));
+    }
+    if !orphans.is_empty() {
+        link.complain(format!("crates {orphans:?} are on no rack, and their foreign key is valid"));
+    }
+    Ok(())
+}
+
+/// H3, once: it may take several attempts.
+pub(super) async fn final_check(link: &mut Link) -> Result<(), Trouble> {
+    link.expect(REFUSALS);
+    for text in [INDEX, RESTOCK, NO_KEY, KEY] {
+        link.run(text, &[]).await?;
+    }
+    if !link.explain(BY_INDEX).await.is_ok_and(|plan| plan.contains("crate_heavy")) {
+        return Err(Trouble::Fail("the job that builds crate_heavy has not ended".into()));
+    }
+    check(link).await
+}

@@ -1,0 +1,236 @@
+//! Backfills: what jobs do to a table's rows while others write, and to its descriptor at their ends.
+//!
+//! ```text
+//!  the statement: gate, version n + 1   the index is `building`, the constraint NOT VALID: every commit from here on heeds it
+//!        the job: the rows that are there, some at a time
+//!                 gate, version n + 2   queries may use the index, the constraint is valid; or either is gone
+//! ```
+//!
+//! - U1. No commit after the first step relies on the version before it: its leases have ended, and whoever has none has read the
+//!   descriptor itself. So a row either is there when the job begins, or is as it should be by its writer.
+//! - U2. An entry is made of a row that is locked, in the transaction that read it. So it is the row's present one, and nothing that the
+//!   writers do to the row is undone. What an index computes is written into the row in that transaction too.
+//! - U3. An entry of another row under a unique index's key is the present one of a present row: a duplicate. A writer removes no entry of
+//!   an index that is being built but its own row's (`sql_exec::write`).
+//! - U4. A constraint is validated against the rows as they all were at one time after the first step. Were each portion read at a time
+//!   of its own, a row could get a new key behind the job's back; and whoever changes other columns does not look at what it refers to.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
+use sql_exec::{OrSql, Row, row, store};
+use sql_plan::{Expr, Node, node};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use txn::db::{Txn, TxnOptions};
+
+use super::Table;
+use super::alter::violated;
+use super::rows::{duplicated, plan_of};
+use crate::catalog::jobs::{Job, Progress, Task};
+use crate::work::Work;
+use crate::work::sinks::Collected;
+
+/// The error of a job whose index or constraint somebody has dropped.
+fn gone(job: &Job) -> SqlError {
+    let text = match job.task {
+        Some(Task::Index(_)) => "the index was dropped while it was being built",
+        _ => "the constraint was dropped while it was being validated",
+    };
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
+}
+
+/// The next rows of a job, so many at most: their keys and values, and how far it has come with them.
+async fn next_rows(
+    txn: &mut Txn,
+    job: &Job,
+    count: usize,
+) -> SqlResult<(Vec<(Bytes, Bytes)>, Progress)> {
+    let span = row::index_span(job.place(), PRIMARY_INDEX);
+    let start = job.progress.next.clone().unwrap_or(span.start);
+    let rows = txn.scan(start, span.end, count).await.or_sql()?;
+    let progress = Progress {
+        next: rows.last().map(|last| store::after(&last.key)),
+        rows: job.progress.rows + rows.len() as u64,
+        is_through: rows.len() < count,
+        as_of: job.progress.as_of,
+    };
+    Ok((rows.into_iter().map(|row| (row.key, row.value)).collect(), progress))
+}
+
+/// Rows of a table as the input of a plan.
+fn values(table: &TableDescriptor, rows: &[Row]) -> Box<Node> {
+    let types: Vec<_> = table.columns.iter().map(|column| column.ty).collect();
+    let constants = |row: &Row| {
+        row.iter().zip(&types).map(|(value, ty)| Expr::Const(value.clone(), *ty)).collect()
+    };
+    Box::new(Node::Values(node::Values { rows: rows.iter().map(constants).collect(), types }))
+}
+
+impl Work<'_> {
+    async fn table_of_job(&mut self, job: &Job) -> SqlResult<Option<Table>> {
+        self.open.catalog.table_by_id(&mut self.open.txn, job.place().id).await
+    }
+
+    async fn rows_of(&mut self, root: Node) -> SqlResult<Vec<Row>> {
+        let mut rows = Collected::default();
+        self.run(&plan_of(root), &[], &mut rows).await?;
+        Ok(rows.0)
+    }
+
+    /// Gives the next rows their entries in a job's index (U2).
+    pub(crate) async fn index_portion(&mut self, job: &Job, count: usize) -> SqlResult<Progress> {
+        // Beside the transaction: rows that come between these are none of its business.
+        let (found, progress) =
+            next_rows(&mut self.engine.db.begin(TxnOptions::default()), job, count).await?;
+        let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
+        let index = table.building.iter().find(|index| job.task == Some(Task::Index(index.id.0)));
+        let index = index.ok_or_else(|| gone(job))?;
+        let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
+        let found = self.open.txn.get_many_for_update(&keys).await.or_sql()?;
+        let rows = found.iter().flatten().map(|value| row::decode_row(&table, value));
+        let rows = self.with_computed(&table, index, rows.collect::<SqlResult<_>>()?).await?;
+        let (mut entries, mut exclusive) = (BTreeMap::new(), Vec::new());
+        for row in &rows {
+            let entry = store::entry(&table, index, row)?;
+            if entry.exclusive {
+                exclusive.push(entry.key.clone());
+            }
+            if entries.insert(entry.key, (entry.value, row)).is_some() {
+                return Err(duplicated(&table, index, row));
+            }
+        }
+        let txn = &mut self.open.txn;
+        let found = txn.get_many_for_update(&exclusive).await.or_sql()?;
+        for (key, found) in exclusive.iter().zip(found) {
+            if let (Some(found), Some((value, row))) = (found, entries.get(key))
+                && found != *value
+            {
+                return Err(duplicated(&table, index, row));
+            }
+        }
+        entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()?;
+        Ok(progress)
+    }
+
+    /// Rows with the hidden columns that an index is over, written so: those of before lack them.
+    async fn with_computed(
+        &mut self,
+        table: &Table,
+        index: &IndexDescriptor,
+        rows: Vec<Row>,
+    ) -> SqlResult<Vec<Row>> {
+        let mut exprs = self.values_of_rows(table, table)?;
+        let mut computes = false;
+        for at in index.key.iter().filter_map(|(id, _)| table.position(*id)) {
+            let column = &table.columns[at];
+            if let Some(text) = column.generated.as_ref().filter(|_| column.hidden) {
+                exprs[at] = self.generated_value(table, text, &column.name, column.ty).await?;
+                computes = true;
+            }
+        }
+        let Some(primary) = table.primary().filter(|_| computes && !rows.is_empty()) else {
+            return Ok(rows);
+        };
+        let rows = self
+            .rows_of(Node::Project(node::Project { input: values(table, &rows), exprs }))
+            .await?;
+        for row in &rows {
+            let entry = store::entry(table, primary, row)?;
+            self.open.txn.put(entry.key, entry.value).or_sql()?;
+        }
+        Ok(rows)
+    }
+
+    /// Looks at the next rows for a job's constraint, in a transaction that reads the job's time (U4).
+    pub(crate) async fn validate_portion(
+        &mut self,
+        job: &Job,
+        count: usize,
+    ) -> SqlResult<Progress> {
+        let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
+        let (found, progress) = next_rows(&mut self.open.txn, job, count).await?;
+        let rows = found.iter().map(|(_, value)| row::decode_row(&table, value));
+        let rows = rows.collect::<SqlResult<Vec<Row>>>()?;
+        match constraint_of(job, &table).ok_or_else(|| gone(job))? {
+            Constraint::ForeignKey(at) => {
+                self.check_referring(&table, &table.foreign_keys[at], &rows).await?
+            }
+            Constraint::Check(at) => {
+                let condition = self.bind_condition(&table.checks[at].expr, &table).await?;
+                let (input, predicate) = (values(&table, &rows), Expr::Not(Box::new(condition)));
+                if !self.rows_of(Node::Filter(node::Filter { input, predicate })).await?.is_empty()
+                {
+                    return Err(violated(&table, &table.checks[at]));
+                }
+            }
+        }
+        Ok(progress)
+    }
+
+    /// The table of a job, ready to be changed; none if it is gone.
+    async fn change_for(&mut self, job: &Job) -> SqlResult<Option<Table>> {
+        match self.follow_change(job.place().id).await {
+            Err(error) if error.state == SqlState::UNDEFINED_TABLE => Ok(None),
+            table => table.map(Some),
+        }
+    }
+
+    /// A job is through the rows: its index is there for queries, its constraint is valid.
+    pub(crate) async fn complete_job(&mut self, job: &Job) -> SqlResult<()> {
+        let old = self.change_for(job).await?.ok_or_else(|| gone(job))?;
+        let mut table = (*old).clone();
+        match (building_of(job, &old), constraint_of(job, &old)) {
+            (Some(at), _) => table.indexes.push(table.building.remove(at)),
+            (_, Some(Constraint::Check(at))) => table.checks[at].validated = true,
+            (_, Some(Constraint::ForeignKey(at))) => table.foreign_keys[at].validated = true,
+            (None, None) => return Err(gone(job)),
+        }
+        self.put_table(&old, table)
+    }
+
+    /// Takes back what a job's statement has committed, as far as it is still there.
+    pub(crate) async fn revert_job(&mut self, job: &Job) -> SqlResult<()> {
+        if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
+            return Ok(());
+        }
+        let Some(old) = self.change_for(job).await? else { return Ok(()) };
+        match (building_of(job, &old), constraint_of(job, &old)) {
+            (Some(at), _) => self.remove_index(&old, old.building[at].id).await,
+            (_, Some(Constraint::Check(at))) => {
+                let mut table = (*old).clone();
+                table.checks.remove(at);
+                self.put_table(&old, table)
+            }
+            (_, Some(Constraint::ForeignKey(at))) => {
+                self.remove_foreign_key(old.id, old.foreign_keys[at].oid, |_| false).await
+            }
+            (None, None) => Ok(()),
+        }
+    }
+}
+
+/// A constraint by its place among those of its kind.
+enum Constraint {
+    Check(usize),
+    ForeignKey(usize),
+}
+
+fn building_of(job: &Job, table: &TableDescriptor) -> Option<usize> {
+    table.building.iter().position(|index| job.task == Some(Task::Index(index.id.0)))
+}
+
+fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
+    match job.task.as_ref()? {
+        Task::Index(_) => None,
+        Task::Check(named) => {
+            let mut checks = table.checks.iter();
+            checks
+                .position(|check| check.name == named.name && check.expr == named.expr)
+                .map(Constraint::Check)
+        }
+        Task::ForeignKey(oid) => {
+            table.foreign_keys.iter().position(|key| key.oid == *oid).map(Constraint::ForeignKey)
+        }
+    }
+}

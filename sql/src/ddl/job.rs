@@ -1,0 +1,152 @@
+//! Which changes leave a job behind (`catalog::jobs`), and PAUSE JOB, RESUME JOB, CANCEL JOB.
+
+use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
+use sql_exec::OrSql;
+use sql_parse::{CancelJob, PauseJob, ResumeJob};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::identifier::quoted_identifier;
+
+use super::{Done, Run, undefined_object};
+use crate::catalog::jobs::{self, Job, NamedCheck, Status, Task};
+use crate::work::Work;
+use crate::work::authority::denied;
+
+impl Run for PauseJob {
+    const NAME: &str = "PAUSE JOB";
+
+    async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
+        work.steer(self.0, "paused", |job| match job.status() {
+            Status::Running | Status::Paused => {
+                job.set_status(Status::Paused);
+                true
+            }
+            _ => false,
+        })
+        .await?;
+        Ok(("PAUSE JOBS 1".into(), Vec::new()))
+    }
+}
+
+impl Run for ResumeJob {
+    const NAME: &str = "RESUME JOB";
+
+    async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
+        work.steer(self.0, "resumed", |job| match job.status() {
+            Status::Running | Status::Paused => {
+                job.set_status(Status::Running);
+                true
+            }
+            _ => false,
+        })
+        .await?;
+        Ok(("RESUME JOBS 1".into(), Vec::new()))
+    }
+}
+
+impl Run for CancelJob {
+    const NAME: &str = "CANCEL JOB";
+
+    async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
+        work.steer(self.0, "canceled", |job| match job.status() {
+            Status::Running | Status::Paused => {
+                job.cancel();
+                true
+            }
+            status => status == Status::Reverting,
+        })
+        .await?;
+        Ok(("CANCEL JOBS 1".into(), Vec::new()))
+    }
+}
+
+/// The task of validating a check.
+pub(super) fn of_check(check: &CheckDescriptor) -> Task {
+    Task::Check(NamedCheck { name: check.name.clone(), expr: check.expr.clone() })
+}
+
+impl Work<'_> {
+    /// What a change has to do to a table's rows is left to a job: they are many, and nothing else in the transaction counts on it.
+    pub(super) async fn is_for_a_job(&mut self, table: &TableDescriptor) -> SqlResult<bool> {
+        Ok(self.open.alone && !table.is_temporary() && self.has_many_rows(table).await?)
+    }
+
+    /// Leaves a job about the index or constraint of a name, which the statement waits for when it has been committed. If it `adds` that,
+    /// a job that fails takes it away again.
+    pub(super) async fn leave_job(
+        &mut self,
+        table: &TableDescriptor,
+        name: &str,
+        task: Task,
+        adds: bool,
+    ) -> SqlResult<()> {
+        let [schema, of, name] =
+            [table.schema.as_str(), table.name.as_str(), name].map(quoted_identifier);
+        let description = match task {
+            Task::Index(_) => format!("CREATE INDEX {name} ON {schema}.{of}"),
+            _ if adds => format!("ALTER TABLE {schema}.{of} ADD CONSTRAINT {name}"),
+            _ => format!("ALTER TABLE {schema}.{of} VALIDATE CONSTRAINT {name}"),
+        };
+        let job = Job {
+            id: self.allocate(1).await?,
+            database: self.engine.database.0,
+            table: table.id.0,
+            task: Some(task),
+            adds,
+            description,
+            role: self.acting.role,
+            user: self.who.name(self.settings.present()).to_owned(),
+            search_path: self.settings.get("search_path"),
+            created: self.time,
+            modified: self.time,
+            ..Job::default()
+        };
+        self.open.jobs.push((job.key(), true));
+        jobs::put(&mut self.open.txn, &job).or_sql()
+    }
+
+    /// 55006 while a constraint of a table is being validated: what the job finds has to be about the table as it is.
+    pub(super) async fn check_none_is_validated(&mut self, table: TableId) -> SqlResult<()> {
+        let all = jobs::of_table(&mut self.open.txn, table).await?;
+        let Some(job) = all.iter().find(|job| !matches!(job.task, Some(Task::Index(_)))) else {
+            return Ok(());
+        };
+        let error =
+            SqlError::new(SqlState::OBJECT_IN_USE, "a constraint of the table is being validated");
+        Err(error
+            .detail(format!("Job {} is {}: {}.", job.id, job.status().name(), job.description))
+            .hint("Wait for its end, or use CANCEL JOB."))
+    }
+
+    /// Changes where a job stands; false from `change` is that it cannot be so from there. Its runner is one no more (J2 of `catalog::jobs`), and if it needs
+    /// another, that is on this node.
+    async fn steer(
+        &mut self,
+        id: u64,
+        done: &str,
+        change: impl Fn(&mut Job) -> bool,
+    ) -> SqlResult<()> {
+        let found =
+            jobs::all(&self.engine.db).await?.into_iter().find(|job| u64::from(job.id) == id);
+        let found =
+            found.ok_or_else(|| undefined_object(format!("job with ID {id} does not exist")))?;
+        if self.acting.bound.as_ref().is_some_and(|bound| !bound.has_role(found.role)) {
+            return Err(denied(format!("permission denied for job {id}")));
+        }
+        self.open.txn.catch_up().await.or_sql()?;
+        let old = match jobs::lock(&mut self.open.txn, found.key()).await.or_sql()? {
+            Some(active) => active,
+            None => jobs::read(&self.engine.db, found.key()).await.or_sql()?.unwrap_or(found),
+        };
+        let mut job = old.clone();
+        if !change(&mut job) {
+            let text = format!("job {id} with status {} cannot be {done}", old.status().name());
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+        }
+        if job == old {
+            return Ok(());
+        }
+        (job.runner, job.modified) = (None, self.time);
+        self.open.jobs.push((job.key(), false));
+        jobs::put(&mut self.open.txn, &job).or_sql()
+    }
+}
