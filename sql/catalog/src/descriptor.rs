@@ -10,7 +10,7 @@ pub mod sequence;
 pub mod trigger;
 pub mod view;
 
-use sql_values::types::{Datum, SqlType, UserType};
+use sql_values::types::{Datum, NamedCollation, SqlType, UserType};
 
 use database::{DatabaseId, TablePlace};
 use family::Family;
@@ -52,6 +52,13 @@ pub enum TableKind {
     Type(UserType),
     /// It is no relation but all functions and procedures of a name.
     Routines,
+    /// It is no relation but a collation.
+    Collation(&'static NamedCollation),
+}
+
+/// The name that a collation's descriptor has: collations share theirs with nothing else.
+pub fn collation_name(collation: &str) -> String {
+    format!("{collation}\0c")
 }
 
 /// How long a relation lasts.
@@ -403,6 +410,14 @@ impl TableDescriptor {
         }
     }
 
+    /// What it is as a collation, if it is one.
+    pub fn collation(&self) -> Option<&'static NamedCollation> {
+        match self.kind {
+            TableKind::Collation(collation) => Some(collation),
+            _ => None,
+        }
+    }
+
     /// It is no relation but a type.
     pub fn is_type(&self) -> bool {
         matches!(self.kind, TableKind::Type(_))
@@ -410,7 +425,7 @@ impl TableDescriptor {
 
     /// It is something that has rows, or has a row.
     pub fn is_relation(&self) -> bool {
-        !matches!(self.kind, TableKind::Type(_) | TableKind::Routines)
+        !matches!(self.kind, TableKind::Type(_) | TableKind::Routines | TableKind::Collation(_))
     }
 
     /// What kind of privileges there are on it.
@@ -431,6 +446,7 @@ impl TableDescriptor {
             TableKind::View => ObjectKind::View,
             TableKind::Type(_) => ObjectKind::Type,
             TableKind::Routines => ObjectKind::Routines,
+            TableKind::Collation(_) => ObjectKind::Collation,
         }
     }
 
@@ -459,6 +475,8 @@ pub enum ObjectKind {
     Type,
     /// All functions and procedures of a name, which is none of those that the others share (`routine::group_name`).
     Routines,
+    /// A collation, likewise ([`collation_name`]).
+    Collation,
 }
 
 impl ObjectKind {
@@ -471,7 +489,8 @@ impl ObjectKind {
             | ObjectKind::View
             | ObjectKind::MaterializedView
             | ObjectKind::Type
-            | ObjectKind::Routines => true,
+            | ObjectKind::Routines
+            | ObjectKind::Collation => true,
         }
     }
 
@@ -486,6 +505,7 @@ impl ObjectKind {
             ObjectKind::Schema => "a schema",
             ObjectKind::Type => "a type",
             ObjectKind::Routines => "a function",
+            ObjectKind::Collation => "a collation",
         }
     }
 
@@ -513,6 +533,7 @@ impl ObjectKind {
             ObjectKind::Schema => "SCHEMA",
             ObjectKind::Type => "TYPE",
             ObjectKind::Routines => "FUNCTION",
+            ObjectKind::Collation => "COLLATION",
         }
     }
 }

@@ -11,11 +11,15 @@ pub mod system;
 use std::sync::Arc;
 
 use sql_values::error::SqlResult;
-use sql_values::types::{SqlType, TextStyle};
+use sql_values::identifier::quoted_identifier;
+use sql_values::types::{CollationDef, NamedCollation, SqlType, TextStyle};
 
 use descriptor::database::{Database, DatabaseId};
 use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
+
+/// A collation, and its descriptor if a user made it.
+pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
 
 /// The catalog as a statement sees it: an unchanging view at the transaction's time, with the transaction's own
 /// changes over it. The binder asks nothing else about what exists.
@@ -37,6 +41,48 @@ pub trait CatalogView: Send + Sync {
     /// descriptor.
     fn routines(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         Ok(Vec::new())
+    }
+    /// The collation of this name that a user made, likewise.
+    fn collation_descriptor(
+        &self,
+        _schema: Option<&str>,
+        _name: &str,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(None)
+    }
+    /// The collation of this name, with its descriptor unless it is built in: those come first.
+    fn collation(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<FoundCollation>> {
+        if let Some(def) =
+            CollationDef::named(name).filter(|def| schema.is_none_or(|schema| schema == def.schema))
+        {
+            return Ok(Some((def.kept()?, None)));
+        }
+        Ok(self
+            .collation_descriptor(schema, name)?
+            .and_then(|found| Some((found.collation()?, Some(found)))))
+    }
+    /// Every collation, with its owner.
+    fn collations(&self) -> SqlResult<Vec<(CollationDef, u32)>> {
+        let mut all: Vec<_> =
+            CollationDef::built_in().map(|def| (def, descriptor::rights::BOOTSTRAP_ROLE)).collect();
+        for (schema, _) in
+            self.schemas().into_iter().filter(|(schema, _)| !system::is_virtual_schema(schema))
+        {
+            let made = self.tables(&schema)?.into_iter();
+            all.extend(
+                made.filter_map(|made| {
+                    Some((made.collation()?.def.clone(), made.rights.own.owner))
+                }),
+            );
+        }
+        Ok(all)
+    }
+    /// A collation's name as SQL: with its schema, unless it is found without.
+    fn collation_called(&self, def: &CollationDef) -> SqlResult<String> {
+        Ok(match self.collation(None, &def.name)? {
+            Some((first, _)) if first.def == *def => quoted_identifier(&def.name),
+            _ => def.qualified(),
+        })
     }
     /// The table with this id.
     fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>>;

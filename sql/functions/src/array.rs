@@ -7,7 +7,7 @@ use sql_values::types::{
 };
 
 use super::arithmetic::out_of_range;
-use super::padding::unpadded;
+use super::comparable::comparable;
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
 
@@ -110,17 +110,17 @@ fn remove(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     first_subscript(values, "removing elements from")?;
     let mut kept = Vec::with_capacity(values.len());
     for value in values.iter() {
-        if !same_unpadded(value, unwanted, pattern)? {
+        if !same_by(value, unwanted, pattern)? {
             kept.push(value.clone());
         }
     }
     Ok(Datum::Array(if kept.len() == values.len() { values.clone() } else { kept.into() }))
 }
 
-/// Equal but for blanks, if a pattern says where there are such (`padding`).
-fn same_unpadded(a: &Datum, b: &Datum, pattern: &[Datum]) -> SqlResult<bool> {
+/// The same by a pattern, if there is one (`comparable`).
+fn same_by(a: &Datum, b: &Datum, pattern: &[Datum]) -> SqlResult<bool> {
     match pattern {
-        [pattern] => Ok(same(&unpadded(a, pattern)?, &unpadded(b, pattern)?)),
+        [pattern] => Ok(same(&comparable(a, pattern)?, &comparable(b, pattern)?)),
         _ => Ok(same(a, b)),
     }
 }
@@ -128,9 +128,8 @@ fn same_unpadded(a: &Datum, b: &Datum, pattern: &[Datum]) -> SqlResult<bool> {
 fn replace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.reserve_elements(elements(args.first()).len())?;
     let [Datum::Array(values), from, to, pattern @ ..] = args else { return Ok(Datum::Null) };
-    let change = |value: &Datum| {
-        Ok(if same_unpadded(value, from, pattern)? { to.clone() } else { value.clone() })
-    };
+    let change =
+        |value: &Datum| Ok(if same_by(value, from, pattern)? { to.clone() } else { value.clone() });
     values.map(change).map(Datum::Array)
 }
 

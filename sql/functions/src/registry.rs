@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 use sql_catalog::function::{Builtins, Function, Registry};
 
 use super::{
-    advisory, aggregate, arguments, arithmetic, array, binary, bit, cast, comparison, datetime,
-    definition, describe, enumeration, extension, format, hash, image, integral, io, json, lsn,
-    macaddr, money, names, network, notify, numeric, operators, ordered_set, overlap, padding,
+    advisory, aggregate, arguments, arithmetic, array, binary, bit, cast, comparable, comparison,
+    datetime, definition, describe, enumeration, extension, format, hash, image, integral, io,
+    json, lsn, macaddr, money, names, network, notify, numeric, operators, ordered_set, overlap,
     partition, past, privilege, range, regexp, regs, routine, sequence, session, similar, size,
     snapshot, spread, statistics, system, template, text, timetz, transition, trigger,
     trigonometry, unicode, window,
@@ -21,6 +21,7 @@ static FAMILIES: &[&[Function]] = &[
     binary::FUNCTIONS,
     bit::FUNCTIONS,
     cast::FUNCTIONS,
+    comparable::FUNCTIONS,
     comparison::FUNCTIONS,
     datetime::FUNCTIONS,
     definition::FUNCTIONS,
@@ -40,7 +41,6 @@ static FAMILIES: &[&[Function]] = &[
     numeric::FUNCTIONS,
     ordered_set::FUNCTIONS,
     overlap::FUNCTIONS,
-    padding::FUNCTIONS,
     partition::FUNCTIONS,
     past::FUNCTIONS,
     privilege::FUNCTIONS,

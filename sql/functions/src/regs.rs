@@ -10,9 +10,6 @@ use super::naming::{routine_called, schema_oid, split_name, type_called, written
 use super::signature::*;
 use super::{EvalContext, Function, ParamType};
 
-/// Collations by their oids, as `pg_collation` has them; POSIX is C by another name.
-const COLLATIONS: [(u32, &str); 3] = [(100, "default"), (950, "C"), (951, "POSIX")];
-
 /// A name with types in parentheses behind it, taken apart.
 fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, Vec<Option<u32>>)> {
     let invalid = |what: &str| {
@@ -116,13 +113,12 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
         _ => {
             let (schema, name) = split_name(ctx, text)?;
             match schema {
-                Some(schema) if schema_oid(ctx, &schema).is_none() => {
-                    return Err(no_schema(&schema));
-                }
-                Some(schema) if schema != "pg_catalog" => return Ok(None),
-                _ => {}
+                Some(schema) if schema_oid(ctx, &schema).is_none() => Err(no_schema(&schema)),
+                schema => Ok(ctx
+                    .catalog
+                    .collation(schema.as_deref(), &name)?
+                    .map(|(found, _)| found.def.oid)),
             }
-            Ok(COLLATIONS.iter().find(|(_, known)| *known == name).map(|(oid, _)| *oid))
         }
     }
 }
@@ -188,8 +184,10 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
             name.as_deref().map(quoted_identifier)
         }
         SqlType::RegCollation => {
-            let found = COLLATIONS.iter().find(|(known, _)| *known == oid);
-            found.map(|(_, name)| quoted_identifier(name))
+            match ctx.catalog.collations()?.into_iter().find(|(known, _)| known.oid == oid) {
+                Some((found, _)) => Some(ctx.catalog.collation_called(&found)?),
+                None => None,
+            }
         }
         _ => None,
     })

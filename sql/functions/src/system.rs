@@ -441,6 +441,15 @@ pub(super) fn column_name(table: &TableDescriptor, id: ColumnId) -> String {
     found.map_or(String::new(), |column| match &column.generated {
         // An index's expression: of a call alone it needs no parentheses, and others have their own.
         Some(expr) if column.hidden && is_call(expr) => expr.clone(),
+        // Nor does a column with a collation.
+        Some(expr)
+            if column.hidden
+                && expr.split(' ').nth(1) == Some("COLLATE")
+                && expr.split(' ').count() == 3
+                && !expr.contains('(') =>
+        {
+            expr.clone()
+        }
         Some(expr) if column.hidden => format!("(({expr}))"),
         _ => quoted_identifier(&column.name),
     })

@@ -64,8 +64,8 @@ pub use relation::{relation_name, with_column_renamed, with_relations};
 pub use rows_from::ROWS_FROM;
 pub use script::Script;
 pub use shown::{
-    Called, Edits, edited, query_with_types, shown_query, spelled_default, with_literals,
-    with_type_names, with_types, without_parentheses,
+    Called, Edits, edited, query_with_types, shown_query, spelled_default, with_collations,
+    with_literals, with_type_names, with_types, without_parentheses,
 };
 use source::Source;
 pub use statement::*;
@@ -153,11 +153,10 @@ fn statement(
 }
 
 /// What PostgreSQL makes, changes and drops, and this does not.
-const OTHERS: [&str; 32] = [
+const OTHERS: [&str; 31] = [
     "access",
     "aggregate",
     "cast",
-    "collation",
     "constraint",
     "conversion",
     "default",

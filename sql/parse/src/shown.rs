@@ -160,6 +160,35 @@ pub fn query_with_types(
     Ok(edited(text, &names_in(&*query.ast, &query.places, &mut |_| None, ty)))
 }
 
+/// An expression or a query with other names for the collations that it names without a schema.
+pub fn with_collations(
+    text: &str,
+    called: &mut dyn FnMut(&str) -> Option<String>,
+) -> SqlResult<String> {
+    if !text.to_ascii_lowercase().contains("collate") {
+        return Ok(text.to_owned());
+    }
+    let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
+    let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
+    let mut edits = Edits::new();
+    for (at, pair) in tokens.windows(2).enumerate() {
+        let (Token::Word(before), Token::Word(word)) = (&pair[0].token, &pair[1].token) else {
+            continue;
+        };
+        let is_collate =
+            before.quote_style.is_none() && before.value.eq_ignore_ascii_case("collate");
+        if is_collate
+            && tokens.get(at + 2).is_none_or(|next| next.token != Token::Period)
+            && let Some(name) = called(&crate::name::fold(&word.to_ident(pair[1].span)))
+            && let (Some(from), Some(to)) =
+                (read.places.at(pair[1].span.start), read.places.at(pair[1].span.end))
+        {
+            edits.insert(from, (to, name));
+        }
+    }
+    Ok(edited(text, &edits))
+}
+
 /// A statement with literals where it has parameters, counted from one.
 pub fn with_literals(
     text: &str,

@@ -29,8 +29,9 @@ use rights::{
 use routine::{Routine, decode_routine, encode_routine};
 use trigger::{Trigger, decode_trigger, encode_trigger};
 use types::{
-    Enumeration, Made, Type, decode_column_type, decode_enum, decode_made, decode_type,
-    encode_enum, encode_type, enum_of, has_range, made_of,
+    Collation, Enumeration, Made, Type, collation_of, decode_collation, decode_column_type,
+    decode_enum, decode_made, decode_type, encode_collation, encode_enum, encode_type, enum_of,
+    has_collation, has_range, made_of, with_collation,
 };
 
 const VERSION: u8 = 1;
@@ -57,6 +58,8 @@ const VERSION_10: u8 = 10;
 const VERSION_11: u8 = 11;
 /// The same of the one that has the roles, when it says something of other databases than the first.
 const VERSION_12: u8 = 12;
+/// The same of a collation, and of what has a type with one.
+const VERSION_13: u8 = 13;
 
 #[derive(Clone, PartialEq, Message)]
 struct Table {
@@ -120,6 +123,9 @@ struct Table {
     /// None is the first. Builds that know no others never come to the keys of theirs.
     #[prost(uint32, optional, tag = "90")]
     database: Option<u32>,
+    /// Since version 13: it is a collation.
+    #[prost(message, optional, tag = "91")]
+    collation: Option<Collation>,
 }
 
 /// What a view is made of.
@@ -326,6 +332,9 @@ struct Column {
     /// Since version 8.
     #[prost(bool, tag = "30")]
     inherited: bool,
+    /// Since version 13.
+    #[prost(message, optional, tag = "40")]
+    collation: Option<Collation>,
 }
 
 const ALWAYS: u32 = 1;
@@ -413,6 +422,7 @@ const SCHEMA: u32 = 4;
 const MATERIALIZED_VIEW: u32 = 5;
 const TYPE: u32 = 3;
 const ROUTINES: u32 = 6;
+const COLLATION: u32 = 7;
 
 /// The counter of ids.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -526,6 +536,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         generated: column.generated.clone(),
         enumeration: enum_of(column.ty).map(encode_enum),
         made: made_of(column.ty),
+        collation: collation_of(column.ty),
         inherited: column.inherited,
     });
     let is_plain =
@@ -549,7 +560,10 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
     let family = encode_family(&table.family);
     let rights = encode_table_rights(&table.rights);
     let roles = table.roles.as_ref().map(encode_roles);
+    let mut types =
+        table.columns.iter().map(|column| column.ty).chain(table.user_type().map(UserType::ty));
     let version = match () {
+        () if table.collation().is_some() || types.any(has_collation) => VERSION_13,
         () if roles.as_ref().is_some_and(People::has_databases) => VERSION_12,
         () if rights.is_some() || table.roles.is_some() => VERSION_11,
         () if !table.triggers.is_empty() => VERSION_10,
@@ -587,6 +601,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         triggers: table.triggers.iter().map(encode_trigger).collect(),
         rights,
         roles,
+        collation: table.collation().map(encode_collation),
         database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
     encode_as(version, &table)
@@ -602,6 +617,7 @@ pub(super) fn encode_object(object: Object) -> Bytes {
         ObjectKind::MaterializedView => MATERIALIZED_VIEW,
         ObjectKind::Type => TYPE,
         ObjectKind::Routines => ROUTINES,
+        ObjectKind::Collation => COLLATION,
     };
     encode(&NameRecord { oid: object.oid, table: object.table.0, kind })
 }
@@ -618,6 +634,7 @@ pub(super) fn decode_object(bytes: &[u8]) -> SqlResult<Object> {
         MATERIALIZED_VIEW => ObjectKind::MaterializedView,
         TYPE => ObjectKind::Type,
         ROUTINES => ObjectKind::Routines,
+        COLLATION => ObjectKind::Collation,
         _ => return Err(corrupted("a name of something that is not known here")),
     };
     Ok(Object { kind, oid, table: TableId(table) })
@@ -824,10 +841,13 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
 
 /// See [`encode_table`].
 pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(VERSION_12, bytes)?;
+    let table: Table = decode_up_to(VERSION_13, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
-        let ty = decode_column_type(ty, column.enumeration, column.made)?;
+        let ty = with_collation(
+            decode_column_type(ty, column.enumeration, column.made)?,
+            column.collation,
+        )?;
         Ok(ColumnDescriptor {
             id: column_id(column.id)?,
             name: column.name,
@@ -864,6 +884,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         (None, Some(ty)) => Some(UserType::Enum(decode_enum(ty)?)),
         (None, None) => None,
     };
+    let collation = table.collation.map(decode_collation).transpose()?;
     Ok(TableDescriptor {
         id: TableId(table.id),
         version: table.version,
@@ -871,6 +892,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         schema: table.schema,
         name: table.name,
         kind: match (table.sequence, made, &table.view) {
+            _ if let Some(collation) = collation => TableKind::Collation(collation),
             (Some(sequence), ..) => TableKind::Sequence(decode_sequence(sequence)?),
             (None, Some(ty), _) => TableKind::Type(ty),
             (None, None, Some(view)) if !view.materialized => TableKind::View,

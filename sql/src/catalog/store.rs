@@ -618,7 +618,7 @@ impl TxnCatalog {
     pub fn create(&mut self, txn: &mut Txn, mut table: TableDescriptor) -> SqlResult<()> {
         if table.kind != TableKind::Routines && table.id != ROLES {
             table.rights.own = self.rights_of_new(&table.schema, table.securable());
-            if table.is_type() {
+            if !table.is_relation() {
                 table.rights.own.grants = None;
             }
         }

@@ -11,7 +11,7 @@ use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::group_name;
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{TableDescriptor, TableId, collation_name};
 use sql_catalog::{CatalogView, system};
 use sql_functions as func;
 use sql_parse::{Called, Name};
@@ -208,6 +208,14 @@ impl CatalogView for StatementCatalog<'_> {
         name: &str,
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
         Ok(self.find(schema, name, TableDescriptor::is_type))
+    }
+
+    fn collation_descriptor(
+        &self,
+        schema: Option<&str>,
+        name: &str,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(self.find(schema, &collation_name(name), |found| found.collation().is_some()))
     }
 
     fn routines(&self, schema: Option<&str>, name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {

@@ -251,11 +251,12 @@ impl Work<'_> {
                 self.put_table(&old, table)
             }
             AlterAction::RenameColumn { from, to } => self.rename_column(&old, from, to),
-            AlterAction::SetType { column, ty, named, using } => {
+            AlterAction::SetType { column, ty, named, collation, using } => {
                 let ty = match named {
                     Some(named) => self.type_named(named).await?,
                     None => *ty,
                 };
+                let ty = self.collated(ty, collation.as_ref()).await?;
                 self.set_type(&old, column, ty, using.as_deref()).await
             }
             AlterAction::DropExpression { column: name, if_exists } => {

@@ -19,6 +19,7 @@ use crate::work::Work;
 
 /// Values of one type are those of the other as they are stored, and none of them is refused.
 pub(super) fn are_kept(from: SqlType, to: SqlType) -> bool {
+    let (is_alike, from, to) = (from.orders_like(to), from.uncollated(), to.uncollated());
     let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_));
     let length = |ty: SqlType| match ty {
         SqlType::Varchar(length) => length,
@@ -29,7 +30,7 @@ pub(super) fn are_kept(from: SqlType, to: SqlType) -> bool {
         (Some(from), Some(to)) => from <= to,
         (None, Some(_)) => false,
     };
-    from == to || is_text(from) && is_text(to) && fits
+    is_alike && (from == to || is_text(from) && is_text(to) && fits)
 }
 
 fn mismatch(text: String) -> SqlError {

@@ -338,6 +338,14 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
         let text = format!("column \"{}\" has pseudo-type {}", spec.name, spec.ty.name());
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text).at_if(spec.position));
     }
+    let underived = || {
+        format!(
+            "no collation was derived for column \"{}\" with collatable type {}",
+            spec.name,
+            spec.ty.name()
+        )
+    };
+    let spec = &ColumnSpec { ty: super::collation::of_column(spec.ty, underived)?, ..spec.clone() };
     if table.columns.len() >= MAX_COLUMNS || usize::from(table.next_column) > MAX_COLUMNS {
         let text = format!("tables can have at most {MAX_COLUMNS} columns");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));

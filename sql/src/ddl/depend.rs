@@ -100,7 +100,7 @@ impl Thing {
                 let kind = table.object_kind().keyword().to_ascii_lowercase();
                 let name = match table.user_type() {
                     Some(ty) => named(table, &ty.ty().name()),
-                    None => named(table, &table.name),
+                    None => named(table, crate::work::authority::name_in_errors(table)),
                 };
                 return format!("{kind} {name}");
             }
@@ -269,6 +269,10 @@ impl Work<'_> {
                     found.push((Thing::Relation(table), is_told));
                 }
                 found
+            }
+            Thing::Relation(table) if let Some(collation) = table.collation() => {
+                let users = self.users_of_collation(&collation.def).await?;
+                users.into_iter().map(|user| (user, true)).collect()
             }
             Thing::Relation(table) => self.dependents_of_relation(table).await?,
             Thing::Part(table, Part::Column(id)) => self.dependents_of_column(table, *id).await?,

@@ -145,6 +145,12 @@ fn check_types(
     };
     for (from, to) in columns.iter().zip(target_columns) {
         let (one, other) = (type_of(table, *from), type_of(target, *to));
+        let is_loose = |ty: SqlType| ty.text_order().is_some_and(|order| !order.is_deterministic);
+        if (is_loose(one) || is_loose(other)) && !one.orders_like(other) {
+            return Err(SqlError::unsupported(
+                "a foreign key between a nondeterministic collation and another",
+            ));
+        }
         if !may_refer(one, other) {
             let text = format!("foreign key constraint \"{name}\" cannot be implemented");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).detail(format!(
@@ -275,7 +281,15 @@ impl Work<'_> {
         };
         let here = of(table, "f", &key.columns);
         let there = of(&target, "p", &key.target_columns);
-        let equal: Vec<_> = there.iter().zip(&here).map(|(a, b)| format!("{a} = {b}")).collect();
+        // Columns of different collations are equal where their bytes are (`check_types`).
+        let collate = |id: &ColumnId| match table.position(*id).map(|at| table.columns[at].ty) {
+            Some(ty) if ty.collation().is_some_and(|known| known.def.is_deterministic) => {
+                " collate \"C\""
+            }
+            _ => "",
+        };
+        let pairs = there.iter().zip(&here).zip(&key.columns);
+        let equal: Vec<_> = pairs.map(|((a, b), id)| format!("{a} = {b}{}", collate(id))).collect();
         let is_set: Vec<_> = here.iter().map(|column| format!("{column} is not null")).collect();
         let text = format!(
             "select {} from only {} f left join {} p on {} where {} is null and ({}) limit 1",

@@ -124,6 +124,7 @@ impl Work<'_> {
 
     /// The types that users made with their schemas, so that a text means the same wherever it is read.
     async fn with_schemas(&mut self, text: &str) -> SqlResult<String> {
+        let text = &self.with_collations(text).await?;
         let mut names = Vec::new();
         let plain = |name: &Name| name.schema.is_none();
         sql_parse::with_types(text, &mut |name| {

@@ -274,7 +274,7 @@ impl Work<'_> {
                     }
                     for table in self.tables_of_schema(schema).await? {
                         let is_wanted = match table.kind {
-                            TableKind::Routines => false,
+                            TableKind::Routines | TableKind::Collation(_) => false,
                             TableKind::Sequence(_) => kind == "SEQUENCES",
                             TableKind::Type(_) => false,
                             _ => kind == "TABLES",

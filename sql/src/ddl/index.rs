@@ -173,7 +173,13 @@ impl Work<'_> {
                         let expression = sql_parse::parse_expression(&part.expr)?;
                         bind::bind_any(&expression, &old, environment)
                     };
-                    let ty = self.bind_with(&[], bind).await?.ty();
+                    let unknown = || {
+                        "could not determine which collation to use for index expression".to_owned()
+                    };
+                    let ty = super::collation::of_column(
+                        self.bind_with(&[], bind).await?.ty(),
+                        unknown,
+                    )?;
                     check_ordered(ty)?;
                     let expr = self.kept_expression(&part.expr).await?;
                     hidden_column(&mut table, &expr, ty)

@@ -72,6 +72,7 @@ fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
         position: None,
         ty: column.ty,
         named: None,
+        collation: None,
         not_null: column.not_null,
         null: false,
         default: column.default.clone().filter(|_| column.identity.is_none()),

@@ -123,6 +123,7 @@ impl Work<'_> {
             position: None,
             ty: column.ty,
             named: None,
+            collation: None,
             not_null: column.not_null,
             null: false,
             default,

@@ -15,6 +15,7 @@ mod aggregate;
 mod alter;
 mod alter_table;
 mod backfill;
+mod collation;
 mod column_type;
 mod comment;
 mod composite;

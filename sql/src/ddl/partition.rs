@@ -116,6 +116,9 @@ impl Work<'_> {
         let mut key = Vec::with_capacity(by.parts.len());
         for part in &by.parts {
             let part = self.key_part(&whole, part).await?;
+            if part.ty.text_order().is_some() {
+                return Err(SqlError::unsupported("a partition key with a collation of ICU's"));
+            }
             if strategy != Strategy::Hash {
                 check_ordered(part.ty)?;
             } else if !part.ty.is_hashed() {

@@ -268,7 +268,11 @@ impl Work<'_> {
                 }
                 continue;
             }
-            let what = format!("{} {}", noun(table), named(table, &table.name));
+            let what = format!(
+                "{} {}",
+                noun(table),
+                named(table, crate::work::authority::name_in_errors(table))
+            );
             use_of(table.id.0, &table.rights.own, what.clone());
             for column in &table.columns {
                 if let Some(rights) = table.rights.parts.get(&column.id.0.into()) {

@@ -119,6 +119,7 @@ impl Work<'_> {
         if let Some(named) = spec.named.take() {
             spec.ty = self.type_named(&named).await.map_err(|error| error.at_if(spec.position))?;
         }
+        spec.ty = self.collated(spec.ty, spec.collation.take().as_ref()).await?;
         Ok(spec)
     }
 

@@ -290,6 +290,7 @@ impl Work<'_> {
             position: None,
             ty: *ty,
             named: None,
+            collation: None,
             not_null: false,
             null: false,
             default: None,

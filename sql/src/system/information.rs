@@ -173,7 +173,8 @@ fn columns(
     ctx: &EvalContext<'_>,
 ) -> SqlResult<()> {
     for ((column, shown), number) in visible(table).zip(visible(shown)).zip(1..) {
-        let ty = column.ty;
+        let (ty, collation) =
+            (column.ty.uncollated(), column.ty.collation().map(|known| &known.def));
         let sizes = sizes(ty);
         let or_null = |value: Option<i32>| value.map_or(Datum::Null, Datum::Int4);
         let (name, schema) = match ty {
@@ -208,6 +209,9 @@ fn columns(
             ("numeric_precision_radix", or_null(sizes.radix)),
             ("numeric_scale", or_null(sizes.scale)),
             ("datetime_precision", or_null(sizes.seconds)),
+            ("collation_catalog", collation.map_or(Datum::Null, |_| database.clone())),
+            ("collation_schema", collation.map_or(Datum::Null, |def| text(def.schema.as_str()))),
+            ("collation_name", collation.map_or(Datum::Null, |def| text(def.name.as_str()))),
             ("udt_catalog", database.clone()),
             ("udt_schema", text(schema)),
             ("udt_name", text(ty.underlying().typname())),

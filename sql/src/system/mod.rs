@@ -62,8 +62,6 @@ mod oids {
     pub(super) const PROCEDURAL: u32 = 13_541;
     pub(super) const BTREE: u32 = 403;
     pub(super) const TABLESPACE: u32 = 1_663;
-    pub(super) const DEFAULT_COLLATION: u32 = 100;
-    pub(super) const C_COLLATION: u32 = 950;
 }
 
 /// Every table, the system's too.

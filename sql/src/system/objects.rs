@@ -11,7 +11,9 @@ use sql_catalog::system::row_type;
 use sql_functions::{io, registry};
 use sql_values::error::SqlResult;
 use sql_values::types::datetime::{SECOND, abbreviations};
-use sql_values::types::{Collation, Datum, Form, Interval, SqlType, UserType, Zone};
+use sql_values::types::{
+    CollationDef, DEFAULT_COLLATION, Datum, Form, Interval, SqlType, UserType, Zone,
+};
 
 use txn::db::{LockStrength, ShownLock};
 
@@ -121,7 +123,7 @@ impl SystemTables<'_> {
                             ("rngtypid", Datum::Oid(ty.oid())),
                             ("rngsubtype", Datum::Oid(of.oid())),
                             ("rngmultitypid", Datum::Oid(multirange.oid())),
-                            ("rngcollation", Datum::Oid(collation(of.def().collation))),
+                            ("rngcollation", Datum::Oid(of.collation_oid())),
                         ]);
                     }
                 }
@@ -169,26 +171,7 @@ impl SystemTables<'_> {
                     ]);
                 }
             }
-            "pg_collation" => {
-                let collations = [
-                    (oids::DEFAULT_COLLATION, "default", 'd', None),
-                    (oids::C_COLLATION, "C", 'c', Some("C")),
-                ];
-                for (oid, name, provider, locale) in collations {
-                    let locale = locale.map_or(Datum::Null, text);
-                    rows.add(&[
-                        ("oid", Datum::Oid(oid)),
-                        ("collname", text(name)),
-                        ("collnamespace", Datum::Oid(oids::PG_CATALOG)),
-                        ("collowner", Datum::Oid(oids::OWNER)),
-                        ("collprovider", letter(provider)),
-                        ("collisdeterministic", Datum::Bool(true)),
-                        ("collencoding", Datum::Int4(-1)),
-                        ("collcollate", locale.clone()),
-                        ("collctype", locale),
-                    ]);
-                }
-            }
+            "pg_collation" => ctx.catalog.collations()?.iter().for_each(|one| collation(rows, one)),
             "pg_language" => {
                 for (oid, name, is_trusted) in [
                     (oids::INTERNAL, "internal", false),
@@ -312,13 +295,26 @@ fn namespaces(rows: &mut Builder<'_>) {
     }
 }
 
-/// The oid of a collation.
-pub(super) fn collation(collation: Collation) -> u32 {
-    match collation {
-        Collation::None => 0,
-        Collation::Default => oids::DEFAULT_COLLATION,
-        Collation::C => oids::C_COLLATION,
-    }
+fn collation(rows: &mut Builder<'_>, (def, owner): &(CollationDef, u32)) {
+    let provider = match def.is_icu {
+        true => 'i',
+        false if def.oid == DEFAULT_COLLATION => 'd',
+        false => 'c',
+    };
+    let locale = |of: char| if provider == of { text(def.locale.as_str()) } else { Datum::Null };
+    let schema = rows.schemas.get(&def.schema).copied().unwrap_or_default();
+    rows.add(&[
+        ("oid", Datum::Oid(def.oid)),
+        ("collname", text(def.name.as_str())),
+        ("collnamespace", Datum::Oid(schema)),
+        ("collowner", Datum::Oid(*owner)),
+        ("collprovider", letter(provider)),
+        ("collisdeterministic", Datum::Bool(def.is_deterministic)),
+        ("collencoding", Datum::Int4(-1)),
+        ("collcollate", locale('c')),
+        ("collctype", locale('c')),
+        ("colliculocale", locale('i')),
+    ]);
 }
 
 fn types(rows: &mut Builder<'_>, types: impl Iterator<Item = SqlType>, schema: u32, owner: u32) {
@@ -344,7 +340,7 @@ fn types(rows: &mut Builder<'_>, types: impl Iterator<Item = SqlType>, schema: u
         let array = ty.array_oid();
         let functions = io::of_type(ty);
         let def = ty.def();
-        let collation = collation(ty.element().unwrap_or(ty).def().collation);
+        let collation = ty.collation_oid();
         rows.add(&[
             ("oid", Datum::Oid(ty.oid())),
             ("typname", text(ty.typname())),

@@ -18,7 +18,7 @@ use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
 
 use super::operator_classes::class_of;
 use super::sequences::show_defaults;
-use super::{Builder, SystemTables, all_tables, all_types, letter, objects, oids, text};
+use super::{Builder, SystemTables, all_tables, all_types, letter, oids, text};
 
 /// The types of a table's rows, and of arrays of them.
 pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
@@ -235,10 +235,6 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
     }
 }
 
-fn collation_of(ty: SqlType) -> u32 {
-    objects::collation(ty.element().unwrap_or(ty).def().collation)
-}
-
 fn attribute(
     rows: &mut Builder<'_>,
     relation: u32,
@@ -255,7 +251,7 @@ fn attribute(
         ("attstattarget", Datum::Int4(-1)),
         ("attlen", Datum::Int2(ty.typlen())),
         ("attnum", Datum::Int2(number)),
-        ("attndims", Datum::Int4(i32::from(matches!(ty, SqlType::Array(_))))),
+        ("attndims", Datum::Int4(i32::from(matches!(ty.uncollated(), SqlType::Array(_))))),
         ("attcacheoff", Datum::Int4(-1)),
         ("atttypmod", Datum::Int4(ty.typmod())),
         ("attbyval", Datum::Bool(ty.is_by_value())),
@@ -275,7 +271,7 @@ fn attribute(
         ("attgenerated", text(if column.generated.is_some() { "s" } else { "" })),
         ("attislocal", Datum::Bool(!column.inherited)),
         ("attinhcount", Datum::Int4(above as i32)),
-        ("attcollation", Datum::Oid(collation_of(ty))),
+        ("attcollation", Datum::Oid(ty.collation_oid())),
         ("attacl", rights.map_or(Datum::Null, |rights| rows.known.grants(rights))),
     ]);
 }
@@ -344,7 +340,7 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     for index in named_indexes(table) {
         let key = index.declared().iter();
         let types = key.clone().filter_map(|(id, _)| table.position(*id));
-        let collations = types.clone().map(|at| Datum::Oid(collation_of(table.columns[at].ty)));
+        let collations = types.clone().map(|at| Datum::Oid(table.columns[at].ty.collation_oid()));
         let classes = types.map(|at| Datum::Oid(class_of(table.columns[at].ty)));
         // Bit 0: descending; bit 1: NULLs first, which goes with it.
         let options = key.map(|(_, descending)| Datum::Int2(if *descending { 3 } else { 0 }));
@@ -528,7 +524,7 @@ fn partitioned(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("partdefid", Datum::Oid(table.family.default_partition().map_or(0, |id| id.0))),
         ("partattrs", Datum::Array(by.key.iter().map(number).collect())),
         ("partclass", oids(class_of)),
-        ("partcollation", oids(collation_of)),
+        ("partcollation", oids(SqlType::collation_oid)),
         (
             "partexprs",
             match expressions.as_slice() {

@@ -158,13 +158,15 @@ pub(crate) fn noun(table: &TableDescriptor) -> &'static str {
         ObjectKind::MaterializedView => "materialized view",
         ObjectKind::Type => "type",
         ObjectKind::Routines => "function",
+        ObjectKind::Collation => "collation",
         ObjectKind::Table | ObjectKind::Index | ObjectKind::Schema => "table",
     }
 }
 
-fn name_in_errors(table: &TableDescriptor) -> &str {
+pub(crate) fn name_in_errors(table: &TableDescriptor) -> &str {
     match table.kind {
         TableKind::Routines => table.routine_name(),
+        TableKind::Collation(collation) => &collation.def.name,
         _ => &table.name,
     }
 }
@@ -335,7 +337,7 @@ impl Work<'_> {
         if table.id == ROLES || table.is_temporary() || table.kind == TableKind::Routines {
             return Ok(());
         }
-        self.check_owner(&table.rights.own, &format!("{} {}", noun(table), table.name))
+        self.check_owner(&table.rights.own, &format!("{} {}", noun(table), name_in_errors(table)))
     }
 
     /// 42501 unless whoever changes the schema of the data has a privilege on a relation.

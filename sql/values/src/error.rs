@@ -199,6 +199,10 @@ states! {
     DUPLICATE_ALIAS = "42712";
     /// A schema twice.
     DUPLICATE_SCHEMA = "42P06";
+    /// Two collations where one is needed.
+    COLLATION_MISMATCH = "42P21";
+    /// None where one is needed.
+    INDETERMINATE_COLLATION = "42P22";
     /// A database of this name exists.
     DUPLICATE_DATABASE = "42P04";
     /// A privilege that there is not on such a thing.

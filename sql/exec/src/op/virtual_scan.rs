@@ -118,8 +118,10 @@ async fn rows_of(
             Ok(vec![row.into()])
         }
         TableKind::View => Err(SqlError::internal("the rows of a view are its query's")),
-        TableKind::Virtual | TableKind::Stored | TableKind::Type(_) | TableKind::Routines => {
-            run.ctx.virtual_tables.rows(table, wanted, &run.ctx.eval)
-        }
+        TableKind::Virtual
+        | TableKind::Stored
+        | TableKind::Type(_)
+        | TableKind::Routines
+        | TableKind::Collation(_) => run.ctx.virtual_tables.rows(table, wanted, &run.ctx.eval),
     }
 }

@@ -88,6 +88,12 @@ fn encode(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
             ordered::put_digits(out, float_bits(value).into(), FLOAT_DIGITS);
         }
         (Form::Numeric, Datum::Numeric(value)) => put_numeric(out, value),
+        (Form::Text | Form::Padded, _) if let Some(order) = ty.text_order() => match value {
+            Datum::Text(text) => put_string(out, &order.key(ty.unpadded(text))),
+            // The bound of a span, which a condition has as a sort key already.
+            Datum::Bytea(key) => put_string(out, key),
+            _ => return Err(mismatch()),
+        },
         (Form::Padded, Datum::Text(text)) => {
             put_string(out, text.trim_end_matches(' ').as_bytes());
         }
@@ -390,6 +396,11 @@ impl Reader<'_, '_> {
             Form::Float4 => Datum::Float4(self.float()? as f32),
             Form::Float8 => Datum::Float8(self.float()?),
             Form::Numeric => Datum::Numeric(self.numeric()?),
+            // Where different texts are equal a key does not say which it was made of: it stands for itself.
+            Form::Text | Form::Padded if let Some(order) = ty.text_order() => {
+                let key = self.string()?;
+                order.text_in(&key).map(Datum::text).unwrap_or_else(|| Datum::Bytea(key.into()))
+            }
             Form::Padded => Datum::Text(self.text()?).apply_modifier(ty, true)?,
             Form::Text => Datum::Text(self.text()?),
             Form::Bytea => Datum::Bytea(Bytes::from(self.string()?)),

@@ -114,6 +114,8 @@ pub enum AlterAction {
         ty: SqlType,
         /// What is to be its type, if that is none of PostgreSQL's.
         named: Option<NamedType>,
+        /// COLLATE.
+        collation: Option<Name>,
         /// USING's expression as text that parses again.
         using: Option<String>,
     },
@@ -277,12 +279,18 @@ fn actions_of<'a>(cursor: &Cursor<'a>) -> Option<(&'a [TokenWithSpan], Vec<&'a [
 
 /// A statement of actions that sqlparser knows.
 fn whole(cursor: &mut Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Option<AlterTable>> {
-    let (tree, mut said) = identity::tree(cursor, tokens)?;
+    let (tokens, collations) = super::collation::of_new_types(cursor, tokens)?;
+    let (tree, mut said) = identity::tree(cursor, &tokens)?;
     cursor.index = cursor.tokens.len();
-    match &*tree {
-        ast::Statement::AlterTable(alter) => of(alter, &cursor.source.places, &mut said).map(Some),
-        _ => Ok(None),
+    let ast::Statement::AlterTable(alter) = &*tree else { return Ok(None) };
+    let mut alter = of(alter, &cursor.source.places, &mut said)?;
+    let mut collations = collations.into_iter();
+    for action in &mut alter.actions {
+        if let AlterAction::SetType { collation, .. } = action {
+            *collation = collations.next().flatten();
+        }
     }
+    Ok(Some(alter))
 }
 
 fn of(alter: &ast::AlterTable, places: &Places, said: &mut Said) -> SqlResult<AlterTable> {
@@ -360,7 +368,7 @@ fn alter_action(
                 AlterColumnOperation::SetDataType { data_type, using, .. } => {
                     let (ty, named) = types::resolve_or_name(data_type, places)?;
                     let using = using.as_ref().map(ToString::to_string);
-                    AlterAction::SetType { column, ty, named, using }
+                    AlterAction::SetType { column, ty, named, collation: None, using }
                 }
                 other => return Err(action::unsupported(&format!("ALTER COLUMN {other}"))),
             }

@@ -25,6 +25,8 @@ pub struct ColumnSpec {
     pub ty: SqlType,
     /// What is to be its type, if that is none of PostgreSQL's: only the catalog knows it.
     pub named: Option<NamedType>,
+    /// COLLATE, until the catalog has made it a part of the type.
+    pub collation: Option<Name>,
     /// NOT NULL (also of a primary key written with it).
     pub not_null: bool,
     /// NULL, which says nothing but beside NOT NULL.
@@ -156,6 +158,7 @@ pub(super) fn column_spec(
         position,
         ty,
         named,
+        collation: None,
         not_null: false,
         null: false,
         default: None,
@@ -177,7 +180,10 @@ pub(super) fn column_spec(
             ColumnOption::Default(expr) => {
                 // A collation behind it is the column's.
                 let default = match expr {
-                    ast::Expr::Collate { expr, .. } => &**expr,
+                    ast::Expr::Collate { expr, collation } => {
+                        spec.collation = Some(object(collation, places)?);
+                        &**expr
+                    }
                     expr => expr,
                 };
                 spec.default = Some(default.to_string());
@@ -219,7 +225,10 @@ pub(super) fn column_spec(
             ColumnOption::Generated { .. } | ColumnOption::Identity(_) => {
                 return Err(at(SqlError::unsupported("a generated column"), position));
             }
-            ColumnOption::Collation(_) => continue,
+            ColumnOption::Collation(name) => {
+                spec.collation = Some(object(name, places)?);
+                continue;
+            }
             other => return Err(at(SqlError::unsupported(other), position)),
         };
         constraints.push(ConstraintSpec {

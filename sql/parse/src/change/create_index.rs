@@ -61,6 +61,9 @@ fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
         ast::Expr::Function(call) => {
             (None, name::parts(&call.name)?.pop().unwrap_or_else(|| "expr".into()))
         }
+        ast::Expr::Collate { expr, .. } if let ast::Expr::Identifier(ident) = &**expr => {
+            (None, fold(ident))
+        }
         _ => (None, "expr".into()),
     };
     Ok(IndexPart { column, expr: plainly(bare), name, descending })

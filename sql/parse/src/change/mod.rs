@@ -4,6 +4,7 @@
 mod action;
 mod aggregate;
 mod alter_table;
+mod collation;
 mod column;
 mod comment;
 mod create_index;
@@ -38,6 +39,7 @@ use sqlparser::tokenizer::TokenWithSpan;
 
 pub use aggregate::CreateAggregate;
 pub use alter_table::{AlterAction, AlterTable};
+pub use collation::{AlterCollation, CreateCollation, DropCollation, no_collation, not_collatable};
 pub use column::{
     ColumnSpec, ConstraintKind, ConstraintSpec, DeferrableInitial, ForeignKeySpec,
     ReferentialAction,
@@ -117,6 +119,9 @@ macro_rules! changes {
             DropOperator: "drop";
             DropExtension: "drop";
             DropView: "drop";
+            CreateCollation: "create";
+            AlterCollation: "alter";
+            DropCollation: "drop";
             CreateDatabase: "create";
             AlterDatabase: "alter";
             DropDatabase: "drop";

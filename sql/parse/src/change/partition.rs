@@ -2,6 +2,7 @@
 //! them.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::CollationDef;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -130,6 +131,15 @@ fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Partitio
     let expr = cursor.source.parse(tokens, cursor.end, |parser| parser.parse_expr())?;
     let mut bare = &*expr;
     while let ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } = bare {
+        if let ast::Expr::Collate { collation, .. } = bare
+            && crate::name::parts(collation)?
+                .last()
+                .and_then(|name| CollationDef::named(name))
+                .is_none_or(|def| def.is_icu)
+        {
+            // It is a part of the key's type.
+            break;
+        }
         bare = inner;
     }
     let column = match bare {

@@ -1,6 +1,7 @@
 //! CREATE TYPE … AS RANGE.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::CollationDef;
 use sqlparser::tokenizer::Token;
 
 use super::routine::{TypeSpec, item, type_of};
@@ -33,6 +34,11 @@ impl NewRange {
                 "subtype" => subtype.replace(type_of(cursor, value)?).is_some(),
                 "multirange_type_name" => multirange.replace(name()?).is_some(),
                 "subtype_diff" => difference.replace(name()?).is_some(),
+                "collation" if CollationDef::named(&name()?.name).is_none_or(|def| def.is_icu) => {
+                    return Err(SqlError::unsupported(
+                        "a range type in another order than that of bytes",
+                    ));
+                }
                 // There is one order of each type.
                 "collation" | "subtype_opclass" => false,
                 "canonical" => {

@@ -14,6 +14,7 @@ use sqlparser::ast::{
 
 use super::Binder;
 use super::candidates::Given;
+use super::collate::{agreed, derivation_of, with_collation};
 use super::compare::Placed;
 use super::scope::{AGGREGATES, SETS};
 use super::written::Callee;
@@ -88,6 +89,7 @@ impl Binder<'_> {
             }
             "nullif" => self.nullif(args, position),
             "greatest" | "least" => self.extreme(&name, args, position),
+            "pg_collation_for" if args.len() == 1 => self.collation_for(&args[0].0),
             "pg_typeof" if args.len() == 1 => {
                 let oid = args.first().map_or(SqlType::Unknown, |(expr, _)| expr.ty()).oid();
                 Ok(Expr::Const(Datum::Oid(oid), SqlType::RegType))
@@ -240,9 +242,11 @@ impl Binder<'_> {
                     return self.set_call(function, args, ty, position);
                 }
                 let inlined = self.inlined(function, written, &args, ty);
-                Ok(inlined.unwrap_or(Expr::Call { function, args, ty }))
+                let derivation = args.iter().find_map(derivation_of);
+                with_collation(inlined.unwrap_or(Expr::Call { function, args, ty }), derivation)
             }
             Body::Scalar(_) | Body::Asks(_) => {
+                let (function, args) = self.in_collation(function, args)?;
                 let call = self.fold(Expr::Call { function, args, ty }, position)?;
                 if function.with_type { self.checked(call, ty) } else { Ok(call) }
             }
@@ -334,8 +338,8 @@ impl Binder<'_> {
         };
         let (value, place) = left;
         let value = self.settle_like(value, &right.0, place)?;
-        let (equals, sides, ty) =
-            self.resolve_operator("=", vec![(value, place), right], position)?;
+        let (operands, derivation) = agreed(vec![(value, place), right])?;
+        let (equals, sides, ty) = self.resolve_operator("=", operands, position)?;
         let equals = self.functions.function_of(&equals)?;
         // What it returns is the side of the comparison: of `NULLIF(1, 2.5)` a numeric.
         let value = match sides.first() {
@@ -346,8 +350,15 @@ impl Binder<'_> {
             Some(value) => self.copy(value)?,
             None => Expr::Const(Datum::Null, ty),
         };
-        let same = Expr::Call { function: equals, args: self.all_compared_by(equals, sides)?, ty };
-        let same = self.fold(same, position)?;
+        let same = match derivation {
+            Some(_) => {
+                self.operator("=", sides.into_iter().map(|side| (side, None)).collect(), position)?
+            }
+            None => self.fold(
+                Expr::Call { function: equals, args: self.compared_by(equals, sides)?, ty },
+                position,
+            )?,
+        };
         let ty = value.ty();
         let null = Expr::Const(Datum::Null, ty);
         Ok(Expr::Case { branches: vec![(same, null)], otherwise: Some(Box::new(value)), ty })
@@ -365,7 +376,10 @@ impl Binder<'_> {
     /// GREATEST and LEAST.
     fn extreme(&mut self, name: &str, args: Vec<Placed>, position: Option<u32>) -> SqlResult<Expr> {
         let (args, places): (Vec<_>, Vec<_>) = args.into_iter().unzip();
-        let (args, ty) = self.unify(args, &places, &name.to_ascii_uppercase())?;
+        let (mut args, ty) = self.unify(args, &places, &name.to_ascii_uppercase())?;
+        if let Some(call) = self.collated_extreme(name, &mut args, ty)? {
+            return Ok(call);
+        }
         let beats = if name == "greatest" { ">" } else { "<" };
         let operator = self.find_operator(beats, &[ty, ty], position)?;
         Ok(Expr::Extreme { args, beats: self.functions.function_of(&operator)?, ty })
@@ -441,6 +455,7 @@ impl Binder<'_> {
                 }
             }
         }
+        let (function, args) = self.in_collation(function, args)?;
         let call = AggregateCall { function, args, distinct, filter, order, ty, fold };
         self.note_aggregate(call, position)
     }

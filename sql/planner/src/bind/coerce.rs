@@ -3,9 +3,12 @@
 use sql_catalog::function::{CastContext, CastMethod, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{DateOrder, Datum, Form, IntervalStyle, SqlType, TextFormat, TextStyle};
+use sql_values::types::{
+    DateOrder, Datum, Derivation, Form, IntervalStyle, SqlType, TextFormat, TextStyle,
+};
 
 use super::Binder;
+use super::collate::{derivation_of, labelled, together, with_collation};
 
 impl Binder<'_> {
     /// True iff a value of one type may become one of another in a context. Modifiers do not matter.
@@ -35,8 +38,34 @@ impl Binder<'_> {
         is_string(from) && to != SqlType::Void && context == CastContext::Explicit
     }
 
-    /// The expression as one of another type, or none if there is no such cast in this context.
+    /// The expression as one of another type, or none if there is no such cast in this context. It keeps its collation, unless that type
+    /// has one.
     pub(crate) fn try_coerce(
+        &mut self,
+        expr: Expr,
+        to: SqlType,
+        context: CastContext,
+        position: Option<u32>,
+    ) -> SqlResult<Option<Expr>> {
+        let own = derivation_of(&expr);
+        if own.is_none() && expr.ty().derivation().is_none() && to == to.uncollated() {
+            return self.coerce_value(expr, to, context, position);
+        }
+        let value = match expr.ty().uncollated() == to.uncollated() {
+            true => Some(expr),
+            false => self.coerce_value(expr, to.uncollated(), context, position)?,
+        };
+        let is_said = matches!(own, Some(Derivation::Explicit(_)));
+        let labelled = |value: Expr| match to {
+            SqlType::Collated(_) => Ok(labelled(value, to)),
+            _ if to.derivation().is_some() && !is_said => Ok(value),
+            _ => with_collation(value, own),
+        };
+        value.map(labelled).transpose()
+    }
+
+    /// The same, whatever becomes of its collation.
+    fn coerce_value(
         &mut self,
         expr: Expr,
         to: SqlType,
@@ -269,8 +298,22 @@ impl Binder<'_> {
     }
 
     /// The type that several expressions have in common (UNION, CASE, VALUES, …), by PostgreSQL's rule: the first known
-    /// type, unless a later one of its category takes it in and not the other way round.
+    /// type, unless a later one of its category takes it in and not the other way round. It has the collation that they have together.
     pub(crate) fn common_type(
+        &self,
+        types: &[(SqlType, Option<u32>)],
+        what: &str,
+    ) -> SqlResult<SqlType> {
+        let derivation = together(types.iter().map(|(ty, place)| (ty.derivation(), *place)))?;
+        if derivation.is_none() {
+            return self.common_plain_type(types, what);
+        }
+        let plain: Vec<_> = types.iter().map(|(ty, place)| (ty.uncollated(), *place)).collect();
+        let common = self.common_plain_type(&plain, what)?;
+        if common.derivation() == derivation { Ok(common) } else { common.collated(derivation) }
+    }
+
+    fn common_plain_type(
         &self,
         types: &[(SqlType, Option<u32>)],
         what: &str,
@@ -334,7 +377,12 @@ impl Binder<'_> {
         what: &str,
     ) -> SqlResult<(Vec<Expr>, SqlType)> {
         let place = |index: usize| positions.get(index).copied().flatten();
-        let types: Vec<_> = exprs.iter().enumerate().map(|(i, e)| (e.ty(), place(i))).collect();
+        let own = |expr: &Expr| match expr.ty() {
+            ty @ SqlType::Collated(_) => ty.collated(derivation_of(expr)),
+            ty => Ok(ty),
+        };
+        let types = exprs.iter().enumerate().map(|(i, e)| Ok((own(e)?, place(i))));
+        let types = types.collect::<SqlResult<Vec<_>>>()?;
         let ty = self.common_type(&types, what)?;
         let exprs = exprs
             .into_iter()

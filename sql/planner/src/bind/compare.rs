@@ -133,9 +133,10 @@ impl Binder<'_> {
         right: Placed,
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Expr, Expr)> {
-        let (operator, exprs, _) = self.resolve_operator("=", vec![left, right], position)?;
+        let (operands, _) = self.collated_operands("=", vec![left, right], false)?;
+        let (operator, exprs, _) = self.resolve_operator("=", operands, position)?;
         let equals = self.functions.function_of(&operator)?;
-        let mut exprs = self.all_compared_by(equals, exprs)?.into_iter();
+        let mut exprs = self.compared_by(equals, exprs)?.into_iter();
         match (exprs.next(), exprs.next()) {
             (Some(left), Some(right)) => Ok((equals, left, right)),
             _ => Err(SqlError::internal("an operator without operands")),
@@ -213,6 +214,9 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let negate = |expr: Expr| if negated { Expr::Not(Box::new(expr)) } else { expr };
+        let (mut list, _) =
+            self.collated_operands("=", [input].into_iter().chain(list).collect(), false)?;
+        let input = list.remove(0);
         let is_row = written_parts(&input.0).is_some() || matches!(input.0, Expr::Row(..));
         let mut types = vec![(input.0.ty(), input.1)];
         types.extend(list.iter().map(|(expr, place)| (expr.ty(), *place)));
@@ -234,11 +238,12 @@ impl Binder<'_> {
                     items.push(self.common(expr, to, "IN", place)?);
                 }
                 let equals = self.functions.function_of(&operator)?;
-                return Ok(negate(Expr::InList {
-                    input: Box::new(self.compared_by(equals, input)?),
-                    list: self.all_compared_by(equals, items)?,
-                    equals,
-                }));
+                items.push(input);
+                let mut list = self.compared_by(equals, items)?;
+                let input = Box::new(
+                    list.pop().ok_or_else(|| SqlError::internal("IN without its left side"))?,
+                );
+                return Ok(negate(Expr::InList { input, list, equals }));
             }
         }
         // Of several rows of one type that read no column PostgreSQL makes an array, whose elements are whole values. All other rows

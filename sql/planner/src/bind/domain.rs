@@ -14,7 +14,8 @@ use super::scope::{Clause, Item, Level, Scope};
 impl Binder<'_> {
     /// A value as one of a type that it has the form of, if it satisfies what the type demands.
     pub(crate) fn checked(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {
-        let is_made = |ty: SqlType| matches!(ty, SqlType::Domain(_) | SqlType::Composite(_));
+        let is_made =
+            |ty: SqlType| matches!(ty.uncollated(), SqlType::Domain(_) | SqlType::Composite(_));
         if !is_made(ty) && !ty.element().is_some_and(is_made) {
             return Ok(value);
         }
@@ -32,7 +33,7 @@ impl Binder<'_> {
 
     /// What a type demands of its values; none if it takes all.
     fn rule_of(&mut self, ty: SqlType) -> SqlResult<Option<TypeRule>> {
-        self.deeper(|binder| match ty {
+        self.deeper(|binder| match ty.uncollated() {
             SqlType::Domain(domain) => binder.rule_of_domain(domain),
             SqlType::Array(_) => {
                 let Some(element) = ty.element() else { return Ok(None) };
@@ -52,7 +53,7 @@ impl Binder<'_> {
         let mut over = SqlType::Domain(domain);
         while let SqlType::Domain(next) = over {
             levels.push(next);
-            over = next.over;
+            over = next.over.uncollated();
         }
         // Those of what it is over come first.
         for level in levels.into_iter().rev() {
@@ -137,13 +138,14 @@ impl Binder<'_> {
 
     /// What a column of a domain has where nothing is said: the default of the nearest that has one.
     pub(crate) fn default_of_type(&mut self, ty: SqlType) -> SqlResult<Expr> {
+        let ty = ty.uncollated();
         let mut level = ty;
         while let SqlType::Domain(domain) = level {
             if let Some(text) = &domain.default {
                 let expression = sql_parse::parse_expression(text)?;
                 return self.stored_expression(&expression, None, ty);
             }
-            level = domain.over;
+            level = domain.over.uncollated();
         }
         match ty {
             SqlType::Domain(_) => {

@@ -145,17 +145,7 @@ impl Binder<'_> {
                 let number = self.placed(number)?;
                 self.invoke(name, vec![number], position)
             }
-            E::Collate { expr, collation } => {
-                let last = name::parts(collation)?.pop().unwrap_or_default();
-                if matches!(last.as_str(), "default" | "C" | "POSIX" | "ucs_basic") {
-                    return self.expr(expr);
-                }
-                Err(SqlError::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!("collation \"{last}\" for encoding \"UTF8\" does not exist"),
-                )
-                .at_if(self.places.of_name(collation)))
-            }
+            E::Collate { expr, collation } => self.collate(expr, collation),
             E::IsNormalized { expr, form, negated } => {
                 let form = form.map_or("nfc".to_owned(), |form| form.to_string());
                 let form = (Expr::Const(Datum::text(form), SqlType::Text), None);
@@ -265,6 +255,10 @@ impl Binder<'_> {
             }
             _ => array,
         };
+        let (operands, _) = self.collated_operands(&name, vec![input, (array, place)], true)?;
+        let Ok([input, (array, _)]) = <[Placed; 2]>::try_from(operands) else {
+            return Err(SqlError::internal("an operator without its operands"));
+        };
         let Some(element) = array.ty().element() else {
             return Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
@@ -297,8 +291,11 @@ impl Binder<'_> {
             self.common(array, ty, "ANY", place)?
         };
         let function = self.functions.function_of(&operator)?;
-        let (input, array) =
-            (self.compared_by(function, input)?, self.compared_by(function, array)?);
+        let Ok([input, array]) =
+            <[Expr; 2]>::try_from(self.compared_by(function, vec![input, array])?)
+        else {
+            return Err(SqlError::internal("an operator without its operands"));
+        };
         Ok(Expr::Quantified { input: Box::new(input), array: Box::new(array), function, all })
     }
 

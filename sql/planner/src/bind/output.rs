@@ -3,6 +3,7 @@
 use sql_parse::name;
 use sql_plan::{Expr, SortKey};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Derivation;
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
@@ -96,7 +97,7 @@ fn type_name(ty: &ast::DataType) -> Option<String> {
 /// An error if values of a type cannot be told apart, or cannot be sorted (`what` is needed for it).
 pub(crate) fn check_ordered(ty: SqlType, what: &str) -> SqlResult<()> {
     if ty.is_ordered() {
-        return Ok(());
+        return ty.derivation().map_or(Ok(()), Derivation::check);
     }
     let text = format!("could not identify an {what} operator for type {}", ty.name());
     let error = SqlError::new(SqlState::UNDEFINED_FUNCTION, text);
@@ -107,7 +108,7 @@ pub(crate) fn check_ordered(ty: SqlType, what: &str) -> SqlResult<()> {
 }
 
 /// A sort key: NULLs count as greater than everything unless something else is said.
-pub(crate) fn sort_key(expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
+pub(crate) fn sort_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
     check_ordered(expr.ty(), "ordering")?;
     let descending = match &options.sort {
         Some(ast::OrderBySort::Desc) => true,
@@ -116,9 +117,14 @@ pub(crate) fn sort_key(expr: Expr, options: &ast::OrderByOptions) -> SqlResult<S
             match name::parts(operator)?.last().map(String::as_str) {
                 Some("<") => false,
                 Some(">") => true,
-                // Texts are in the order of their bytes anyway.
-                Some("~<~") if is_text => false,
-                Some("~>~") if is_text => true,
+                // By their bytes, whatever their collation.
+                Some(operator @ ("~<~" | "~>~")) if is_text => {
+                    if expr.ty().text_order().is_some() {
+                        let ty = expr.ty().base();
+                        expr = super::collate::labelled(expr, ty);
+                    }
+                    operator == "~>~"
+                }
                 other => {
                     let operator = other.unwrap_or_default();
                     return Err(SqlError::new(

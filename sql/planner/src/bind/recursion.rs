@@ -217,7 +217,22 @@ impl Binder<'_> {
         let mut types = Vec::with_capacity(columns.len() + carried.len());
         for (number, (column, found)) in columns.iter().zip(found).enumerate() {
             let both = self.common_type(&[(column.ty, None), (found.ty, None)], "UNION")?;
-            if both != column.ty {
+            if both.uncollated() == column.ty.uncollated()
+                && both.collation_oid() != column.ty.collation_oid()
+            {
+                let named =
+                    |ty: SqlType| ty.collation().map_or("default", |known| known.def.name.as_str());
+                let text = format!(
+                    "recursive query \"{name}\" column {} has collation \"{}\" in non-recursive term but collation \"{}\" overall",
+                    number + 1,
+                    named(column.ty),
+                    named(both)
+                );
+                return Err(SqlError::new(SqlState::COLLATION_MISMATCH, text).hint(
+                    "Use the COLLATE clause to set the collation of the non-recursive term.",
+                ));
+            }
+            if both.uncollated() != column.ty.uncollated() {
                 let text = format!(
                     "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
                     number + 1,

@@ -8,6 +8,7 @@ use sql_values::types::{Datum, Form, SqlType, TypeId, kept};
 use super::Binder;
 use super::call::described;
 use super::candidates::{Candidate, Given, candidates, repeated};
+use super::collate::{agreed, check_searchable};
 use super::compare::Placed;
 use super::written::Callee;
 
@@ -234,13 +235,14 @@ impl Binder<'_> {
         operands: Vec<(Expr, Option<u32>)>,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
+        let (operands, derivation) = self.collated_operands(name, operands, false)?;
         let (operator, exprs, ty) = self.resolve_operator(name, operands, position)?;
         let function = self.functions.function_of(&operator)?;
-        let mut exprs = self.all_compared_by(function, exprs)?;
+        let mut exprs = self.compared_by(function, exprs)?;
         if function.with_type {
             exprs.push(Expr::Const(Datum::Int8(ty.number()), SqlType::Int8));
         }
-        self.fold(Expr::Call { function, args: exprs, ty }, position)
+        self.fold(Expr::Call { function, args: exprs, ty: ty.collated(derivation)? }, position)
     }
 
     /// The operator, its operands cast, and the type of its result.
@@ -446,7 +448,12 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position));
         }
         let first = args.first().map(|(arg, _)| arg.ty());
-        let (exprs, ty) = self.fit(&params, function.result, args, position)?;
+        let (args, derivation) = agreed(args)?;
+        let (exprs, mut ty) = self.fit(&params, function.result, args, position)?;
+        if !matches!(function.body, Body::Written(_)) {
+            check_searchable(function.name, derivation)?;
+            ty = ty.collated(derivation)?;
+        }
         let mut exprs = self.searched_by(function, exprs)?;
         if function.with_values {
             exprs.extend(exprs.first().map(|expr| values_of(expr.ty())));

@@ -63,7 +63,8 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
         | TableKind::Sequence(_)
         | TableKind::View
         | TableKind::Type(_)
-        | TableKind::Routines => {
+        | TableKind::Routines
+        | TableKind::Collation(_) => {
             Node::VirtualScan(node::VirtualScan { table: table.clone(), columns, filter: None })
         }
         TableKind::Stored => Node::Scan(node::Scan {

@@ -104,6 +104,7 @@ impl Binder<'_> {
         let (function, args, ty) = self.any_function(callee, given, position)?;
         let is_aggregate = matches!(function.body, Body::Aggregate(_) | Body::Folded(_));
         let fold = self.fold_of(function, &args)?;
+        let (function, args) = self.in_collation(function, args)?;
         if !is_aggregate && !matches!(function.body, Body::Window(_)) {
             let text = format!(
                 "OVER specified, but {name} is not a window function nor an aggregate function"

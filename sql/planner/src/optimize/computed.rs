@@ -46,6 +46,15 @@ fn computed(
         if is_users && purpose == Purpose::Show {
             continue;
         }
+        // As a query's expressions are by now.
+        expr.change(0, &mut |part, _| {
+            while let Expr::Checked { input, rule: None, ty: ty @ SqlType::Collated(_) } = part
+                && input.ty().orders_like(*ty)
+            {
+                *part = (**input).clone();
+            }
+            true
+        });
         let mut is_whole = true;
         expr.map_slots(&mut |at, ty| {
             let slot = columns.iter().position(|id| table.position(*id) == Some(at));

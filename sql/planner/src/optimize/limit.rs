@@ -130,7 +130,10 @@ pub(super) fn direction(
         // NULLs lie behind all values, and before them where the index or the scan goes down.
         let without_nulls = never_null(column)
             || first && span.is_some_and(|s| s.not_null || s.lower.is_some() || s.upper.is_some());
-        if next != column || !(without_nulls || key.nulls_first == key.descending) {
+        let is_alike = table
+            .position(*column)
+            .is_some_and(|at| table.columns[at].ty.orders_like(key.expr.ty()));
+        if next != column || !is_alike || !(without_nulls || key.nulls_first == key.descending) {
             return None;
         }
         let turn = key.descending != *descending;

@@ -102,6 +102,9 @@ fn simplify_here(expr: Expr, facts: &Facts<'_>) -> SqlResult<Expr> {
             let cast = Expr::Cast { input, ty, explicit };
             fold_call(cast, facts.functions, facts.catalog, true)?
         }
+        Expr::Checked { input, rule: None, ty: ty @ SqlType::Collated(_) } => {
+            relabelled(simplify(*input, facts)?, ty)
+        }
         mut other => {
             for part in other.parts_mut() {
                 let taken = std::mem::replace(part, Expr::Const(Datum::Null, SqlType::Unknown));
@@ -110,6 +113,15 @@ fn simplify_here(expr: Expr, facts: &Facts<'_>) -> SqlResult<Expr> {
             other
         }
     })
+}
+
+/// A value with a collation. The binder is done with those: one that orders as the value's own does says nothing any more.
+fn relabelled(value: Expr, ty: SqlType) -> Expr {
+    match value {
+        Expr::Const(value, _) => Expr::Const(value, ty),
+        value if value.ty().orders_like(ty) => value,
+        value => Expr::Checked { input: Box::new(value), rule: None, ty },
+    }
 }
 
 /// Among constants the winner is known.

@@ -6,6 +6,7 @@ use sql_values::types::{Datum, Form, SqlType};
 
 use super::facts::{Comparison, Facts};
 use super::pushdown::rank;
+use crate::bind::KEY;
 
 /// The most spans that a scan has.
 pub(crate) const MAX_SPANS: usize = 1000;
@@ -33,9 +34,10 @@ pub(crate) fn says(part: &Expr, slot: usize, ty: SqlType, facts: &Facts<'_>) -> 
         Expr::Call { function, args, .. } => {
             let comparison = facts.comparison(function)?;
             let [one, other] = args.as_slice() else { return None };
-            let (comparison, value) = if is_column(one, slot) {
+            let is_column = |expr| is_compared(expr, slot, ty, comparison == Comparison::Equal);
+            let (comparison, value) = if is_column(one) {
                 (comparison, other)
-            } else if is_column(other, slot) {
+            } else if is_column(other) {
                 (comparison.reversed(), one)
             } else {
                 return None;
@@ -49,7 +51,7 @@ pub(crate) fn says(part: &Expr, slot: usize, ty: SqlType, facts: &Facts<'_>) -> 
                 Comparison::GreaterEqual => Some(Says::Above(fit(fixed, ty, false, facts)?, true)),
             }
         }
-        Expr::InList { input, list, .. } if is_column(input, slot) => {
+        Expr::InList { input, list, .. } if is_compared(input, slot, ty, true) => {
             let values = list
                 .iter()
                 .map(|value| fit(fixed(value)?, ty, true, facts))
@@ -57,7 +59,8 @@ pub(crate) fn says(part: &Expr, slot: usize, ty: SqlType, facts: &Facts<'_>) -> 
             Some(Says::Equal(disjoint(values, ty, facts)?))
         }
         Expr::Quantified { input, array, function, all: false }
-            if is_column(input, slot) && facts.comparison(function) == Some(Comparison::Equal) =>
+            if is_compared(input, slot, ty, true)
+                && facts.comparison(function) == Some(Comparison::Equal) =>
         {
             let values = elements(array)?
                 .iter()
@@ -109,13 +112,27 @@ fn spannable(ty: SqlType) -> bool {
     !matches!(ty.form(), Form::Padded | Form::Float4 | Form::Float8 | Form::Record | Form::Array)
 }
 
+/// What is compared plainly, for equality or for order, is the column as an index has it. Of one in an order of ICU's that is its sort key; and
+/// for equality also its text, if only the same texts are equal.
+fn is_compared(expr: &Expr, slot: usize, ty: SqlType, is_equality: bool) -> bool {
+    match (ty.text_order(), expr) {
+        (Some(order), Expr::Call { function, args, .. }) if function.name == KEY => {
+            matches!(args.as_slice(), [text, Expr::Const(Datum::Text(of), _)] if **of == *order.text() && is_column(text, slot))
+        }
+        (order, _) => {
+            order.is_none_or(|order| is_equality && order.is_deterministic) && is_column(expr, slot)
+        }
+    }
+}
+
 /// The column itself, or as text where its representation is text already, or widened from a narrower integer.
 fn is_column(expr: &Expr, slot: usize) -> bool {
     match expr {
         Expr::Slot(s, _) => *s == slot,
         Expr::Cast { input, ty: SqlType::Text, .. } => {
-            matches!(&**input, Expr::Slot(s, SqlType::Varchar(_)) if *s == slot)
+            matches!(input.ty().uncollated(), SqlType::Varchar(_)) && is_column(input, slot)
         }
+        Expr::Checked { input, rule: None, ty: SqlType::Collated(_) } => is_column(input, slot),
         _ => false,
     }
 }
@@ -132,7 +149,8 @@ fn fit(value: Expr, ty: SqlType, equal: bool, facts: &Facts<'_>) -> Option<Expr>
     let (from, to) = (value.ty().base(), ty.base());
     let texts = matches!(from, SqlType::Text | SqlType::Varchar(_))
         && matches!(to, SqlType::Text | SqlType::Varchar(_));
-    if from == to || texts {
+    let is_key = from == SqlType::Bytea && ty.text_order().is_some();
+    if from == to || texts || is_key {
         return Some(value);
     }
     let (narrow, wide) = (rank(to)?, rank(from)?);

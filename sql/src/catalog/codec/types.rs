@@ -3,8 +3,8 @@
 use prost::Message;
 use sql_values::error::SqlResult;
 use sql_values::types::{
-    CompositeType, DomainCheck, DomainType, EnumType, Field, Identity, Label, RangeType, SqlType,
-    UserType,
+    CollationDef, CompositeType, Derivation, DomainCheck, DomainType, EnumType, Field, Identity,
+    Label, NamedCollation, RangeType, SqlType, UserType,
 };
 
 use super::corrupted;
@@ -82,6 +82,26 @@ pub(super) struct AnyType {
     enumeration: Option<Enumeration>,
     #[prost(message, optional, boxed, tag = "3")]
     made: Option<Box<Made>>,
+    /// Since version 13.
+    #[prost(message, optional, tag = "4")]
+    collation: Option<Collation>,
+}
+
+/// All that is said of a collation: whoever has a column of it needs nothing else to make its keys.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Collation {
+    #[prost(uint32, tag = "1")]
+    oid: u32,
+    #[prost(string, tag = "2")]
+    schema: String,
+    #[prost(string, tag = "3")]
+    name: String,
+    #[prost(string, tag = "4")]
+    locale: String,
+    #[prost(bool, tag = "5")]
+    is_icu: bool,
+    #[prost(bool, tag = "6")]
+    is_deterministic: bool,
 }
 
 /// What a domain says of another type's values.
@@ -136,7 +156,7 @@ pub(super) struct Type {
 
 /// What an array consists of; any other type itself.
 fn element_of(ty: SqlType) -> SqlType {
-    match ty {
+    match ty.uncollated() {
         SqlType::Array(element) => element.scalar(),
         other => other,
     }
@@ -213,11 +233,44 @@ pub(super) fn encode_any(ty: SqlType) -> AnyType {
         ty: Some(encode_type(ty)),
         enumeration: enum_of(ty).map(encode_enum),
         made: made_of(ty).map(Box::new),
+        collation: collation_of(ty),
     }
 }
 
 pub(super) fn decode_any(ty: AnyType) -> SqlResult<SqlType> {
-    decode_column_type(ty.ty.unwrap_or_default(), ty.enumeration, ty.made.map(|made| *made))
+    let plain =
+        decode_column_type(ty.ty.unwrap_or_default(), ty.enumeration, ty.made.map(|made| *made))?;
+    with_collation(plain, ty.collation)
+}
+
+pub(super) fn encode_collation(collation: &NamedCollation) -> Collation {
+    let CollationDef { oid, schema, name, locale, is_icu, is_deterministic } =
+        collation.def.clone();
+    Collation { oid, schema, name, locale, is_icu, is_deterministic }
+}
+
+pub(super) fn decode_collation(collation: Collation) -> SqlResult<&'static NamedCollation> {
+    let Collation { oid, schema, name, locale, is_icu, is_deterministic } = collation;
+    CollationDef { oid, schema, name, locale, is_icu, is_deterministic }.kept()
+}
+
+/// The collation that a type has of its own.
+pub(super) fn collation_of(ty: SqlType) -> Option<Collation> {
+    let SqlType::Collated(ty) = ty else { return None };
+    ty.derivation.collation().map(encode_collation)
+}
+
+/// See [`collation_of`].
+pub(super) fn with_collation(ty: SqlType, collation: Option<Collation>) -> SqlResult<SqlType> {
+    ty.collated(collation.map(decode_collation).transpose()?.map(Derivation::Implicit))
+}
+
+/// A type has a collation in it.
+pub(super) fn has_collation(ty: SqlType) -> bool {
+    match element_of(ty).underlying() {
+        SqlType::Composite(ty) => ty.fields.iter().any(|field| has_collation(field.ty)),
+        _ => ty.derivation().is_some(),
+    }
 }
 
 /// A type, with what it consists of if a user made it, or its elements.
@@ -315,6 +368,7 @@ pub(super) fn decode_enum(ty: Enumeration) -> SqlResult<&'static EnumType> {
 
 /// A type is persisted by its oid, which PostgreSQL gave for good, and its modifier.
 pub(super) fn encode_type(ty: SqlType) -> Type {
+    let ty = ty.uncollated();
     if let SqlType::Array(element) = ty {
         return Type { array: true, ..encode_type(element.scalar()) };
     }

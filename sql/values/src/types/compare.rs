@@ -1,6 +1,6 @@
 //! Order, equality and hashes of values.
 //!
-//! Text is ordered by its bytes, which is collation "C": the same on every node, and the order of the keys.
+//! Text is ordered by its bytes, which is collation "C", unless its type has another (`collation`).
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -13,6 +13,9 @@ impl SqlType {
     /// The order of two values of this type; neither is NULL (inside of arrays NULL is greatest).
     pub fn compare(self, a: &Datum, b: &Datum) -> Ordering {
         match (self.form(), a, b) {
+            (_, Datum::Text(a), Datum::Text(b)) if let Some(order) = self.text_order() => {
+                order.compare(self.unpadded(a), self.unpadded(b))
+            }
             (Form::Padded, Datum::Text(a), Datum::Text(b)) => {
                 a.trim_end_matches(' ').cmp(b.trim_end_matches(' '))
             }
@@ -37,9 +40,19 @@ impl SqlType {
         }
     }
 
+    /// What counts of a text of this type when it is compared.
+    pub fn unpadded(self, text: &str) -> &str {
+        if self.form() == Form::Padded { text.trim_end_matches(' ') } else { text }
+    }
+
     /// Feeds a value to a hasher: values that are equal by [`SqlType::compare`] feed the same.
     pub fn hash(self, value: &Datum, state: &mut impl Hasher) {
         match (self.form(), value) {
+            (_, Datum::Text(text))
+                if let Some(order) = self.text_order().filter(|order| !order.is_deterministic) =>
+            {
+                order.key(self.unpadded(text)).hash(state);
+            }
             (Form::Padded, Datum::Text(text)) => text.trim_end_matches(' ').hash(state),
             (Form::Array, Datum::Array(values)) => {
                 let element = self.element().unwrap_or(SqlType::Unknown);

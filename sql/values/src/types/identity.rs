@@ -14,7 +14,7 @@ impl SqlType {
 
     /// Its oid in `pg_type`.
     pub fn oid(self) -> u32 {
-        match (self, UserType::of(self)) {
+        match (self.uncollated(), UserType::of(self)) {
             (SqlType::Array(ElementType { user: Some(ty), .. }), _) => ty.array_oid(),
             (SqlType::Array(element), _) => element.def().array_oid,
             (_, Some(ty)) => ty.oid(),
@@ -60,7 +60,7 @@ impl SqlType {
 
     /// `typname` in `pg_type`.
     pub fn typname(self) -> String {
-        match (self, UserType::of(self)) {
+        match (self.uncollated(), UserType::of(self)) {
             (SqlType::Array(element), _) => format!("_{}", element.scalar().typname()),
             (_, Some(ty)) => ty.name().to_owned(),
             (other, None) => other.def().typname.to_owned(),
@@ -70,6 +70,7 @@ impl SqlType {
     /// The name that users read, as `format_type` gives it, with the modifier if there is one.
     pub fn name(self) -> String {
         match (self, self.def().modifier) {
+            (SqlType::Collated(ty), _) => ty.over.name(),
             (SqlType::Array(element), _) => format!("{}[]", element.scalar().name()),
             (_, Some(modifier)) if self.typmod() != -1 => (modifier.name)(self),
             _ => match UserType::of(self) {
@@ -111,11 +112,11 @@ impl SqlType {
         }
     }
 
-    /// What a domain is over, with its modifier; any other type itself.
+    /// What a domain is over, with its modifier; any other type itself. Without a collation.
     pub fn underlying(self) -> SqlType {
-        let mut ty = self;
+        let mut ty = self.uncollated();
         while let SqlType::Domain(domain) = ty {
-            ty = domain.over;
+            ty = domain.over.uncollated();
         }
         ty
     }
@@ -125,6 +126,7 @@ impl SqlType {
         match (self, self.def().modifier) {
             (SqlType::Array(element), _) => element.typmod,
             (SqlType::Domain(_), _) => -1,
+            (SqlType::Collated(ty), _) => ty.over.typmod(),
             (_, Some(modifier)) => (modifier.typmod)(self),
             (_, None) => -1,
         }
@@ -134,6 +136,7 @@ impl SqlType {
     pub fn with_typmod(self, typmod: i32) -> SqlType {
         match (self, self.def().modifier) {
             (SqlType::Array(ElementType { user: Some(_), .. }) | SqlType::Domain(_), _) => self,
+            (SqlType::Collated(ty), _) => ty.over.with_typmod(typmod),
             (SqlType::Array(element), _) => {
                 let scalar = element.def().ty.with_typmod(typmod);
                 scalar.array_of().unwrap_or(self)
@@ -145,8 +148,10 @@ impl SqlType {
 
     /// The type of the elements of an array type.
     pub fn element(self) -> Option<SqlType> {
-        match self.underlying() {
+        match self {
             SqlType::Array(element) => Some(element.scalar()),
+            SqlType::Domain(domain) => domain.over.element(),
+            SqlType::Collated(ty) => ty.element,
             SqlType::Int2Vector => Some(SqlType::Int2),
             SqlType::OidVector => Some(SqlType::Oid),
             _ => None,
@@ -157,12 +162,16 @@ impl SqlType {
     pub fn array(self) -> Option<SqlType> {
         match self {
             SqlType::Domain(_) => self.array_of(),
+            SqlType::Collated(ty) => ty.over.array()?.collated(Some(ty.derivation)).ok(),
             _ => self.base().array_of(),
         }
     }
 
     /// The type of arrays of this type with its modifier, as it is declared.
     pub fn array_of(self) -> Option<SqlType> {
+        if let SqlType::Collated(ty) = self {
+            return ty.over.array_of()?.collated(Some(ty.derivation)).ok();
+        }
         let user = UserType::of(self);
         let id = TypeId::of(self)?;
         let array_oid = user.map_or(id.def().array_oid, UserType::array_oid);

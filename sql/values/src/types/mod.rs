@@ -6,6 +6,7 @@ mod array;
 mod bit;
 mod boolean;
 mod bytea;
+mod collation;
 mod compare;
 mod composite;
 pub mod datetime;
@@ -42,6 +43,10 @@ pub use array::{
     ARRAY_DIMENSIONS_MAX, ARRAY_LEN_MAX, Array, Bounds, Dimension, too_many_dimensions,
 };
 pub use bit::{BITS_MAX, Bits};
+pub use collation::{
+    C_COLLATION, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation, IcuOrder,
+    NamedCollation,
+};
 pub use composite::{CompositeType, Field};
 pub use datetime::{Interval, IntervalFields, IntervalModifier, MAX_TIME_DIGITS, Zone};
 pub use datum::Datum;
@@ -77,6 +82,8 @@ macro_rules! types {
             Composite(&'static CompositeType),
             /// What a user made of another type's values.
             Domain(&'static DomainType),
+            /// Texts, or arrays of them, with a collation.
+            Collated(&'static CollatedType),
         }
 
         /// A type of our own that is no array, without its modifier.
@@ -100,6 +107,7 @@ macro_rules! types {
                     SqlType::Array(_) => None,
                     SqlType::Composite(_) => Some(TypeId::Record),
                     SqlType::Domain(domain) => TypeId::of(domain.over),
+                    SqlType::Collated(ty) => TypeId::of(ty.over),
                 }
             }
         }
@@ -113,6 +121,7 @@ macro_rules! types {
                     SqlType::Array(_) => &array::ARRAY,
                     SqlType::Composite(_) => &composite::COMPOSITE,
                     SqlType::Domain(domain) => domain.over.def(),
+                    SqlType::Collated(ty) => ty.over.def(),
                 }
             }
 
@@ -124,6 +133,7 @@ macro_rules! types {
                     SqlType::Array(_) => Form::Array,
                     SqlType::Composite(_) => Form::Record,
                     SqlType::Domain(domain) => domain.over.form(),
+                    SqlType::Collated(ty) => ty.over.form(),
                 }
             }
 

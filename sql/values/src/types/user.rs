@@ -49,6 +49,7 @@ impl UserType {
             SqlType::Enum(ty) => Some(UserType::Enum(ty)),
             SqlType::Composite(ty) => Some(UserType::Composite(ty)),
             SqlType::Domain(ty) => Some(UserType::Domain(ty)),
+            SqlType::Collated(ty) => UserType::of(ty.over),
             SqlType::Range(ty) => Some(UserType::Range(ty)),
             SqlType::Multirange(ty) => Some(UserType::Multirange(ty)),
             _ => None,
@@ -246,10 +247,11 @@ pub fn kept<T: Any + Send + Sync>(content: String, ty: T) -> SqlResult<&'static 
 }
 
 impl SqlType {
-    /// True iff it is this type, or has it in it.
+    /// True iff it is this type, or has it in it; or has the collation with this oid.
     pub fn holds(self, oid: u32) -> bool {
         match self {
             SqlType::Array(element) => element.scalar().holds(oid),
+            SqlType::Collated(ty) => self.collation_oid() == oid || ty.over.holds(oid),
             _ if self.oid() == oid => true,
             SqlType::Composite(ty) => ty.fields.iter().any(|field| field.ty.holds(oid)),
             SqlType::Domain(ty) => ty.over.holds(oid),
@@ -271,6 +273,7 @@ impl SqlType {
                 let element = element.scalar().with_type(new)?;
                 element.array().unwrap_or(self)
             }
+            SqlType::Collated(ty) => ty.over.with_type(new)?.collated(Some(ty.derivation))?,
             _ if self.oid() == new.oid() => new.ty(),
             SqlType::Composite(ty) => {
                 let with = |field: &Field| {

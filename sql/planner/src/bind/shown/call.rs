@@ -389,13 +389,14 @@ impl Printer<'_, '_> {
                 let number = self.expr(number)?;
                 self.invoked(name, vec![number])
             }
-            E::Collate { expr: value, collation } => {
+            E::Collate { expr: value, .. } => {
                 let ty = self.binder.expr(expr)?.ty();
-                let name = name::parts(collation)?.pop().unwrap_or_default();
+                let named = ty.collation().ok_or_else(|| unknown(expr))?;
+                let name = self.binder.catalog.collation_called(&named.def)?;
                 let value = self.expr(value)?;
                 let value = self.settled(value)?;
                 let value = self.within(&value, Around::Other);
-                let text = format!("{value} COLLATE {}", quoted_identifier(&name));
+                let text = format!("{value} COLLATE {name}");
                 Ok(Piece::new(self.enclosed(text), ty, Shape::Test))
             }
             E::CompoundFieldAccess { root, access_chain } => self.part(expr, root, access_chain),

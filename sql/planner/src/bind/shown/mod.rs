@@ -168,6 +168,7 @@ impl Printer<'_, '_> {
 
     /// What a type is called here.
     fn type_name(&self, ty: SqlType) -> SqlResult<String> {
+        let ty = ty.uncollated();
         let (element, is_array) = match ty {
             SqlType::Array(element) => (element.scalar(), true),
             other => (other, false),
@@ -213,10 +214,10 @@ impl Printer<'_, '_> {
 
     /// An expression as the binder has made it fit: with a cast where one was made without a word.
     fn fitted(&self, piece: Piece, fitted: &Expr) -> SqlResult<Piece> {
-        let ty = fitted.ty();
+        let (ty, own) = (fitted.ty().uncollated(), piece.ty.uncollated());
         // Of the same type without its modifier.
-        let is_wider = piece.ty == piece.ty.underlying() && piece.ty.base() == ty;
-        if piece.ty == ty || is_wider || matches!(ty, SqlType::Record) {
+        let is_wider = own == own.underlying() && own.base() == ty;
+        if own == ty || is_wider || matches!(ty, SqlType::Record) {
             return Ok(piece);
         }
         if !piece.is_open() {

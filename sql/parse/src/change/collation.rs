@@ -1,0 +1,137 @@
+//! CREATE COLLATION, DROP COLLATION, ALTER COLLATION; and the collations in ALTER COLUMN … TYPE, which sqlparser does not know.
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::drop::{Drop, dropped};
+use super::role::RoleSpec;
+use crate::cursor::Cursor;
+use crate::statement::Name;
+
+/// 42704.
+pub fn no_collation(name: &Name) -> SqlError {
+    let schema = name.schema.as_ref().map_or(String::new(), |schema| format!("{schema}."));
+    let text = format!("collation \"{schema}{}\" for encoding \"UTF8\" does not exist", name.name);
+    SqlError::new(SqlState::UNDEFINED_OBJECT, text).at_if(name.position)
+}
+
+/// 42804.
+pub fn not_collatable(ty: SqlType) -> SqlError {
+    let text = format!("collations are not supported by type {}", ty.name());
+    SqlError::new(SqlState::DATATYPE_MISMATCH, text)
+}
+
+/// CREATE COLLATION.
+#[derive(Clone, Debug)]
+pub struct CreateCollation {
+    /// Its name.
+    pub name: Name,
+    /// IF NOT EXISTS.
+    pub if_not_exists: bool,
+    /// FROM: the one that it is a copy of.
+    pub from: Option<Name>,
+    /// What is said of it otherwise, by names in lower case.
+    pub options: Vec<(String, String)>,
+}
+
+impl CreateCollation {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("collation") {
+            return Ok(None);
+        }
+        let (if_not_exists, name) = (cursor.eat("if not exists"), cursor.name()?);
+        if cursor.eat("from") {
+            return Ok(Some(CreateCollation {
+                name,
+                if_not_exists,
+                from: Some(cursor.name()?),
+                options: Vec::new(),
+            }));
+        }
+        cursor.expect_token(&Token::LParen)?;
+        let options = cursor.list(|cursor| {
+            let name = cursor.ident()?;
+            if !cursor.eat_token(&Token::Eq) {
+                return Ok((name, "true".to_owned()));
+            }
+            let word = ["true", "false", "on"].into_iter().find(|word| cursor.eat(word));
+            match word.map(str::to_owned).or_else(|| cursor.string()).or_else(|| cursor.number()) {
+                Some(value) => Ok((name, value)),
+                None => Ok((name, cursor.ident()?)),
+            }
+        })?;
+        cursor.expect_token(&Token::RParen)?;
+        Ok(Some(CreateCollation { name, if_not_exists, from: None, options }))
+    }
+}
+
+/// DROP COLLATION.
+#[derive(Clone, Debug)]
+pub struct DropCollation(pub Drop);
+
+impl DropCollation {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("collation") {
+            return Ok(None);
+        }
+        Ok(Some(DropCollation(dropped(cursor, false)?)))
+    }
+}
+
+/// ALTER COLLATION.
+#[derive(Clone, Debug)]
+pub struct AlterCollation {
+    /// Its name.
+    pub name: Name,
+    /// OWNER TO; none is REFRESH VERSION.
+    pub owner: Option<RoleSpec>,
+}
+
+impl AlterCollation {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("collation") {
+            return Ok(None);
+        }
+        let name = cursor.name()?;
+        if cursor.is("rename") || cursor.is("set") {
+            return Err(SqlError::unsupported("another name or schema for a collation"));
+        }
+        if cursor.eat("refresh version") {
+            return Ok(Some(AlterCollation { name, owner: None }));
+        }
+        cursor.expect("owner to")?;
+        Ok(Some(AlterCollation { name, owner: Some(RoleSpec::parse(cursor)?) }))
+    }
+}
+
+/// The tokens of an ALTER TABLE without the collations of columns' new types; and for each new type its collation, if it has one.
+pub(super) fn of_new_types(
+    cursor: &Cursor<'_>,
+    tokens: &[TokenWithSpan],
+) -> SqlResult<(Vec<TokenWithSpan>, Vec<Option<Name>>)> {
+    let mut at = Cursor { tokens, index: 0, ..*cursor };
+    let (mut kept, mut collations) = (Vec::new(), Vec::new());
+    let (mut depth, mut is_in_type) = (0, false);
+    while let Some(token) = tokens.get(at.index) {
+        let mut ahead = Cursor { ..at };
+        if depth == 0 && at.index > 0 && ahead.eat("alter") {
+            ahead.eat("column");
+            is_in_type = ahead.ident().is_ok() && (ahead.eat("set data type") || ahead.eat("type"));
+            collations.extend(is_in_type.then_some(None));
+        } else if let Some(last) = collations.last_mut().filter(|_| is_in_type && at.eat("collate"))
+        {
+            *last = Some(at.name()?);
+            continue;
+        }
+        match token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            Token::Comma if depth == 0 => is_in_type = false,
+            _ => is_in_type &= !at.is("using"),
+        }
+        kept.push(token.clone());
+        at.index += 1;
+    }
+    Ok((kept, collations))
+}

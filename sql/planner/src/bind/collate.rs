@@ -1,0 +1,282 @@
+//! Collations: which one an operation has, by PostgreSQL's rules, and what follows from that.
+//!
+//! An expression's collation is in its type. Before an operator or a function is resolved, all its operands that may have one are given the
+//! one that they have together; so has its result. Where that is one of ICU's, what orders texts is done to their sort keys, and so is equality if
+//! different texts may be equal. Where nothing has a collation, nothing here changes anything.
+
+use sql_catalog::function::{Body, Function};
+use sql_parse::name;
+use sql_plan::Expr;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, IcuOrder, SqlType, TypeId};
+use sqlparser::ast::{self, Spanned};
+
+use super::Binder;
+use super::comparable::{constant, pattern_of};
+use super::compare::Placed;
+
+/// The function that gives a text's sort key.
+pub(crate) const KEY: &str = "collation_key";
+
+/// What looks for a text within another, by operators' and functions' names: that has no meaning where different texts may be equal.
+const SEARCHES: [(&str, &[&str]); 4] = [
+    ("LIKE", &["~~", "!~~", "like", "notlike"]),
+    ("ILIKE", &["~~*", "!~~*"]),
+    ("regular expressions", &["~", "!~", "~*", "!~*"]),
+    (
+        "substring searches",
+        &[
+            "^@",
+            "starts_with",
+            "strpos",
+            "position",
+            "replace",
+            "split_part",
+            "string_to_array",
+            "string_to_table",
+        ],
+    ),
+];
+
+/// How an expression has come by its collation. What a query further in says by COLLATE is only a column's out here.
+pub(super) fn derivation_of(expr: &Expr) -> Option<Derivation> {
+    let derivation = expr.ty().derivation()?;
+    match expr {
+        Expr::Slot(..) | Expr::Outer { .. } | Expr::Subquery { .. } => derivation.of_column(),
+        _ => Some(derivation),
+    }
+}
+
+/// The collation that several have together; 42P21 if two are given different ones.
+pub(super) fn together(
+    all: impl Iterator<Item = (Option<Derivation>, Option<u32>)>,
+) -> SqlResult<Option<Derivation>> {
+    let mut found: Option<Derivation> = None;
+    for (next, place) in all {
+        let Some(next) = next else { continue };
+        found = Some(
+            found
+                .map_or(Ok(next), |before| before.with(next))
+                .map_err(|error| error.at_if(place))?,
+        );
+    }
+    Ok(found)
+}
+
+/// A value under a type that differs from its own by the collation alone.
+pub(super) fn labelled(expr: Expr, ty: SqlType) -> Expr {
+    match expr {
+        Expr::Const(value, _) => Expr::Const(value, ty),
+        expr if expr.ty() == ty && derivation_of(&expr) == ty.derivation() => expr,
+        expr => Expr::Checked { input: Box::new(expr), rule: None, ty },
+    }
+}
+
+/// A value with a collation, if it may have one.
+pub(super) fn with_collation(expr: Expr, derivation: Option<Derivation>) -> SqlResult<Expr> {
+    if derivation.is_none() || derivation_of(&expr) == derivation || !expr.ty().is_collatable() {
+        return Ok(expr);
+    }
+    Ok(match expr {
+        Expr::Elements(array) => Expr::Elements(Box::new(with_collation(*array, derivation)?)),
+        expr => {
+            let ty = expr.ty().collated(derivation)?;
+            labelled(expr, ty)
+        }
+    })
+}
+
+/// Operands, each with the collation that they have together; and that.
+pub(super) fn agreed(operands: Vec<Placed>) -> SqlResult<(Vec<Placed>, Option<Derivation>)> {
+    let derivation = together(operands.iter().map(|(expr, place)| (derivation_of(expr), *place)))?;
+    if derivation.is_none() {
+        return Ok((operands, None));
+    }
+    let all =
+        operands.into_iter().map(|(expr, place)| Ok((with_collation(expr, derivation)?, place)));
+    Ok((all.collect::<SqlResult<_>>()?, derivation))
+}
+
+/// 42P22.
+fn indeterminate(what: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INDETERMINATE_COLLATION,
+        format!("could not determine which collation to use for {what}"),
+    )
+    .hint("Use the COLLATE clause to set the collation explicitly.")
+}
+
+/// 0A000 or 42P22 if the operator or function of a name cannot be done in a collation.
+pub(super) fn check_searchable(name: &str, derivation: Option<Derivation>) -> SqlResult<()> {
+    let Some(derivation) = derivation else { return Ok(()) };
+    let is_named = |(what, names): &&(&str, &[&str])| {
+        names.contains(&name) || name.starts_with("regexp_") && what.starts_with("regular")
+    };
+    let Some((what, _)) = SEARCHES.iter().find(is_named) else { return Ok(()) };
+    match derivation.collation() {
+        None if *what == "LIKE" => Ok(()),
+        None => Err(indeterminate(match *what {
+            "ILIKE" => what,
+            "regular expressions" => "regular expression",
+            _ => "string comparison",
+        })),
+        Some(collation) if collation.def.is_deterministic => Ok(()),
+        Some(_) => {
+            let text = format!("nondeterministic collations are not supported for {what}");
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
+        }
+    }
+}
+
+/// The order whose sort keys an operator compares, if it does.
+fn order_for(operator: &str, derivation: Derivation) -> SqlResult<Option<&'static IcuOrder>> {
+    let orders = matches!(operator, "<" | "<=" | ">" | ">=");
+    if !orders && !matches!(operator, "=" | "<>") {
+        return Ok(None);
+    }
+    let collation = derivation.collation().ok_or_else(|| indeterminate("string comparison"))?;
+    Ok(collation.order.as_ref().filter(|order| orders || !order.is_deterministic))
+}
+
+fn told(order: &str) -> Expr {
+    Expr::Const(Datum::text(order), SqlType::Text)
+}
+
+impl Binder<'_> {
+    /// `value COLLATE name`.
+    pub(crate) fn collate(
+        &mut self,
+        value: &ast::Expr,
+        written: &ast::ObjectName,
+    ) -> SqlResult<Expr> {
+        let (value, place) = self.placed(value)?;
+        let (value, name) = (self.settle(value, place)?, name::object(written, &self.places)?);
+        if !value.ty().is_collatable() {
+            return Err(sql_parse::not_collatable(value.ty()).at_if(name.position));
+        }
+        name.within(self.catalog.database())?;
+        let found = self.catalog.collation(name.schema.as_deref(), &name.name)?;
+        let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
+        if let Some(made) = made {
+            self.depend(&made);
+            if let (Some(start), Some(end), None) =
+                (name.position, self.places.end_of(written.span()), &self.view)
+            {
+                self.spelled.insert(start, (end, collation.def.qualified()));
+            }
+        }
+        with_collation(value, Some(Derivation::Explicit(collation)))
+    }
+
+    /// `pg_collation_for`: the name of an expression's collation.
+    pub(crate) fn collation_for(&mut self, expr: &Expr) -> SqlResult<Expr> {
+        let ty = expr.ty();
+        let name = match (ty.derivation(), ty.collation()) {
+            _ if ty == SqlType::Unknown => None,
+            _ if !ty.is_collatable() => return Err(sql_parse::not_collatable(ty)),
+            (None, _) if ty.collation_oid() == DEFAULT_COLLATION => Some("\"default\"".to_owned()),
+            (None, _) => Some("\"C\"".to_owned()),
+            (_, collation) => {
+                collation.map(|known| self.catalog.collation_called(&known.def)).transpose()?
+            }
+        };
+        Ok(Expr::Const(name.map_or(Datum::Null, Datum::text), SqlType::Text))
+    }
+
+    /// The operands of an operator with the collation that they have together, and that; or their sort keys, if it is to compare those. With
+    /// `is_quantified` the second is an array of what the first is compared with.
+    pub(crate) fn collated_operands(
+        &mut self,
+        operator: &str,
+        operands: Vec<Placed>,
+        is_quantified: bool,
+    ) -> SqlResult<(Vec<Placed>, Option<Derivation>)> {
+        let (operands, derivation) = agreed(operands)?;
+        let Some(known) = derivation else { return Ok((operands, None)) };
+        let compared = |(at, (expr, place)): (usize, &Placed)| match expr.ty().element() {
+            Some(element) if is_quantified && at == 1 => (element.base(), *place),
+            _ => (expr.ty().base(), *place),
+        };
+        let types: Vec<_> = operands.iter().enumerate().map(compared).collect();
+        let are_texts = types.iter().all(|(ty, _)| *ty == SqlType::Unknown || ty.category() == 'S');
+        if are_texts {
+            check_searchable(operator, derivation)?;
+        }
+        let Some(order) = order_for(operator, known)?.filter(|_| are_texts) else {
+            return Ok((operands, derivation));
+        };
+        // A constant beside `character` is one too, and its blanks do not count either.
+        let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
+        let steps: &[TypeId] = if types.iter().all(is_padded) {
+            &[TypeId::Char, TypeId::Text]
+        } else {
+            &[TypeId::Text]
+        };
+        let mut keys = Vec::with_capacity(operands.len());
+        for (at, (mut expr, place)) in operands.into_iter().enumerate() {
+            let is_array = is_quantified && at == 1;
+            let of = |id: TypeId| if is_array { id.array() } else { id.def().ty };
+            for step in steps {
+                expr = self.common(expr, of(*step), operator, place)?;
+            }
+            let function = self.own_function(if is_array { "collation_keys" } else { KEY })?;
+            let call = Expr::Call {
+                function,
+                args: vec![expr, told(order.text())],
+                ty: of(TypeId::Bytea),
+            };
+            keys.push((self.fold(call, place)?, place));
+        }
+        Ok((keys, None))
+    }
+
+    /// A function that is built in, or in its place the one that does the same in the collation that its arguments have.
+    pub(crate) fn in_collation(
+        &self,
+        function: &'static Function,
+        mut args: Vec<Expr>,
+    ) -> SqlResult<(&'static Function, Vec<Expr>)> {
+        let (ty, name) = match args.as_slice() {
+            [only] if only.ty().derivation().is_some() => (only.ty(), function.name),
+            _ => return Ok((function, args)),
+        };
+        let more = match (name, function.body, ty.collation()) {
+            ("min" | "max", Body::Aggregate(_), None) => {
+                return Err(indeterminate("string comparison"));
+            }
+            ("lower" | "upper" | "initcap", Body::Scalar(_), None) => {
+                return Err(indeterminate(&format!("{name}() function")));
+            }
+            ("min" | "max", Body::Aggregate(_), _) if ty.text_order().is_some() => {
+                constant(pattern_of(ty))
+            }
+            ("lower" | "upper", Body::Scalar(_), Some(collation)) => match &collation.order {
+                Some(order) => told(order.text()),
+                None if matches!(collation.def.locale.as_str(), "C" | "POSIX") => told(""),
+                None => return Ok((function, args)),
+            },
+            _ => return Ok((function, args)),
+        };
+        args.push(more);
+        Ok((self.own_function(&format!("collated_{name}"))?, args))
+    }
+
+    /// GREATEST or LEAST of values of one type, if its collation matters.
+    pub(crate) fn collated_extreme(
+        &self,
+        name: &str,
+        args: &mut Vec<Expr>,
+        ty: SqlType,
+    ) -> SqlResult<Option<Expr>> {
+        if ty.derivation().is_some_and(|known| known.collation().is_none()) {
+            return Err(indeterminate("string comparison"));
+        }
+        let pattern = pattern_of(ty);
+        if pattern.is_null() || ty.is_text() && ty.text_order().is_none() {
+            return Ok(None);
+        }
+        args.insert(0, constant(pattern));
+        let function = self.own_function(&format!("collated_{name}"))?;
+        Ok(Some(Expr::Call { function, args: std::mem::take(args), ty }))
+    }
+}

@@ -1,0 +1,135 @@
+//! Blanks at the end of `character(n)`, and collations, within arrays and rows.
+//!
+//! What compares arrays and rows sees values and no types. So the binder, which knows where such texts are, has the values made into
+//! ones that compare plainly. Where they are it says by a *pattern*: for a text an array of whether it is padded and of its order, for a row a
+//! row of patterns, NULL for all else. An array has the pattern of its elements.
+
+use sql_catalog::function::{Function, ParamType};
+use sql_plan::Expr;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Datum, Form, SqlType};
+
+use super::Binder;
+
+/// Functions of arrays that only compare their first two arguments.
+const SEARCHES: [&str; 2] = ["array_position", "array_positions"];
+/// Those that also give what they compare: they are told the pattern.
+const CHANGES: [&str; 2] = ["array_remove", "array_replace"];
+
+pub(super) fn pattern_of(ty: SqlType) -> Datum {
+    if let Some(element) = ty.element() {
+        return pattern_of(element);
+    }
+    match (ty.underlying(), ty.form() == Form::Padded, ty.text_order()) {
+        (SqlType::Composite(ty), ..) => {
+            of_fields(ty.fields.iter().map(|field| pattern_of(field.ty)))
+        }
+        (_, false, None) => Datum::Null,
+        (_, is_padded, order) => {
+            let order = order.map_or(Datum::Null, |order| Datum::text(order.text()));
+            Datum::Array(vec![Datum::Bool(is_padded), order].into())
+        }
+    }
+}
+
+fn of_fields(fields: impl Iterator<Item = Datum>) -> Datum {
+    let fields: Vec<Datum> = fields.collect();
+    if fields.iter().all(Datum::is_null) { Datum::Null } else { Datum::record(fields) }
+}
+
+/// The pattern for two values that are compared: a row that is written out may say less than the other.
+fn of_both(one: Datum, other: Datum) -> Datum {
+    match (one, other) {
+        (Datum::Record(a), Datum::Record(b)) if a.len() == b.len() => {
+            of_fields(a.iter().zip(b.iter()).map(|(a, b)| of_both(a.clone(), b.clone())))
+        }
+        (Datum::Array(a), Datum::Array(b)) if a.last().is_some_and(Datum::is_null) => {
+            Datum::Array(b)
+        }
+        (Datum::Null, only) | (only, _) => only,
+    }
+}
+
+/// A pattern as an argument. It has no type of its own, and only its function looks at it.
+pub(super) fn constant(pattern: Datum) -> Expr {
+    Expr::Const(pattern, SqlType::Record)
+}
+
+impl Binder<'_> {
+    fn pattern(&self, expr: &Expr) -> Datum {
+        match expr {
+            Expr::Row(parts, _) => of_fields(parts.iter().map(|part| self.pattern(part))),
+            Expr::Array(items, ty) if ty.element() == Some(SqlType::Record) => {
+                self.pattern_of_all(items)
+            }
+            _ if expr.ty() == SqlType::Record => {
+                let fields = self.fields(expr).unwrap_or_default();
+                of_fields(fields.into_iter().map(|(_, ty)| pattern_of(ty)))
+            }
+            _ => pattern_of(expr.ty()),
+        }
+    }
+
+    fn pattern_of_all(&self, exprs: &[Expr]) -> Datum {
+        exprs.iter().map(|expr| self.pattern(expr)).fold(Datum::Null, of_both)
+    }
+
+    /// A function that is there for the binder's sake.
+    pub(super) fn own_function(&self, name: &str) -> SqlResult<&'static Function> {
+        let found = self.functions.functions(name).first().copied();
+        found.ok_or_else(|| SqlError::internal(format!("no function {name}")))
+    }
+
+    /// Values that are compared with each other, as ones that compare plainly.
+    fn comparable(&self, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
+        let pattern = self.pattern_of_all(&exprs);
+        if pattern.is_null() {
+            return Ok(exprs);
+        }
+        let function = self.own_function("comparable_form")?;
+        let made = |expr: Expr| {
+            let ty = expr.ty().base();
+            self.fold(
+                Expr::Call { function, args: vec![expr, constant(pattern.clone())], ty },
+                None,
+            )
+        };
+        exprs.into_iter().map(made).collect()
+    }
+
+    /// The operands of an operator as its function has to see them.
+    pub(crate) fn compared_by(
+        &self,
+        function: &Function,
+        exprs: Vec<Expr>,
+    ) -> SqlResult<Vec<Expr>> {
+        let takes_parts = matches!(
+            function.args,
+            [ParamType::AnyArray, ParamType::AnyArray]
+                | [ParamType::Exact(SqlType::Record), ParamType::Exact(SqlType::Record)]
+        );
+        // Images are compared as they are stored.
+        let compares = function.result == ParamType::Exact(SqlType::Bool)
+            && !function.name.starts_with("record_image");
+        if takes_parts && compares { self.comparable(exprs) } else { Ok(exprs) }
+    }
+
+    /// The arguments of a function, which may look for an element in an array.
+    pub(crate) fn searched_by(
+        &self,
+        function: &Function,
+        mut args: Vec<Expr>,
+    ) -> SqlResult<Vec<Expr>> {
+        if self.functions.function(function.oid).is_none() {
+            return Ok(args);
+        }
+        if SEARCHES.contains(&function.name) {
+            return self.comparable(args);
+        }
+        if CHANGES.contains(&function.name) {
+            let pattern = self.pattern_of_all(&args);
+            args.extend((!pattern.is_null()).then(|| constant(pattern)));
+        }
+        Ok(args)
+    }
+}

@@ -1,0 +1,249 @@
+//! CREATE COLLATION, DROP COLLATION, ALTER COLLATION, and collations in what is made.
+//!
+//! A collation has a descriptor, a name and leases like a type. Columns have a copy of what is said of it, which never changes.
+
+use std::collections::BTreeMap;
+
+use sql_catalog::FoundCollation;
+use sql_catalog::descriptor::{TableDescriptor, TableId, TableKind, collation_name};
+use sql_parse::{
+    AlterCollation, CreateCollation, DropCollation, Name, no_collation, not_collatable,
+};
+use sql_planner::bind::Environment;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{CollationDef, DEFAULT_COLLATION, Datum, Derivation, SqlType, TextFormat};
+
+use super::depend::{Part, Thing};
+use super::{Done, Run, Table, notice};
+use crate::work::Work;
+
+fn invalid(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
+}
+
+/// What the options of CREATE COLLATION say: its locale, whether that is ICU's, and whether it is deterministic.
+fn said(options: &[(String, String)]) -> SqlResult<(String, bool, bool)> {
+    let mut known = BTreeMap::new();
+    for (name, value) in options {
+        let names = ["locale", "lc_collate", "lc_ctype", "provider", "deterministic", "version"];
+        if !names.contains(&name.as_str()) {
+            let text = format!("collation attribute \"{name}\" not recognized");
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+        }
+        if known.insert(name.as_str(), value.as_str()).is_some() {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
+        }
+    }
+    let is_icu = match known.get("provider").map(|name| name.to_ascii_lowercase()).as_deref() {
+        None | Some("libc") => false,
+        Some("icu") => true,
+        Some(_) => {
+            return Err(invalid(format!("unrecognized collation provider: {}", known["provider"])));
+        }
+    };
+    let truth = Datum::parse_text(
+        SqlType::Bool,
+        known.get("deterministic").unwrap_or(&"true"),
+        &TextFormat::UTC,
+    );
+    let truth = truth.map_err(|_| {
+        SqlError::new(SqlState::SYNTAX_ERROR, "deterministic requires a Boolean value")
+    })?;
+    let is_deterministic = truth == Datum::Bool(true);
+    let locale = known.get("locale").or(known.get("lc_collate").filter(|_| !is_icu));
+    let wanted = if is_icu { "locale" } else { "lc_collate" };
+    let locale =
+        locale.ok_or_else(|| invalid(format!("parameter \"{wanted}\" must be specified")))?;
+    if !is_icu && !is_deterministic {
+        let text = "nondeterministic collations not supported with this provider";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+    }
+    if !is_icu && !matches!(locale.split('.').next(), Some("C" | "POSIX")) {
+        let error =
+            SqlError::unsupported(format!("the locale \"{locale}\" of the operating system"));
+        return Err(error.hint("Use provider = icu: its orders are the same on every node."));
+    }
+    Ok(((*locale).to_owned(), is_icu, is_deterministic))
+}
+
+impl Run for CreateCollation {
+    const NAME: &str = "CREATE COLLATION";
+
+    async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
+        let schema = work.target_schema(&self.name).await?;
+        let (locale, is_icu, is_deterministic) = match &self.from {
+            None => said(&self.options)?,
+            Some(from) => match &work.collation_named(from).await?.0.def {
+                def if def.oid == DEFAULT_COLLATION => {
+                    return Err(invalid("collation \"default\" cannot be copied"));
+                }
+                def => (def.locale.clone(), def.is_icu, def.is_deterministic),
+            },
+        };
+        let (name, stored) = (self.name.name.clone(), collation_name(&self.name.name));
+        if work.is_named(&schema, &stored).await? {
+            let text = format!("collation \"{name}\" already exists");
+            return match self.if_not_exists {
+                true => Ok((Self::NAME.into(), vec![notice(format!("{text}, skipping"))])),
+                false => Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text)),
+            };
+        }
+        let oid = work.allocate(1).await?;
+        let def =
+            CollationDef { oid, schema: schema.clone(), name, locale, is_icu, is_deterministic };
+        let table =
+            TableDescriptor::new(TableId(oid), &schema, &stored, TableKind::Collation(def.kept()?));
+        work.open.catalog.create(&mut work.open.txn, table)?;
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Run for DropCollation {
+    const NAME: &str = "DROP COLLATION";
+
+    async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
+        let (mut doomed, mut notices) = (Vec::new(), Vec::new());
+        for name in &self.0.names {
+            match work.find_collation(name).await? {
+                Some((_, Some(made))) => doomed.push(Thing::Relation(made)),
+                Some((found, None)) => {
+                    let name = sql_values::identifier::quoted_identifier(&found.def.name);
+                    let text = format!(
+                        "cannot drop collation {name} because it is required by the database system"
+                    );
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text));
+                }
+                None if self.0.if_exists => notices
+                    .push(notice(format!("collation \"{}\" does not exist, skipping", name.name))),
+                None => return Err(no_collation(name)),
+            }
+        }
+        notices.extend(work.drop_all(doomed, self.0.cascade).await?);
+        Ok((Self::NAME.into(), notices))
+    }
+}
+
+impl Run for AlterCollation {
+    const NAME: &str = "ALTER COLLATION";
+
+    async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
+        match (work.collation_named(&self.name).await?, &self.owner) {
+            ((_, Some(made)), Some(owner)) => work.give_to(made.id, owner).await?,
+            (_, Some(_)) => {
+                return Err(SqlError::unsupported("another owner for a collation that is built in"));
+            }
+            (_, None) => {
+                return Ok((Self::NAME.into(), vec![notice("version has not changed".into())]));
+            }
+        }
+        Ok((Self::NAME.into(), Vec::new()))
+    }
+}
+
+impl Work<'_> {
+    async fn find_collation(&mut self, name: &Name) -> SqlResult<Option<FoundCollation>> {
+        name.within(self.database)?;
+        let find = |environment: &Environment<'_>| {
+            environment.catalog.collation(name.schema.as_deref(), &name.name)
+        };
+        self.bind_with(&[], find).await
+    }
+
+    async fn collation_named(&mut self, name: &Name) -> SqlResult<FoundCollation> {
+        self.find_collation(name).await?.ok_or_else(|| no_collation(name))
+    }
+
+    /// The type of a column that says COLLATE, or does not.
+    pub(super) async fn collated(
+        &mut self,
+        ty: SqlType,
+        name: Option<&Name>,
+    ) -> SqlResult<SqlType> {
+        let Some(name) = name else { return Ok(ty) };
+        let (collation, _) = self.collation_named(name).await?;
+        if !ty.is_collatable() {
+            return Err(not_collatable(ty).at_if(name.position));
+        }
+        // To say what the type has anyway says nothing.
+        ty.collated(
+            (ty.collation_oid() != collation.def.oid).then_some(Derivation::Implicit(collation)),
+        )
+    }
+
+    /// The collations that users made with their schemas, so that a text means the same wherever it is read.
+    pub(super) async fn with_collations(&mut self, text: &str) -> SqlResult<String> {
+        let qualify = |environment: &Environment<'_>| {
+            sql_parse::with_collations(text, &mut |name| {
+                let (found, made) = environment.catalog.collation(None, name).ok()??;
+                made.map(|_| found.def.qualified())
+            })
+        };
+        self.bind_with(&[], qualify).await
+    }
+
+    /// What has a collation in a type, or names it in an expression or a query.
+    pub(super) async fn users_of_collation(&mut self, def: &CollationDef) -> SqlResult<Vec<Thing>> {
+        self.open.catalog.load_whole(&mut self.open.txn).await?;
+        // All that is kept has the name with its schema.
+        let name = def.qualified();
+        let names = |text: &String| {
+            let is_word = |c: char| c.is_alphanumeric() || c == '_';
+            text.match_indices(&name).any(|(at, _)| {
+                text[..at].trim_end().to_ascii_lowercase().ends_with("collate")
+                    && !text[at + name.len()..].starts_with(is_word)
+            })
+        };
+        let mut found = Vec::new();
+        for user in self.open.catalog.known() {
+            let part = |part: Part| Thing::Part(Table::clone(user), part);
+            let has_column = user.columns.iter().any(|column| column.ty.holds(def.oid));
+            if let Some(view) = &user.view {
+                found.extend(
+                    (has_column || names(&view.query)).then(|| Thing::Relation(user.clone())),
+                );
+                continue;
+            }
+            found.extend(
+                user.user_type()
+                    .filter(|ty| ty.ty().holds(def.oid))
+                    .map(|_| Thing::Relation(user.clone())),
+            );
+            found.extend(
+                user.checks
+                    .iter()
+                    .filter(|check| names(&check.expr))
+                    .map(|check| part(Part::Check(check.name.clone()))),
+            );
+            for column in user.columns.iter().filter(|_| user.is_relation()) {
+                let has = column.ty.holds(def.oid) || column.generated.iter().any(names);
+                match user
+                    .maintained()
+                    .find(|index| column.hidden && index.key.iter().any(|(id, _)| *id == column.id))
+                {
+                    Some(index) if has => found.push(part(Part::Index(index.id))),
+                    _ if has => found.push(part(Part::Column(column.id))),
+                    _ if column.default.iter().any(names) => {
+                        found.push(part(Part::Default(column.id)))
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// The type of a column that is made of an expression; 42P22 if that has no collation and needs one.
+pub(super) fn of_column(ty: SqlType, what: impl FnOnce() -> String) -> SqlResult<SqlType> {
+    if ty.derivation().is_none_or(|known| known.collation().is_some()) {
+        return match ty {
+            // A column of a domain may say that it has the database's.
+            SqlType::Collated(known) if matches!(known.derivation, Derivation::Implicit(_)) => {
+                Ok(ty)
+            }
+            _ => ty.of_column(),
+        };
+    }
+    Err(SqlError::new(SqlState::INDETERMINATE_COLLATION, what())
+        .hint("Use the COLLATE clause to set the collation explicitly."))
+}
