@@ -112,6 +112,11 @@ impl Dialect for Postgres {
         self.own.is_reserved_for_identifier(keyword)
     }
 
+    fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
+        // ON CONFLICT may follow a query that has no FROM.
+        *keyword != Keyword::ON && self.own.is_column_alias(keyword, parser)
+    }
+
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
         self.own.is_table_alias(keyword, parser)
     }
