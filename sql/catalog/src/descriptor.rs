@@ -195,6 +195,8 @@ pub struct IndexDescriptor {
     pub include: Vec<ColumnId>,
     /// NULLS NOT DISTINCT, of a unique one: keys with NULLs are equal as others are.
     pub nulls_equal: bool,
+    /// Of a hash-sharded one: over how many buckets its entries are spread, by a hash of their key columns. Else zero.
+    pub buckets: u8,
     /// Of a partition: the oid of the index that it is a part of.
     pub parent: Option<u32>,
 }
@@ -278,6 +280,7 @@ impl IndexDescriptor {
             partial: false,
             include: Vec::new(),
             nulls_equal: false,
+            buckets: 0,
             parent: None,
         }
     }

@@ -1,6 +1,8 @@
 //! What a scan reads: the spans of an index with their values filled in, entries by their keys, and the rows that entries
 //! of other indexes stand for.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use sql_catalog::descriptor::family::Asked;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
@@ -12,7 +14,7 @@ use txn::rows::Rows;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::row::{Row, Wanted};
+use crate::row::{self, Row, Wanted};
 use crate::store;
 
 /// How rows are read.
@@ -52,6 +54,27 @@ pub(crate) enum Keys {
     Point(Bytes),
     /// `[start, end)`, not empty.
     Span(Bytes, Bytes),
+    /// One span in all buckets of an index, and where its keys' columns begin.
+    Buckets(Vec<Range<Bytes>>, usize),
+}
+
+impl Keys {
+    /// Those of a span whose first columns have so many given values.
+    fn of(
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        span: Range<Bytes>,
+        given: usize,
+    ) -> Keys {
+        if index.buckets == 0 {
+            return Keys::Span(span.start, span.end);
+        }
+        let spans = row::in_buckets(table, index, &span, given == index.key.len());
+        match spans.as_slice() {
+            [only] => Keys::Span(only.start.clone(), only.end.clone()),
+            _ => Keys::Buckets(spans, row::index_prefix(table.place(), index.id).len() + 1),
+        }
+    }
 }
 
 /// The keys of the spans, in their order; of no span, all of the index.
@@ -80,7 +103,7 @@ pub(crate) async fn keys(
             }
         } else if *not_null && lower.is_none() && upper.is_none() {
             let span = store::not_null_span(table, index, &equal)?;
-            found.extend(span.map(|span| Keys::Span(span.start, span.end)));
+            found.extend(span.map(|span| Keys::of(table, index, span, equal.len())));
         } else {
             found.extend(span(table, index, &equal, lower.as_ref(), upper.as_ref())?);
         }
@@ -127,7 +150,7 @@ fn span(
     let lower = lower.map(|(value, inclusive)| (value, *inclusive));
     let upper = upper.map(|(value, inclusive)| (value, *inclusive));
     let found = store::bounded_span(table, index, equal, lower, upper)?;
-    Ok(found.map(|span| Keys::Span(span.start, span.end)))
+    Ok(found.map(|span| Keys::of(table, index, span, equal.len())))
 }
 
 async fn point(key: Bytes, how: How, run: &mut Run<'_>) -> SqlResult<Option<(Bytes, Bytes)>> {

@@ -17,6 +17,7 @@
 //! - I4: a key has no zero byte, which kv would have to escape, but in some uuids and in descending byteas.
 //! - I5: decoding never panics and never reserves more than the bytes at hand could fill.
 
+mod buckets;
 mod key;
 mod ordered;
 mod value;
@@ -25,6 +26,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
+pub use buckets::in_buckets;
 pub use key::{decode_key_datum, encode_key_datum};
 pub(crate) use ordered::steps;
 use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
@@ -165,7 +167,9 @@ fn primary(table: &TableDescriptor) -> SqlResult<&IndexDescriptor> {
 /// The key of a row: one datum a column of the table, in its order.
 pub fn primary_key(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     let mut out = index_prefix(table.place(), PRIMARY_INDEX);
-    append_columns(&mut out, table, primary(table)?, row)?;
+    let (start, index) = (out.len(), primary(table)?);
+    append_columns(&mut out, table, index, row)?;
+    buckets::insert(&mut out, start, index);
     Ok(out.into())
 }
 
@@ -176,12 +180,25 @@ pub fn index_entry(
     row: &[Datum],
 ) -> SqlResult<(Bytes, Bytes)> {
     let mut key = index_prefix(table.place(), index.id);
+    let start = key.len();
     let has_null = append_columns(&mut key, table, index, row)?;
+    buckets::insert(&mut key, start, index);
     let mut value = vec![VALUE_VERSION];
     // NULLs differ from each other: a unique entry with one is told apart by its row, like any that is not unique.
     let to = if index.unique && !has_null { &mut value } else { &mut key };
     append_columns(to, table, primary(table)?, row)?;
     Ok((key.into(), value.into()))
+}
+
+/// A key from its first column on.
+fn columns_in<'k>(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    key: &'k [u8],
+) -> SqlResult<&'k [u8]> {
+    let rest = key.strip_prefix(&index_prefix(table.place(), index.id)[..]);
+    let rest = rest.and_then(|rest| rest.get(usize::from(index.buckets > 0)..));
+    rest.ok_or_else(|| corrupted("a key is not of its index"))
 }
 
 /// The key of the row that an entry of another index stands for.
@@ -191,9 +208,7 @@ pub fn primary_key_of_entry(
     key: &[u8],
     value: &[u8],
 ) -> SqlResult<Bytes> {
-    let prefix = index_prefix(table.place(), index.id);
-    let mut rest =
-        key.strip_prefix(&prefix[..]).ok_or_else(|| corrupted("a key is not of its index"))?;
+    let mut rest = columns_in(table, index, key)?;
     for at in 0..index.key.len() {
         let (ty, descending) = key_column(table, index, at)?;
         decode_key_datum(&mut rest, ty, descending)?;
@@ -209,7 +224,9 @@ pub fn primary_key_of_entry(
         return Err(corrupted("an index entry does not tell its row"));
     }
     let mut out = index_prefix(table.place(), PRIMARY_INDEX);
+    let start = out.len();
     out.extend_from_slice(suffix);
+    buckets::insert(&mut out, start, primary(table)?);
     Ok(out.into())
 }
 
@@ -219,9 +236,7 @@ pub fn decode_key(
     index: &IndexDescriptor,
     key: &[u8],
 ) -> SqlResult<Vec<Datum>> {
-    let prefix = index_prefix(table.place(), index.id);
-    let mut rest =
-        key.strip_prefix(&prefix[..]).ok_or_else(|| corrupted("a key is not of its index"))?;
+    let mut rest = columns_in(table, index, key)?;
     (0..index.key.len())
         .map(|at| {
             let (ty, descending) = key_column(table, index, at)?;
@@ -236,7 +251,24 @@ pub fn point_key(
     index: &IndexDescriptor,
     values: &[Datum],
 ) -> SqlResult<Bytes> {
-    append_values(table, index, values).map(Bytes::from)
+    let mut key = append_values(table, index, values)?;
+    if index.buckets > 0 {
+        buckets::insert(&mut key, index_prefix(table.place(), index.id).len(), index);
+    }
+    Ok(key.into())
+}
+
+/// Where entries that begin with these values begin: in each bucket, if the index has any.
+pub fn boundaries(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    values: &[Datum],
+) -> SqlResult<Vec<Bytes>> {
+    let span = prefix_span(&append_values(table, index, values)?);
+    Ok(match index.buckets {
+        0 => vec![span.start],
+        _ => in_buckets(table, index, &span, false).into_iter().map(|span| span.start).collect(),
+    })
 }
 
 fn append_values(
@@ -256,7 +288,8 @@ fn append_values(
 pub type Bound<'a> = Option<(&'a Datum, bool)>;
 
 /// The keys whose first columns equal the given values, and whose next one lies within bounds of its values (not of
-/// the index's direction). A bound excludes NULL. None if nothing can: a value is NULL, or the bounds cross.
+/// the index's direction). A bound excludes NULL. None if nothing can: a value is NULL, or the bounds cross. These are keys
+/// without buckets: see [`in_buckets`].
 pub fn bounded_span(
     table: &TableDescriptor,
     index: &IndexDescriptor,

@@ -493,6 +493,9 @@ pub fn index_definition(table: &TableDescriptor, index: &IndexDescriptor) -> Str
     if index.nulls_equal {
         text.push_str(" NULLS NOT DISTINCT");
     }
+    if index.buckets > 0 {
+        text.push_str(&format!(" WITH (bucket_count='{}')", index.buckets));
+    }
     if let Some(predicate) = predicate(table, index) {
         let is_name = predicate.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         text.push_str(&match is_name || is_call(predicate) {

@@ -60,6 +60,8 @@ const VERSION_11: u8 = 11;
 const VERSION_12: u8 = 12;
 /// The same of a collation, and of what has a type with one.
 const VERSION_13: u8 = 13;
+/// The same with an index that is hash-sharded.
+const VERSION_14: u8 = 14;
 
 #[derive(Clone, PartialEq, Message)]
 struct Table {
@@ -372,6 +374,9 @@ struct Index {
     /// Since version 8.
     #[prost(uint32, optional, tag = "30")]
     parent: Option<u32>,
+    /// Since version 14.
+    #[prost(uint32, tag = "31")]
+    buckets: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -563,6 +568,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
     let mut types =
         table.columns.iter().map(|column| column.ty).chain(table.user_type().map(UserType::ty));
     let version = match () {
+        () if table.maintained().any(|index| index.buckets > 0) => VERSION_14,
         () if table.collation().is_some() || types.any(has_collation) => VERSION_13,
         () if roles.as_ref().is_some_and(People::has_databases) => VERSION_12,
         () if rights.is_some() || table.roles.is_some() => VERSION_11,
@@ -708,6 +714,7 @@ fn encode_index(index: &IndexDescriptor) -> Index {
         primary: index.primary && index.id != PRIMARY_INDEX,
         partial: index.partial,
         include: numbers(&index.include),
+        buckets: index.buckets.into(),
         nulls_equal: index.nulls_equal,
         parent: index.parent,
     }
@@ -834,6 +841,8 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         key: key.collect::<SqlResult<_>>()?,
         partial: index.partial,
         include: column_ids(&index.include)?,
+        buckets: u8::try_from(index.buckets)
+            .map_err(|_| corrupted("an index with too many buckets"))?,
         nulls_equal: index.nulls_equal,
         parent: index.parent,
     })
@@ -841,7 +850,7 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
 
 /// See [`encode_table`].
 pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(VERSION_13, bytes)?;
+    let table: Table = decode_up_to(VERSION_14, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
         let ty = with_collation(

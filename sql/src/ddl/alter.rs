@@ -184,6 +184,7 @@ impl Work<'_> {
                 deferrable: None,
                 not_valid: false,
                 nulls_equal: false,
+                buckets: found.buckets,
                 no_inherit: false,
             };
             return self.add_primary_key(&old, &constraint, &columns).await;

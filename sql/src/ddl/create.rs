@@ -318,6 +318,7 @@ pub(super) fn key_constraint(
         primary: matches!(constraint.kind, ConstraintKind::PrimaryKey(_)),
         deferral,
         nulls_equal: constraint.nulls_equal,
+        buckets: constraint.buckets,
         ..index
     }
 }

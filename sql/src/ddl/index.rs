@@ -134,7 +134,14 @@ impl Work<'_> {
         let index = IndexDescriptor::new(id, self.allocate(1).await?, name, key);
         let partial = create.predicate.is_some();
         let (unique, nulls_equal) = (create.unique, create.unique && create.nulls_equal);
-        let index = IndexDescriptor { unique, nulls_equal, partial, include, ..index };
+        let index = IndexDescriptor {
+            unique,
+            nulls_equal,
+            partial,
+            include,
+            buckets: create.buckets,
+            ..index
+        };
         table.next_index += 1;
         if unique {
             check_covers(&table, &index.key, "UNIQUE")?;

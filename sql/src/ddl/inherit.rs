@@ -94,6 +94,7 @@ pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = Constra
         deferrable: None,
         not_valid: !check.validated,
         nulls_equal: false,
+        buckets: 0,
         no_inherit: false,
     })
 }

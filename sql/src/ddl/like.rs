@@ -39,6 +39,7 @@ fn constraint(name: Option<&str>, kind: ConstraintKind) -> ConstraintSpec {
         deferrable: None,
         not_valid: false,
         nulls_equal: false,
+        buckets: 0,
         no_inherit: false,
     }
 }
@@ -56,7 +57,7 @@ pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> Constr
         Deferral::Initially => Some(DeferrableInitial::Deferred),
     };
     let nulls_equal = index.nulls_equal;
-    ConstraintSpec { deferrable, nulls_equal, ..constraint(None, kind) }
+    ConstraintSpec { deferrable, nulls_equal, buckets: index.buckets, ..constraint(None, kind) }
 }
 
 impl Work<'_> {

@@ -51,6 +51,7 @@ fn is_like(
         && whole.deferral == part.deferral
         && whole.nulls_equal == part.nulls_equal
         && whole.partial == part.partial
+        && whole.buckets == part.buckets
         && (!whole.constraint || part.constraint && whole.primary == part.primary)
 }
 

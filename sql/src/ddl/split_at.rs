@@ -18,8 +18,9 @@ impl Run for SplitAt {
         let (table, index) = work.index_or_primary(&self.name, self.of_index).await?;
         let column = |at| row::key_column(&table, &index, at).map(|(ty, _)| ty);
         let types = (0..index.key.len()).map(column).collect::<SqlResult<Vec<_>>>()?;
-        if self.rows.len() > ROWS_MAX {
-            let text = format!("more than {ROWS_MAX} rows in SPLIT AT");
+        let most = ROWS_MAX / usize::from(index.buckets.max(1));
+        if self.rows.len() > most {
+            let text = format!("more than {most} rows in SPLIT AT");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
         let mut keys = Vec::with_capacity(self.rows.len());
@@ -29,7 +30,7 @@ impl Run for SplitAt {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             }
             let values = work.values_of(values, &types[..values.len()]).await?;
-            keys.push(row::point_key(&table, &index, &values)?);
+            keys.extend(row::boundaries(&table, &index, &values)?);
         }
         for key in keys {
             work.engine.db.split(key).await.map_err(sql_exec::from_txn)?;

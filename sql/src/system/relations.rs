@@ -218,9 +218,15 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("relpartbound", bound.map_or(Datum::Null, text)),
     ]);
     for index in named_indexes(table) {
+        let buckets =
+            (index.buckets > 0).then(|| [text(format!("bucket_count={}", index.buckets))]);
         rows.add(&[
             ("oid", Datum::Oid(index.oid)),
             ("relname", text(index.name.as_str())),
+            (
+                "reloptions",
+                buckets.map_or(Datum::Null, |all| Datum::Array(all.into_iter().collect())),
+            ),
             ("relnamespace", rows.schema_of(table)),
             ("relowner", Datum::Oid(table.rights.own.owner)),
             ("relam", Datum::Oid(oids::BTREE)),

@@ -7,6 +7,11 @@
 //! - S2. A locking scan locks the rows that it yields, and rows that its filter drops afterwards: they were read.
 //! - S3. Backwards, spans are read from the last to the first, each from its end: whoever has enough has read no more
 //!   of the table than that.
+//! - S4. The buckets of a hash-sharded index are merged, so its entries come in the order of their columns like any others.
+
+mod merge;
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use sql_plan::node;
@@ -14,6 +19,7 @@ use sql_values::error::{SqlError, SqlResult};
 use txn::mvcc::Order;
 use txn::rows::Rows;
 
+use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
@@ -37,6 +43,8 @@ pub(crate) struct Scan {
 struct Started {
     /// What is still to be read, the next last.
     keys: Vec<Keys>,
+    /// The buckets that are being read, before those.
+    merge: Option<Box<Merge>>,
     /// From the last key of each span to the first.
     reverse: bool,
     page: usize,
@@ -87,6 +95,7 @@ impl Scan {
                 };
                 none.insert(Started {
                     keys,
+                    merge: None,
                     reverse: *reverse,
                     page,
                     fetch: MAX_ROWS,
@@ -137,6 +146,31 @@ fn next_count(count: usize, rows: &Rows, most: usize) -> usize {
     }
 }
 
+/// The first or the last entries of a span, and what is left of it if it may have more.
+async fn page_of(
+    span: Range<Bytes>,
+    reverse: bool,
+    page: usize,
+    how: How,
+    run: &mut Run<'_>,
+) -> SqlResult<(Rows, Option<Range<Bytes>>)> {
+    let order = if reverse { Order::Descending } else { Order::Ascending };
+    let keys = (span.start.clone(), span.end.clone());
+    let rows = match how {
+        How::Plain => run.txn.scan_rows(keys, order, page, None).await,
+        How::Looking(lock) => run.txn.look_at_rows(keys, order, page, store::txn_lock(lock)).await,
+        How::Locked(lock) => {
+            run.txn.scan_rows(keys, order, page, Some(store::txn_lock(lock))).await
+        }
+    };
+    let rows = rows.or_sql()?;
+    let rest = rows.last_key().filter(|_| rows.len() == page).map(|last| match reverse {
+        false => store::after(last)..span.end,
+        true => span.start..Bytes::copy_from_slice(last),
+    });
+    Ok((rows, rest.filter(|rest| rest.start < rest.end)))
+}
+
 impl Started {
     /// The next entries; none at the end. May be empty.
     async fn page(&mut self, how: How, exact: bool, run: &mut Run<'_>) -> SqlResult<Option<Rows>> {
@@ -144,39 +178,32 @@ impl Started {
         let most = if matches!(how, How::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
         let wanted = if exact { usize::try_from(self.left).unwrap_or(usize::MAX) } else { most };
         let page = self.page.min(wanted).min(most);
+        if let Some(merge) = &mut self.merge {
+            let rows = Box::pin(merge.page(page, how, run)).await?;
+            self.page = next_count(self.page, &rows, LAST_PAGE);
+            if rows.len() < page {
+                self.merge = None;
+            }
+            return Ok(Some(rows));
+        }
         let keys = self.pop_points(page);
         if !keys.is_empty() {
             let rows = read::points(keys, how, run).await?;
             self.page = next_count(self.page, &rows, LAST_PAGE);
             return Ok(Some(rows));
         }
-        let Some(Keys::Span(start, end)) = self.keys.pop() else {
-            return Ok(None);
-        };
-        let order = if self.reverse { Order::Descending } else { Order::Ascending };
-        let span = (start.clone(), end.clone());
-        let rows = match how {
-            How::Plain => run.txn.scan_rows(span, order, page, None).await,
-            How::Looking(lock) => {
-                run.txn.look_at_rows(span, order, page, store::txn_lock(lock)).await
+        let (rows, rest) = match self.keys.pop() {
+            Some(Keys::Span(start, end)) => {
+                page_of(start..end, self.reverse, page, how, run).await?
             }
-            How::Locked(lock) => {
-                run.txn.scan_rows(span, order, page, Some(store::txn_lock(lock))).await
+            Some(Keys::Buckets(spans, columns)) => {
+                self.merge = Some(Box::new(Merge::new(spans, columns, self.reverse)));
+                return Ok(Some(Rows::default()));
             }
+            Some(Keys::Point(_)) | None => return Ok(None),
         };
-        let rows = rows.or_sql()?;
         self.page = next_count(self.page, &rows, LAST_PAGE);
-        if let Some(last) = rows.last_key()
-            && rows.len() == page
-        {
-            let rest = match self.reverse {
-                false => (store::after(last), end),
-                true => (start, Bytes::copy_from_slice(last)),
-            };
-            if rest.0 < rest.1 {
-                self.keys.push(Keys::Span(rest.0, rest.1));
-            }
-        }
+        self.keys.extend(rest.map(|rest| Keys::Span(rest.start, rest.end)));
         Ok(Some(rows))
     }
 

@@ -314,7 +314,7 @@ fn alter_action(
 ) -> SqlResult<()> {
     actions.push(match operation {
         AlterTableOperation::AddConstraint { constraint, not_valid } => {
-            AlterAction::AddConstraint(constraint_spec(constraint, places, *not_valid)?)
+            AlterAction::AddConstraint(constraint_spec(constraint, places, said, *not_valid)?)
         }
         AlterTableOperation::ValidateConstraint { name } => {
             AlterAction::ValidateConstraint(fold(name))

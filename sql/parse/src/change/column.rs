@@ -1,5 +1,7 @@
 //! Columns and constraints, as CREATE TABLE and ALTER TABLE write them.
 
+use std::collections::VecDeque;
+
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{
@@ -52,6 +54,8 @@ pub struct ConstraintSpec {
     pub not_valid: bool,
     /// NULLS NOT DISTINCT, of UNIQUE.
     pub nulls_equal: bool,
+    /// Of a key that is hash-sharded; else zero.
+    pub buckets: u8,
     /// NO INHERIT, of CHECK.
     pub no_inherit: bool,
 }
@@ -72,6 +76,18 @@ pub enum ConstraintKind {
     },
     /// FOREIGN KEY.
     ForeignKey(ForeignKeySpec),
+}
+
+impl ConstraintKind {
+    /// The next of what was said of keys' buckets, if this is a key.
+    fn buckets_among(&self, said: &mut VecDeque<u8>) -> u8 {
+        match self {
+            ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) => {
+                said.pop_front().unwrap_or_default()
+            }
+            _ => 0,
+        }
+    }
 }
 
 /// What rows refer to.
@@ -233,6 +249,7 @@ pub(super) fn column_spec(
         };
         constraints.push(ConstraintSpec {
             name: constraint,
+            buckets: kind.buckets_among(&mut said.column_buckets),
             kind,
             deferrable: deferrable(characteristics).map_err(|error| at(error, position))?,
             not_valid: false,
@@ -271,6 +288,7 @@ fn constraint_columns(columns: &[IndexColumn]) -> SqlResult<Vec<String>> {
 pub(super) fn constraint_spec(
     constraint: &TableConstraint,
     places: &Places,
+    said: &mut Said,
     not_valid: bool,
 ) -> SqlResult<ConstraintSpec> {
     let (name, characteristics, kind) = match constraint {
@@ -303,5 +321,6 @@ pub(super) fn constraint_spec(
         key.nulls_distinct == ast::NullsDistinctOption::NotDistinct);
     let (name, deferrable) = (name.as_ref().map(fold), deferrable(characteristics)?);
     let no_inherit = matches!(constraint, TableConstraint::Check(check) if check.no_inherit);
-    Ok(ConstraintSpec { name, kind, deferrable, not_valid, nulls_equal, no_inherit })
+    let buckets = kind.buckets_among(&mut said.table_buckets);
+    Ok(ConstraintSpec { name, kind, deferrable, not_valid, nulls_equal, buckets, no_inherit })
 }

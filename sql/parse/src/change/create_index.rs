@@ -22,6 +22,8 @@ pub struct CreateIndex {
     pub unique: bool,
     /// NULLS NOT DISTINCT.
     pub nulls_equal: bool,
+    /// Of one that is hash-sharded; else zero.
+    pub buckets: u8,
     /// ON ONLY: not of its partitions.
     pub only: bool,
     /// IF NOT EXISTS.
@@ -74,7 +76,7 @@ impl CreateIndex {
         if !(cursor.is("index") || cursor.is("unique") && cursor.is_at(1, "index")) {
             return Ok(None);
         }
-        let mut tokens = cursor.tokens.to_vec();
+        let (mut tokens, buckets) = super::buckets::of_index(cursor)?;
         let at = |index| Cursor { index, ..*cursor };
         let only = (1..tokens.len()).find(|only| at(only - 1).is("on") && at(*only).is("only"));
         if let Some(only) = only {
@@ -83,7 +85,7 @@ impl CreateIndex {
         match &*tree(cursor, tokens)? {
             ast::Statement::CreateIndex(create) => {
                 let create = of(create, &cursor.source.places)?;
-                Ok(Some(CreateIndex { only: only.is_some(), ..create }))
+                Ok(Some(CreateIndex { only: only.is_some(), buckets, ..create }))
             }
             _ => Ok(None),
         }
@@ -105,6 +107,7 @@ fn of(create: &ast::CreateIndex, places: &Places) -> SqlResult<CreateIndex> {
         table: object(&create.table_name, places)?,
         unique: create.unique,
         nulls_equal: create.nulls_distinct == Some(false),
+        buckets: 0,
         only: false,
         if_not_exists: create.if_not_exists,
         concurrently: create.concurrently,

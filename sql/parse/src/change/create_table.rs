@@ -82,7 +82,7 @@ fn of(
         columns.push(column_spec(column, places, said, &mut constraints)?);
     }
     for constraint in &create.constraints {
-        constraints.push(constraint_spec(constraint, places, false)?);
+        constraints.push(constraint_spec(constraint, places, said, false)?);
     }
     let (name, likes) = (object(&create.name, places)?, Vec::new());
     let if_not_exists = create.if_not_exists;

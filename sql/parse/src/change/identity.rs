@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use super::buckets;
 use sql_values::error::SqlResult;
 use sql_values::stack::Tree;
 use sqlparser::ast;
@@ -42,10 +43,14 @@ pub(super) struct Said {
     pub(super) identities: VecDeque<Vec<SequenceOption>>,
     /// Of each column with UNIQUE: NULLS NOT DISTINCT.
     pub(super) nulls_equal: VecDeque<bool>,
+    /// Of each PRIMARY KEY and UNIQUE of a column: its buckets.
+    pub(super) column_buckets: VecDeque<u8>,
+    /// The same of those of the table.
+    pub(super) table_buckets: VecDeque<u8>,
 }
 
 /// The tokens as a syntax tree, without what stands in parentheses behind AS IDENTITY, which sqlparser knows in one order
-/// alone, and without what a column's UNIQUE says of NULLs.
+/// alone, without what a column's UNIQUE says of NULLs, and without what keys say of buckets.
 pub(super) fn tree(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
@@ -59,19 +64,28 @@ pub(super) fn tree(
             matches!(before, Token::Word(word) if word.value.eq_ignore_ascii_case("as"))
         };
         let is_unique = part.is("unique");
+        let is_primary = part.is("key")
+            && part.index > 0
+            && Cursor { index: part.index - 1, ..part }.is("primary");
         kept.push(token.clone());
         part.index += 1;
         if is_identity {
             said.identities.push_back(in_parentheses(&mut part)?);
         }
-        if is_unique {
+        if is_unique || is_primary {
             let start = part.index;
             let nulls_equal = part.eat("nulls not distinct");
             part.eat("nulls distinct");
-            // A table's UNIQUE has its columns behind it.
-            match part.peek() == Some(&Token::LParen) || part.is("using") {
-                true => part.index = start,
-                false => said.nulls_equal.push_back(nulls_equal),
+            // A table's key has its columns behind it, or an index.
+            if part.peek() == Some(&Token::LParen) {
+                buckets::group(&mut part);
+                kept.extend_from_slice(&tokens[start..part.index]);
+                said.table_buckets.push_back(buckets::of_key(&mut part)?);
+            } else if part.is("using") && !part.is_at(1, "hash") {
+                part.index = start;
+            } else {
+                said.nulls_equal.extend(is_unique.then_some(nulls_equal));
+                said.column_buckets.push_back(buckets::of_key(&mut part)?);
             }
         }
     }

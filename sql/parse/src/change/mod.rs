@@ -4,6 +4,7 @@
 mod action;
 mod aggregate;
 mod alter_table;
+mod buckets;
 mod collation;
 mod column;
 mod comment;

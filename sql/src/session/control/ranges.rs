@@ -104,6 +104,10 @@ fn within(table: &TableDescriptor, key: &[u8]) -> Option<String> {
         return Some(format!("{} (end)", table.maintained().find(ends)?.name));
     };
     let mut values = Vec::new();
+    if let Some((bucket, columns)) = rest.split_first().filter(|_| index.buckets > 0) {
+        values.push(format!("bucket {bucket}"));
+        rest = columns;
+    }
     for at in 0..index.key.len() {
         let Ok((ty, descending)) = row::key_column(table, index, at) else { break };
         let Ok(value) = row::decode_key_datum(&mut rest, ty, descending) else { break };

@@ -1,0 +1,67 @@
+//! One span in all buckets of a hash-sharded index, as entries in the order of their columns.
+//!
+//! Each bucket is asked for twice its share of a page: the hash spreads entries evenly, so most need no second request for it, and
+//! no more than two pages or so are held.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_values::error::SqlResult;
+use txn::rows::{Row, Rows, RowsBuilder};
+
+use crate::context::Run;
+use crate::read::How;
+
+struct Bucket {
+    /// What was read and not passed on, the next first.
+    read: VecDeque<Row>,
+    /// What is still to be read.
+    rest: Option<Range<Bytes>>,
+}
+
+/// Buckets that are being read.
+pub(super) struct Merge {
+    buckets: Vec<Bucket>,
+    /// Where the columns begin in keys.
+    columns: usize,
+    reverse: bool,
+}
+
+impl Merge {
+    pub(super) fn new(spans: Vec<Range<Bytes>>, columns: usize, reverse: bool) -> Merge {
+        let bucket = |span| Bucket { read: VecDeque::new(), rest: Some(span) };
+        Merge { buckets: spans.into_iter().map(bucket).collect(), columns, reverse }
+    }
+
+    /// The next entries: so many, unless they are the last.
+    pub(super) async fn page(
+        &mut self,
+        count: usize,
+        how: How,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Rows> {
+        let share = count.min(2 * count.div_ceil(self.buckets.len()));
+        let mut page = RowsBuilder::default();
+        while page.len() < count {
+            // What comes next is known only if every bucket that has any more has shown one.
+            for bucket in self.buckets.iter_mut().filter(|bucket| bucket.read.is_empty()) {
+                if let Some(span) = bucket.rest.take() {
+                    let (rows, rest) = super::page_of(span, self.reverse, share, how, run).await?;
+                    *bucket = Bucket { read: rows.to_vec().into(), rest };
+                }
+            }
+            let Some(next) = self.take_next() else { break };
+            page.push(&next.key, &next.value);
+        }
+        Ok(page.finish())
+    }
+
+    fn take_next(&mut self) -> Option<Row> {
+        let heads = self.buckets.iter().enumerate();
+        let heads = heads
+            .filter_map(|(at, bucket)| Some((bucket.read.front()?.key.get(self.columns..), at)));
+        let (_, at) = if self.reverse { heads.max() } else { heads.min() }?;
+        self.buckets[at].read.pop_front()
+    }
+}

@@ -1,0 +1,87 @@
+//! Hash-sharded indexes: keys that ascend are all written at one end of an index, which one range serves. Here each key has its bucket
+//! before its columns, and every bucket has an end of its own.
+//!
+//! ```text
+//!  03 ‖ table ‖ index ‖ bucket ‖ columns [‖ primary key columns]
+//! ```
+//!
+//! - H1. The bucket follows from the bytes of the key columns alone. So equal values lie in one bucket (I3 of `row`), where one key
+//!   says whether they are unique.
+//! - H2. Without their buckets the keys are those of an index that has none. Scans merge the buckets by them (`op::scan`), so nobody
+//!   who plans by the order of an index has to know of buckets.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+
+use super::{index_prefix, prefix_end};
+
+/// The bucket of key columns, from 1: FNV-1a, whose high bits are stirred before they choose. It is of the storage format.
+fn bucket_of(columns: &[u8], buckets: u8) -> u8 {
+    let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    let hash = columns.iter().fold(0xcbf2_9ce4_8422_2325, add);
+    let stirred = (hash ^ hash >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    ((stirred >> 32) % u64::from(buckets)) as u8 + 1
+}
+
+/// Puts the bucket into a key that has all columns of its index from `start` on, and nothing behind them.
+#[inline]
+pub(super) fn insert(key: &mut Vec<u8>, start: usize, index: &IndexDescriptor) {
+    if index.buckets > 0 {
+        key.insert(start, bucket_of(&key[start..], index.buckets));
+    }
+}
+
+/// What a span of keys without buckets is in each bucket that can have any of them. With `is_one_key` it is of all entries with one value
+/// of every column.
+pub fn in_buckets(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    span: &Range<Bytes>,
+    is_one_key: bool,
+) -> Vec<Range<Bytes>> {
+    let prefix = index_prefix(table.place(), index.id);
+    let within = |bucket: u8, key: &[u8]| match key.strip_prefix(&prefix[..]) {
+        Some(columns) => [&prefix[..], &[bucket], columns].concat().into(),
+        // The end of the index.
+        None => prefix_end(&[&prefix[..], &[bucket]].concat()),
+    };
+    let only = span
+        .start
+        .get(prefix.len()..)
+        .filter(|_| is_one_key)
+        .map(|columns| bucket_of(columns, index.buckets));
+    let buckets = only.map_or(1..=index.buckets, |only| only..=only);
+    buckets.map(|bucket| within(bucket, &span.start)..within(bucket, &span.end)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use sql_values::types::{Datum, SqlType};
+
+    use super::*;
+    use crate::row::encode_key_datum;
+
+    #[test]
+    fn numbers_that_follow_each_other_are_spread_evenly() {
+        for (buckets, step) in [(2, 1), (8, 1), (16, 1_000_000), (7, 128), (128, 1)] {
+            let mut counts = vec![0; usize::from(buckets)];
+            for number in 0..400 * i64::from(buckets) {
+                let mut key = Vec::new();
+                encode_key_datum(&mut key, SqlType::Int8, &Datum::Int8(number * step), false)
+                    .unwrap();
+                counts[usize::from(bucket_of(&key, buckets)) - 1] += 1;
+            }
+            assert!(counts.iter().all(|count| (320..480).contains(count)), "{counts:?}");
+        }
+    }
+
+    #[test]
+    fn buckets_are_those_that_stores_have() {
+        assert_eq!(
+            [&b""[..], b"\x10\x11", b"\x10abc\x01\x01"].map(|key| bucket_of(key, 128)),
+            [85, 45, 100]
+        );
+    }
+}
