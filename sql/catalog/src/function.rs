@@ -209,13 +209,17 @@ pub enum SequenceRequest {
     Last(u32),
 }
 
-/// What an advisory lock is known by. The two kinds never meet.
+/// What an advisory lock is known by. The kinds never meet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdvisoryKey {
     /// One number.
     One(i64),
     /// Two smaller ones.
     Two(i32, i32),
+    /// What LOCK TABLE takes of a table, and no function can name.
+    Table(u32),
+    /// The same for the mode that keeps only its like away: SHARE UPDATE EXCLUSIVE.
+    TableUpkeep(u32),
 }
 
 /// What a call asks of the session's advisory locks.

@@ -107,13 +107,20 @@ pub(super) fn presences(database: DatabaseId) -> (Bytes, Bytes) {
 pub(crate) fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
     match lock {
         AdvisoryKey::One(number) => key(b'a', &[&[1], &number.to_be_bytes(), &mark(database)]),
+        AdvisoryKey::Table(id) => key(b'a', &[&[3], &id.to_be_bytes()]),
+        AdvisoryKey::TableUpkeep(id) => key(b'a', &[&[4], &id.to_be_bytes()]),
         AdvisoryKey::Two(one, other) => {
             key(b'a', &[&[2], &one.to_be_bytes(), &other.to_be_bytes(), &mark(database)])
         }
     }
 }
 
-/// The same for all advisory locks.
+/// What is deleted whenever a table is locked against writers. It never has a value.
+pub(crate) fn fence(id: TableId) -> Bytes {
+    key(b'm', &[&id.0.to_be_bytes()])
+}
+
+/// The keys of all advisory locks.
 pub(crate) fn all_advisory() -> (Bytes, Bytes) {
     (key(b'a', &[]), key(b'b', &[]))
 }

@@ -5,6 +5,8 @@
 //! - C2. A transaction that changes a table has closed the table's gate first, unless it created the table.
 //! - C3. Descriptor, names and gate change in the same transaction as the rows that they speak of.
 
+mod locks;
+
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
@@ -716,11 +718,14 @@ impl TxnCatalog {
     }
 
     /// A statement is about to write by these tables' descriptors: those that are not leased must hold at the commit, at
-    /// every level (C1).
+    /// every level (C1); and nobody may have locked their tables meanwhile, who could not wait for this transaction.
     pub fn rely_on(&self, txn: &mut Txn, tables: impl Iterator<Item = TableId>) {
         let is_leased = |id: &TableId| self.used.get(id).is_none_or(|used| used.lease.is_some());
         let read = tables.filter(|id| !is_leased(id) && !self.changing.contains(id));
-        read.for_each(|id| txn.rely_on(&keys::descriptor(self.database, id)));
+        for id in read {
+            txn.rely_on(&keys::descriptor(self.database, id));
+            txn.rely_on(&keys::fence(id));
+        }
     }
 
     /// The transaction is rolled back, and will not go on: no change waits for it any more.

@@ -239,7 +239,7 @@ impl Session {
         let State::Open(open) = &mut self.state else {
             return Err(SqlError::internal("no transaction to work in"));
         };
-        let lock_timeout = self.settings.present().lock_timeout;
+        let lock_timeout = open.patience(self.settings.present().lock_timeout);
         let longest = self.changing.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.number);

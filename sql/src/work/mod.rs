@@ -12,6 +12,7 @@ mod procedural;
 pub(crate) mod routines;
 pub(crate) mod sequences;
 pub(crate) mod sinks;
+mod table_locks;
 pub(crate) mod transaction;
 mod triggers;
 
@@ -458,7 +459,7 @@ impl Work<'_> {
             db: &engine.db,
             session: self.advisory,
             connection: self.number,
-            lock_timeout: present.lock_timeout,
+            lock_timeout: open.patience(present.lock_timeout),
             depth: open.depth(),
         };
         let (past, depth) = (open.past().cloned(), open.depth());

@@ -102,6 +102,8 @@ pub(crate) struct Open {
     pub(crate) temporary: BTreeSet<TableId>,
     /// It has made or read something temporary.
     pub(crate) uses_temporary: bool,
+    /// It keeps all others away from a table (`work::table_locks`).
+    pub(crate) has_locked_table: bool,
     /// What it says, and on what its session listens then.
     pub(crate) notes: Notes,
     /// Of one that is lent to a trigger's function: what the statement around it has not written yet.
@@ -169,6 +171,7 @@ impl Open {
             shown: None,
             temporary: BTreeSet::new(),
             uses_temporary: false,
+            has_locked_table: false,
             notes: Notes::default(),
             unwritten: None,
             savepoints: Vec::new(),

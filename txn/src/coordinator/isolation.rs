@@ -76,8 +76,9 @@ impl Txn {
         std::mem::replace(&mut self.relies, rely)
     }
 
-    /// As [`Txn::rely`], of a key that the present statement has read.
+    /// As [`Txn::rely`], of one key, as if the present statement had read it.
     pub fn rely_on(&mut self, key: &Bytes) {
+        self.state.reads.insert(key.clone(), successor(key));
         if self.isolation != Isolation::Serializable {
             self.firm.insert(key.clone(), successor(key));
         }

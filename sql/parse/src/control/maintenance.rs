@@ -101,49 +101,59 @@ impl Checkpoint {
 /// LOCK TABLE.
 #[derive(Clone, Debug)]
 pub struct LockTable {
-    /// The tables.
-    pub tables: Vec<Name>,
-    /// The mode, in upper case (`ACCESS SHARE`).
-    pub mode: String,
+    /// The tables, each with whether ONLY stands before it.
+    pub tables: Vec<(Name, bool)>,
+    /// The mode.
+    pub mode: TableLockMode,
     /// NOWAIT.
     pub nowait: bool,
 }
 
+/// PostgreSQL's modes of locks on tables, from the weakest to the strongest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TableLockMode {
+    /// ACCESS SHARE.
+    AccessShare,
+    /// ROW SHARE.
+    RowShare,
+    /// ROW EXCLUSIVE.
+    RowExclusive,
+    /// SHARE UPDATE EXCLUSIVE.
+    ShareUpdateExclusive,
+    /// SHARE.
+    Share,
+    /// SHARE ROW EXCLUSIVE.
+    ShareRowExclusive,
+    /// EXCLUSIVE.
+    Exclusive,
+    /// ACCESS EXCLUSIVE.
+    AccessExclusive,
+}
+
+const TABLE_LOCK_MODES: [(&str, TableLockMode); 8] = [
+    ("access share mode", TableLockMode::AccessShare),
+    ("row share mode", TableLockMode::RowShare),
+    ("row exclusive mode", TableLockMode::RowExclusive),
+    ("share update exclusive mode", TableLockMode::ShareUpdateExclusive),
+    ("share mode", TableLockMode::Share),
+    ("share row exclusive mode", TableLockMode::ShareRowExclusive),
+    ("exclusive mode", TableLockMode::Exclusive),
+    ("access exclusive mode", TableLockMode::AccessExclusive),
+];
+
 impl LockTable {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         cursor.eat("table");
-        let tables = cursor.tables()?.into_iter().map(|(name, _)| name).collect();
-        let mut mode = String::new();
+        let tables = cursor.tables()?;
+        let mut mode = TableLockMode::AccessExclusive;
         if cursor.eat("in") {
-            while !cursor.is("mode") {
-                if !mode.is_empty() {
-                    mode.push(' ');
-                }
-                mode.push_str(&cursor.ident()?.to_ascii_uppercase());
-            }
-            if !TABLE_LOCK_MODES.contains(&mode.as_str()) {
-                return Err(cursor.error());
-            }
-            cursor.expect("mode")?;
-        } else {
-            mode.push_str("ACCESS EXCLUSIVE");
+            let said = TABLE_LOCK_MODES.into_iter().find(|(words, _)| cursor.eat(words));
+            (_, mode) = said.ok_or_else(|| cursor.error())?;
         }
         let nowait = cursor.eat("nowait");
         Ok(Some(LockTable { tables, mode, nowait }))
     }
 }
-
-/// From the weakest to the strongest.
-const TABLE_LOCK_MODES: [&str; 8] = [
-    "ACCESS SHARE",
-    "ROW SHARE",
-    "ROW EXCLUSIVE",
-    "SHARE UPDATE EXCLUSIVE",
-    "SHARE",
-    "SHARE ROW EXCLUSIVE",
-    "EXCLUSIVE",
-    "ACCESS EXCLUSIVE",
-];
 
 /// `( option [value], … )`, if next: the names of those that are on.
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {

@@ -2,7 +2,7 @@
 
 use sql_exec::sink::ResultSink;
 use sql_parse::{Analyze, Checkpoint, Cluster, LockTable, Name, Reindex, Vacuum};
-use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::error::{SqlResult, SqlState};
 
 use super::{Run, Tag};
 use crate::session::Session;
@@ -59,12 +59,7 @@ impl Run for Checkpoint {
 impl Run for LockTable {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         session.require_transaction("LOCK TABLE")?;
-        session.check_tables(&self.tables).await?;
-        // Whoever has named a table keeps changes of it away until the transaction ends, by the lease on its schema: that
-        // is all that this mode is for.
-        if self.mode != "ACCESS SHARE" {
-            return Err(SqlError::unsupported(format!("LOCK TABLE IN {} MODE", self.mode)));
-        }
+        session.work()?.lock_tables(self).await?;
         Ok("LOCK TABLE".into())
     }
 }

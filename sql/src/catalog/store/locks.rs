@@ -1,0 +1,70 @@
+//! What LOCK TABLE needs of the catalog (`work::table_locks`).
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
+use sql_exec::OrSql;
+use sql_values::error::SqlResult;
+use txn::db::{Txn, TxnError, TxnOptions};
+
+use super::{Gates, TxnCatalog, find_name};
+use crate::catalog::{codec, keys};
+
+impl TxnCatalog {
+    /// A transaction to read the catalog in without binding this one to it, unless only this one knows what is there.
+    fn beside(&self) -> Option<Txn> {
+        let mut txn =
+            (!self.is_changing()).then(|| self.leases.db().begin(TxnOptions::default()))?;
+        txn.set_lock_timeout(self.lock_timeout);
+        Some(txn)
+    }
+
+    /// What has a name for now.
+    pub(crate) async fn glance_at_name(
+        &self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<Option<Object>> {
+        find_name(self.beside().as_mut().unwrap_or(txn), self.database, schema, name).await
+    }
+
+    /// What a table is for now. Neither is its gate waited for, nor a lease taken that its owner would wait for.
+    pub(crate) async fn glance_at(
+        &self,
+        txn: &mut Txn,
+        id: TableId,
+    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let key = keys::descriptor(self.database, id);
+        let bytes = self.beside().as_mut().unwrap_or(txn).get(key).await.or_sql()?;
+        bytes.map(|bytes| codec::decode_table(&bytes).map(Arc::new)).transpose()
+    }
+
+    /// Gives back the lease on a table, if there is one. What was done by its descriptor needs that to be the same at the commit (C1).
+    pub(crate) fn do_without_lease(&mut self, txn: &mut Txn, id: TableId) {
+        if self.used.get_mut(&id).is_some_and(|used| used.lease.take().is_some()) {
+            txn.rely_on(&keys::descriptor(self.database, id));
+        }
+    }
+
+    /// Keeps all others away from a table until the transaction ends. Who uses it by a lease is waited for; who has written to it
+    /// without one cannot commit any more ([`TxnCatalog::rely_on`]).
+    pub(crate) async fn keep_others_from(
+        &mut self,
+        txn: &mut Txn,
+        gates: &mut Gates,
+        id: TableId,
+    ) -> SqlResult<Arc<TableDescriptor>> {
+        let is_kept = self.changing.contains(&id);
+        let table = self.begin_change(txn, gates, id).await?;
+        if !is_kept {
+            let fence = self.leases.db().run(TxnOptions::default(), move |txn| {
+                Box::pin(async move { txn.delete(keys::fence(id)) })
+            });
+            let fenced: Result<(), TxnError> = fence.await;
+            fenced.or_sql()?;
+            txn.catch_up().await.or_sql()?;
+        }
+        Ok(table)
+    }
+}

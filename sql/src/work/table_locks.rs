@@ -1,0 +1,191 @@
+//! LOCK TABLE. Statements take no locks on tables, they have leases; so a lock has two parts.
+//!
+//! | mode | against other locks | against statements |
+//! |---|---|---|
+//! | ACCESS SHARE | | uses the table, as a query does |
+//! | ROW SHARE, ROW EXCLUSIVE | shares the table's advisory lock | the same |
+//! | SHARE UPDATE EXCLUSIVE | shares that, and has a second one alone | the same |
+//! | SHARE and stronger | has the first alone | closes the table's gate, as a schema change does |
+//!
+//! - K1. No mode lets more happen beside it than in PostgreSQL. The strong ones let less: they are all ACCESS EXCLUSIVE.
+//! - K2. Who waits for a table's advisory lock has no lease on that table, for which its owner might wait. So those who wait for each
+//!   other's locks are in the graph of waits, where deadlocks are found.
+//! - K3. Waits at gates and for leases are in no graph. A cycle through one has a transaction that waits while it has a strong lock, or
+//!   waits for a table's lock while it has something else: these waits end after [`PATIENCE`].
+//! - K4. Privileges are checked before anybody is kept waiting.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use sql_catalog::descriptor::rights::{Privileges, Securable};
+use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
+use sql_catalog::function::{AdvisoryKey, AdvisoryRequest};
+use sql_catalog::system;
+use sql_exec::AdvisoryLocks;
+use sql_parse::{LockTable, Name, TableLockMode};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+
+use super::advisory::StatementAdvisory;
+use super::authority::denied_for;
+use super::transaction::Open;
+use super::{Work, undefined};
+
+/// See K3.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// What NOWAIT waits at a gate: nodes that do not use a table any more need a moment to give back their leases.
+const MOMENT: Duration = Duration::from_secs(1);
+
+impl Open {
+    /// How long the transaction waits for others, if the client says this (K3).
+    pub(crate) fn patience(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
+        lock_timeout.into_iter().chain(self.has_locked_table.then_some(PATIENCE)).min()
+    }
+}
+
+/// Any of these is enough to lock a table.
+fn privileges_for(mode: TableLockMode) -> Privileges {
+    let changes = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
+    match mode {
+        TableLockMode::AccessShare => Privileges::SELECT,
+        TableLockMode::RowExclusive => changes.and(Privileges::INSERT),
+        _ => changes,
+    }
+}
+
+fn not_available(table: &TableDescriptor) -> SqlError {
+    let text = format!("could not obtain lock on relation \"{}\"", table.name);
+    SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text)
+}
+
+impl Work<'_> {
+    /// LOCK TABLE.
+    pub(crate) async fn lock_tables(&mut self, lock: &LockTable) -> SqlResult<()> {
+        if self.open.past().is_some() {
+            // Nobody changes the past.
+            for (name, _) in &lock.tables {
+                self.find_table(name).await?.ok_or_else(|| undefined(name))?;
+            }
+            return Ok(());
+        }
+        self.acting = self.acting().await?;
+        let mut seen = BTreeSet::new();
+        for (name, only) in &lock.tables {
+            let Some(named) = self.to_be_locked(name, lock.mode).await? else { continue };
+            let mut left = vec![named];
+            while let Some(id) = left.pop() {
+                let Open { txn, catalog, .. } = &mut *self.open;
+                let Some(table) = catalog.glance_at(txn, id).await? else { continue };
+                if id == named {
+                    self.check_may_lock(&table, lock.mode)?;
+                }
+                if !matches!(table.object_kind(), ObjectKind::Table | ObjectKind::View) {
+                    continue;
+                }
+                if seen.insert(id) {
+                    self.lock_table(&table, lock).await.map_err(|error| match error.state {
+                        SqlState::LOCK_NOT_AVAILABLE if lock.nowait => not_available(&table),
+                        _ => error,
+                    })?;
+                }
+                // As it is now, under the lock.
+                let table = self.open.catalog.known_by_id(id).ok_or_else(|| undefined(name))?;
+                let children = table
+                    .family
+                    .children
+                    .iter()
+                    .map(|child| child.table)
+                    .filter(|_| !only || id != named);
+                let behind = table.view.iter().flat_map(|view| &view.names).map(|name| name.table);
+                left.extend(children.chain(behind).rev().filter(|id| !seen.contains(id)));
+            }
+        }
+        Ok(())
+    }
+
+    /// The table or view of a name; none for one of the system's, which nobody writes.
+    async fn to_be_locked(
+        &mut self,
+        name: &Name,
+        mode: TableLockMode,
+    ) -> SqlResult<Option<TableId>> {
+        name.within(self.database)?;
+        for schema in self.settings.present().schemas_of(name) {
+            if system::is_virtual_schema(&schema) {
+                match system::table(&schema, &name.name) {
+                    Some(_) if mode == TableLockMode::AccessShare => return Ok(None),
+                    Some(_) => return Err(SqlError::unsupported("a lock on a system table")),
+                    None => continue,
+                }
+            }
+            let Open { txn, catalog, .. } = &mut *self.open;
+            let Some(object) = catalog.glance_at_name(txn, &schema, &name.name).await? else {
+                continue;
+            };
+            let kinds = match object.kind {
+                ObjectKind::Table | ObjectKind::View => return Ok(Some(object.table)),
+                ObjectKind::Index => "indexes",
+                ObjectKind::Sequence => "sequences",
+                ObjectKind::MaterializedView => "materialized views",
+                _ => continue,
+            };
+            let error = SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("cannot lock relation \"{}\"", name.name),
+            );
+            return Err(error.detail(format!("This operation is not supported for {kinds}.")));
+        }
+        Err(undefined(name))
+    }
+
+    fn check_may_lock(&self, table: &TableDescriptor, mode: TableLockMode) -> SqlResult<()> {
+        let has = self
+            .acting
+            .bound
+            .as_ref()
+            .map(|bound| bound.privileges(&table.rights.own, Securable::Table));
+        match has {
+            Some(has) if has.among(privileges_for(mode)).is_empty() => Err(denied_for(table)),
+            _ => Ok(()),
+        }
+    }
+
+    async fn lock_table(&mut self, table: &TableDescriptor, lock: &LockTable) -> SqlResult<()> {
+        let (id, open) = (table.id, &mut *self.open);
+        let is_strong = lock.mode >= TableLockMode::Share;
+        let has_something = open.catalog.known().next().is_some() || open.txn.has_read();
+        let patience = open.patience(self.settings.present().lock_timeout);
+        let locks = StatementAdvisory {
+            db: &self.engine.db,
+            session: self.advisory,
+            connection: self.number,
+            lock_timeout: patience.into_iter().chain(has_something.then_some(PATIENCE)).min(),
+            depth: open.depth(),
+        };
+        let wanted = [
+            (lock.mode > TableLockMode::AccessShare)
+                .then_some((AdvisoryKey::Table(id.0), !is_strong)),
+            (lock.mode == TableLockMode::ShareUpdateExclusive)
+                .then_some((AdvisoryKey::TableUpkeep(id.0), false)),
+        ];
+        for (key, shared) in wanted.into_iter().flatten() {
+            let request = |wait| AdvisoryRequest::Lock { key, shared, of_transaction: true, wait };
+            if locks.ask(&mut open.txn, request(false)).await? == Datum::Bool(true) {
+                continue;
+            }
+            if lock.nowait {
+                return Err(not_available(table));
+            }
+            open.catalog.do_without_lease(&mut open.txn, id);
+            locks.ask(&mut open.txn, request(true)).await?;
+        }
+        open.catalog.set_lock_timeout(if lock.nowait { Some(MOMENT) } else { patience });
+        if is_strong {
+            open.catalog.keep_others_from(&mut open.txn, self.gates, id).await?;
+            open.has_locked_table = true;
+        } else {
+            open.catalog.table_by_id(&mut open.txn, id).await?;
+        }
+        Ok(())
+    }
+}
