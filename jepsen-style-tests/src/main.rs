@@ -36,6 +36,9 @@ enum Command {
     /// Kill a real process again and again, or take the power from its disk. Exits with 0 when everything acknowledged was there
     /// afterwards.
     Crash(command::crash::Crash),
+    /// Take the lease holder of three processes away, again and again, and measure how long writes stand still. Exits with 0 when that was
+    /// two seconds at the median and four at most; half a second where the node was told to end.
+    Failover(command::failover::Failover),
     /// Send deep, wide and long statements to a real process. Exits with 0 when it answered each of them in time.
     Shapes(command::shapes::Shapes),
     /// Say random statements to Meridian and to PostgreSQL, or to tables with and without indexes. Exits with 0 when the answers are
@@ -51,6 +54,7 @@ fn main() -> ExitCode {
         Command::Check(check) => command::check::run(&check),
         Command::Sim(sim) => command::sim::run(&sim).map(Said::from),
         Command::Crash(crash) => command::crash::run(&crash).map(Said::from),
+        Command::Failover(failover) => command::failover::run(&failover).map(Said::from),
         Command::Shapes(shapes) => command::shapes::run(&shapes).map(Said::from),
         Command::Compare(compare) => command::compare::run(&compare).map(Said::from),
         Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(Said::from),

@@ -207,7 +207,7 @@ fn fresh_deck(rng: &SeedRng, kinds: &[FaultKind]) -> Vec<FaultKind> {
 
 fn lasting(rng: &SeedRng, kind: FaultKind) -> Duration {
     let longest = match kind {
-        FaultKind::CrashAll => Duration::from_secs(3),
+        FaultKind::CrashAll | FaultKind::DiskShort => Duration::from_secs(3),
         FaultKind::ClockBeyond => OUT_OF_TIME,
         FaultKind::Isolate | FaultKind::Partition | FaultKind::Pause | FaultKind::BlackHole
             if rng.percent(AGES_PERCENT) =>
@@ -293,6 +293,7 @@ fn draw(
         FaultKind::Pause => Fault::Pause(node),
         FaultKind::BlackHole => Fault::BlackHole(node),
         FaultKind::DiskFull => Fault::DiskFull(node),
+        FaultKind::DiskShort => Fault::DiskShort(node),
         FaultKind::DiskRot => Fault::DiskRot(node),
         FaultKind::EngineStall => Fault::EngineStall(node),
         FaultKind::DiskStall => Fault::DiskStall(node),

@@ -528,6 +528,9 @@ pub struct NodeReport {
     /// How some of the ranges are that it serves; the others' turn comes.
     #[prost(message, repeated, tag = "10")]
     pub served: Vec<ServedRange>,
+    /// How much room it has on its disk.
+    #[prost(enumeration = "crate::range::nodes::Room", tag = "11")]
+    pub room: i32,
 }
 
 /// How a range is, as its lease holder says.

@@ -37,6 +37,7 @@ pub use crate::range::command::MAX_BATCH_BYTES;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
 pub use crate::range::lease::ReadSummary;
+pub use crate::range::nodes::Room;
 pub use crate::range::size::Size;
 use crate::range::spans::{SpanEntries, SpanEntry};
 use crate::range::tracker::Slot;
@@ -331,6 +332,10 @@ pub trait Ranges: Send + Sync {
         range: RangeId,
         floor: Timestamp,
     ) -> BoxFuture<'static, Result<Timestamp, ProposeError>>;
+    /// Who lacks room for what is written to a range, if somebody does: then no rows are to be added there.
+    fn shortage(&self, _range: &RangeDescriptor) -> Option<Shortage> {
+        None
+    }
     /// What was read makes no sense: this replica is damaged. The store stops, so that the others take over.
     fn damaged(&self, error: &EngineError);
     /// Replicates a batch that was evaluated under `eval`. `write_ts` is the highest timestamp in it; it must
@@ -344,6 +349,15 @@ pub trait Ranges: Send + Sync {
         write_ts: Timestamp,
         consequences: Box<dyn Consequences>,
     ) -> BoxFuture<'static, Result<(), ProposeError>>;
+}
+
+/// A node whose disk is full, or nearly.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Shortage {
+    /// Which.
+    pub node: NodeId,
+    /// How bad it is.
+    pub room: Room,
 }
 
 /// What happened to a range on this node.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::placement::Locality;
-use crate::range::nodes::{NodeDescriptor, Standing};
+use crate::range::nodes::{NodeDescriptor, Room, Standing};
 use crate::rpc::{NodeReport, NodesAnswer};
 
 /// How a node is.
@@ -30,6 +30,8 @@ pub struct NodeInfo {
     pub condition: Condition,
     /// It is being decommissioned.
     pub is_leaving: bool,
+    /// Its disk is nearly full, as it said last: its ranges take no more rows.
+    pub is_full: bool,
     /// Ranges that have a replica on it which votes; of a node that leaves, whatever is left on it.
     pub replicas: u64,
     /// Ranges that it serves, as it said last.
@@ -61,7 +63,9 @@ impl NodeInfo {
             Condition::Silent(silence) => format!("silent for {} s", silence.as_secs()),
             Condition::Gone => return "decommissioned".to_owned(),
         };
-        if self.is_leaving { format!("{condition}, leaving") } else { condition }
+        let full = if self.is_full { ", disk full" } else { "" };
+        let leaving = if self.is_leaving { ", leaving" } else { "" };
+        format!("{condition}{full}{leaving}")
     }
 }
 
@@ -80,12 +84,14 @@ impl NodesAnswer {
                 _ => Condition::Live,
             };
             let is_leaving = node.standing() == Standing::Leaving;
+            let is_full = node.room() != Room::Enough;
             let NodeDescriptor { node_id: id, address, build, locality, .. } = node;
             NodeInfo {
                 id,
                 address,
                 condition,
                 is_leaving,
+                is_full,
                 replicas,
                 leases,
                 bytes,

@@ -11,7 +11,7 @@ use std::time::Duration;
 pub const KEEPALIVE: Duration = Duration::from_millis(500);
 /// A peer that says nothing for so long is taken for gone. Shorter than a lease, which has to end anyway before
 /// another node serves in its place; longer than a busy machine keeps a thread waiting.
-pub const SILENCE_MAX: Duration = Duration::from_millis(2_500);
+pub const SILENCE_MAX: Duration = Duration::from_millis(1_500);
 /// How long a connection to a peer, and each step of the handshake on it, may take.
 pub const HANDSHAKE_MAX: Duration = Duration::from_secs(2);
 /// The longest pause between two attempts to reach a peer that was gone.

@@ -850,4 +850,6 @@ pub enum ErrorKind {
     /// The batch's changes are more than one command may hold: send fewer at a time, and a commit in two phases. Or a span
     /// cannot be deleted as a whole: delete its keys.
     TooLarge = 9,
+    /// A disk that would have to hold the rows is nearly full: report it.
+    DiskFull = 10,
 }

@@ -18,7 +18,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use kv::clock::TimeSource;
 use kv::clock::{Clock, Timestamp};
-use kv::engine::{Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot};
+use kv::engine::{
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot,
+};
 use kv::env::{Env, Rng, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId, ReplicaId};
 use kv::keys::{self, Space};
@@ -121,6 +123,10 @@ impl EngineSnapshot for TestSnapshot {
 }
 
 impl Engine for TestEngine {
+    fn space(&self) -> Option<DiskSpace> {
+        None
+    }
+
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {
         let mut entries = self.0.lock().unwrap();
         let entries = Arc::make_mut(&mut entries);

@@ -117,6 +117,7 @@ mod tests {
             address: format!("10.0.0.{id}:26357"),
             condition,
             is_leaving,
+            is_full: false,
             replicas: 12,
             leases: 3,
             bytes: 5 << 20,

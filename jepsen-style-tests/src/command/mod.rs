@@ -3,6 +3,7 @@
 pub(crate) mod check;
 pub(crate) mod compare;
 pub(crate) mod crash;
+pub(crate) mod failover;
 pub(crate) mod fuzz;
 pub(crate) mod run;
 pub(crate) mod shapes;

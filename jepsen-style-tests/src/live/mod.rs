@@ -17,6 +17,7 @@
     reason = "real servers have sockets, files and real time"
 )]
 
+pub mod failover;
 mod links;
 mod processes;
 mod servers;

@@ -37,6 +37,8 @@ pub enum FaultKind {
     BlackHole,
     /// See [`Fault::DiskFull`].
     DiskFull,
+    /// See [`Fault::DiskShort`].
+    DiskShort,
     /// See [`Fault::DiskRot`].
     DiskRot,
     /// See [`Fault::EngineStall`].
@@ -53,7 +55,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind.
-    pub const ALL: [FaultKind; 20] = [
+    pub const ALL: [FaultKind; 21] = [
         FaultKind::Crash,
         FaultKind::CrashAll,
         FaultKind::Isolate,
@@ -68,6 +70,7 @@ impl FaultKind {
         FaultKind::Pause,
         FaultKind::BlackHole,
         FaultKind::DiskFull,
+        FaultKind::DiskShort,
         FaultKind::DiskRot,
         FaultKind::EngineStall,
         FaultKind::DiskStall,
@@ -98,6 +101,7 @@ impl FaultKind {
             FaultKind::Pause => "pause",
             FaultKind::BlackHole => "black-hole",
             FaultKind::DiskFull => "disk-full",
+            FaultKind::DiskShort => "disk-short",
             FaultKind::DiskRot => "disk-rot",
             FaultKind::EngineStall => "engine-stall",
             FaultKind::DiskStall => "disk-stall",
@@ -176,6 +180,8 @@ pub enum Fault {
     BlackHole(NodeId),
     /// The node's disk takes no further byte: the node has to stop itself. Healed by room on the disk and a restart.
     DiskFull(NodeId),
+    /// The node's disk is nearly full: its ranges take no more rows, and nothing else changes. Healed by room on the disk.
+    DiskShort(NodeId),
     /// What the node reads from its engine fails its checksum: the node has to stop itself. Healed by a good disk and a
     /// restart.
     DiskRot(NodeId),
@@ -210,6 +216,7 @@ impl Fault {
             Fault::Pause(_) => FaultKind::Pause,
             Fault::BlackHole(_) => FaultKind::BlackHole,
             Fault::DiskFull(_) => FaultKind::DiskFull,
+            Fault::DiskShort(_) => FaultKind::DiskShort,
             Fault::DiskRot(_) => FaultKind::DiskRot,
             Fault::EngineStall(_) => FaultKind::EngineStall,
             Fault::DiskStall(_) => FaultKind::DiskStall,
@@ -270,6 +277,7 @@ impl Fault {
                 | Fault::DuplicateAndReorder { .. }
                 | Fault::ClockOffset { .. }
                 | Fault::ClockRate { .. }
+                | Fault::DiskShort(_)
                 | Fault::MoveLeases
                 | Fault::MoveReplicas
         )
@@ -310,6 +318,7 @@ impl Fault {
             | Fault::Pause(n)
             | Fault::BlackHole(n)
             | Fault::DiskFull(n)
+            | Fault::DiskShort(n)
             | Fault::DiskRot(n)
             | Fault::EngineStall(n)
             | Fault::DiskStall(n)

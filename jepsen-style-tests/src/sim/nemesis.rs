@@ -14,6 +14,9 @@ use crate::sim::cluster::{ALL, Cluster};
 /// How often somebody looks whether a node has stopped itself: as often as a real process does.
 const FAILURE_POLL: Duration = Duration::from_millis(100);
 
+/// What is free of a disk that is nearly full: half of its reserve.
+const SHORT_BYTES: u64 = 512 << 20;
+
 /// The faults in force, from which links and profiles are computed anew after every step.
 #[derive(Default)]
 struct InForce(Vec<Fault>);
@@ -86,6 +89,7 @@ async fn inflict(cluster: &Cluster, fault: &Fault) {
             cluster.set_failing(*node, true);
             cluster.disk(*node).set_full(true);
         }
+        Fault::DiskShort(node) => cluster.disk(*node).set_free(Some(SHORT_BYTES)),
         Fault::DiskRot(node) => {
             cluster.set_failing(*node, true);
             cluster.disk(*node).set_rotten(true);
@@ -141,6 +145,7 @@ async fn heal(cluster: &Cluster, fault: &Fault) {
             cluster.disk(*node).set_full(false);
             restart(cluster, *node).await;
         }
+        Fault::DiskShort(node) => cluster.disk(*node).set_free(None),
         Fault::DiskRot(node) => {
             cluster.disk(*node).set_rotten(false);
             restart(cluster, *node).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
-use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE};
+use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE, SYSTEM_PREFIX};
 use kv::sim::disk::Stall;
 use kv::store::{ENDED_AFTER, QueuedBytes};
 use tokio::task::LocalSet;
@@ -182,6 +182,48 @@ async fn a_lease_holder_that_is_gone_stalls_the_majority_for_five_seconds_at_mos
             cluster.stop().await;
             assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
         }
+    })
+    .await;
+}
+
+/// O1 and O2 of `kv::store::room`.
+#[tokio::test(start_paused = true)]
+async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
+    in_the_world(async {
+        let cluster = Cluster::start(1, None, None).await;
+        let holder = holder(&cluster).await;
+        let follower = NODES.into_iter().find(|id| *id != holder).unwrap();
+        let (gateway, _) = cluster.node(holder).unwrap();
+        let write = async |key: &'static [u8], value: Option<&'static str>| {
+            let mut txn = gateway.db().begin(TxnOptions::default());
+            txn.get(key.into()).await.unwrap();
+            match value {
+                Some(value) => txn.put(key.into(), value.into()).unwrap(),
+                None => txn.delete(key.into()).unwrap(),
+            }
+            txn.commit().await.map_or_else(|error| error.sqlstate(), |_| "done")
+        };
+        // A row is written, a row is deleted, the catalog is written.
+        let all = async || {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            let system = write(&[SYSTEM_PREFIX, 9], Some("v")).await;
+            [write(KEY, Some("v")).await, write(KEY, None).await, system]
+        };
+        for full in [holder, follower] {
+            cluster.disk(full).set_free(Some(512 << 20));
+            assert_eq!(all().await, ["53100", "done", "done"]);
+            cluster.disk(full).set_free(Some(100 << 20));
+            assert_eq!(all().await, ["53100", "53100", "done"]);
+            cluster.disk(full).set_free(None);
+            assert_eq!(all().await, ["done"; 3]);
+        }
+        cluster.disk(follower).set_free(Some(0));
+        assert_eq!(all().await[0], "53100");
+        cluster.crash(follower).await;
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        assert_eq!(all().await, ["done"; 3], "who is gone keeps nobody from writing");
+        cluster.stop().await;
+        assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
     })
     .await;
 }

@@ -7,10 +7,10 @@ use tokio_postgres::error::{DbError, Error, SqlState};
 use super::servers::Servers;
 
 /// Errors that a client has to live with: a transaction that cannot be serialized or was in a deadlock, an unknown
-/// outcome, a check that is false, a lock or data that is not to be had in time, a statement that was cancelled; and, where old
+/// outcome, a check that is false, a lock or data that is not to be had in time, a statement that was cancelled, a disk that is nearly full; and, where old
 /// versions go after seconds, a transaction whose node could not tell the others that it needs them.
-const BEARABLE: [&str; 8] =
-    ["40001", "40P01", "40003", "23514", "55P03", "58000", "57014", "72000"];
+const BEARABLE: [&str; 9] =
+    ["40001", "40P01", "40003", "23514", "55P03", "58000", "57014", "53100", "72000"];
 
 /// Why an attempt came to nothing.
 #[derive(Debug)]

@@ -42,7 +42,9 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::fjall_hot::{HotKeys, Part};
 use super::fjall_reclaim::{self, Ages};
 use super::fjall_repair::repair;
-use super::{Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, Visit};
+use super::{
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, Visit,
+};
 
 const KEYSPACE: &str = "meridian";
 /// A value longer than this is handed out as it is; a shorter one is copied, which costs less than to count
@@ -185,6 +187,13 @@ impl Engine for FjallEngine {
         Box::pin(async {
             self.db.persist(PersistMode::SyncData).map_err(|error| self.explain(error))
         })
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        let disk = fs2::statvfs(&self.path).ok()?;
+        let space = DiskSpace { free: disk.available_space(), total: disk.total_space() };
+        // Some file systems have no size.
+        (space.total > 0).then_some(space)
     }
 
     fn reclaim(&self, begins: bool) -> Result<bool, EngineError> {

@@ -63,6 +63,15 @@ impl From<io::Error> for EngineError {
     }
 }
 
+/// How full a disk is, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// What this process may still write.
+    pub free: u64,
+    /// All of it.
+    pub total: u64,
+}
+
 /// Entries of a scan, in key order.
 pub type EngineIter<'a> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), EngineError>> + Send + 'a>;
 
@@ -110,6 +119,8 @@ pub trait Engine: Send + Sync {
     fn snapshot(&self) -> Arc<dyn EngineSnapshot>;
     /// Makes durable all batches that were applied before the call.
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>>;
+    /// How full the disk is that the engine lies on, if that is known. May block.
+    fn space(&self) -> Option<DiskSpace>;
     /// Does a part of what it takes to give back to the disk what was removed so far; from its beginning, or where the last call left
     /// off. Blocks. False: there is nothing left to do.
     fn reclaim(&self, _begins: bool) -> Result<bool, EngineError> {

@@ -96,7 +96,7 @@ impl Fleet {
                 groups.push(Group { place, tiers, takers });
                 groups.len() - 1
             });
-            if host.is_up && host.stays {
+            if host.is_up && host.stays && host.has_room {
                 groups[group].takers.insert((0, at));
             }
             let (node, is_up, stays) = (host.node, host.is_up, host.stays);

@@ -27,7 +27,7 @@
 //! A round looks at each range once, and at each place for those that are to move: what it costs grows with the cluster, and not with
 //! its square. Which of several nodes takes a replica is decided in one place, `Fleet::taker`. Who serves what: [`leases`].
 //!
-//! Not done: disks of different sizes, and more than one store of a node.
+//! Not done: shares by the size of disks (one that is nearly full just takes no more), and more than one store of a node.
 
 mod fleet;
 pub mod leases;
@@ -48,7 +48,7 @@ pub use rules::{Constraint, Demand, Demands, Rule, SpanRules, Terms};
 use crate::ids::{NodeId, RangeId};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::members::Place;
-use crate::range::nodes::{NodeDescriptor, Nodes, Standing};
+use crate::range::nodes::{NodeDescriptor, Nodes, Room, Standing};
 
 /// Of so many nodes one may take a replica at a time, however many moves are allowed in a small cluster.
 const MOVERS: usize = 4;
@@ -88,6 +88,8 @@ pub struct Host {
     pub stays: bool,
     /// It gives its leases away.
     pub is_draining: bool,
+    /// Its disk takes more.
+    pub has_room: bool,
     /// Where it is.
     pub locality: Locality,
 }
@@ -116,6 +118,7 @@ pub fn hosts(
             is_up,
             stays: node.standing() == Standing::Member && !is_dead,
             is_draining: draining.contains(&node.id()),
+            has_room: node.room() == Room::Enough,
             locality: Locality::known(&node.locality),
         }
     };

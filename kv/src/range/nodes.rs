@@ -30,6 +30,18 @@ pub enum Standing {
     Removed = 2,
 }
 
+/// How much room a node has on its disk; less is greater. See `store::room`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum Room {
+    /// Everything is written.
+    Enough = 0,
+    /// Rows are only deleted.
+    Short = 1,
+    /// No row is written, nor deleted: that takes room, too, before it gives some.
+    Out = 2,
+}
+
 /// A node, as all others know it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NodeDescriptor {
@@ -57,6 +69,9 @@ pub struct NodeDescriptor {
     /// Where it is, as it says: a `crate::placement::Locality`.
     #[prost(string, tag = "8")]
     pub locality: String,
+    /// How much room it has, as it said last.
+    #[prost(enumeration = "Room", tag = "9")]
+    pub room: i32,
 }
 
 impl NodeDescriptor {

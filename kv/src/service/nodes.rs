@@ -212,6 +212,7 @@ impl<P: Protocol> Service<P> {
                 address: report.address.clone(),
                 build: report.build.clone(),
                 locality: report.locality.clone(),
+                room: report.room,
                 silent_since_ms: 0,
                 ..known.clone()
             };

@@ -24,10 +24,13 @@ use futures::future::{BoxFuture, FutureExt};
 use tokio::sync::Notify;
 
 use crate::clock::TimeSource;
+use crate::engine::DiskSpace;
 use crate::env::Rng;
 
 /// The unit that reaches the platter or does not.
 pub const PAGE: usize = 4096;
+/// How large a disk says that it is.
+const SIZE: u64 = 1 << 40;
 
 /// What a failure hook is asked about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +97,8 @@ struct State {
     latency: Option<SyncLatency>,
     failing: Option<FailureHook>,
     full: bool,
+    /// What it says is free, unless that is everything.
+    free: Option<u64>,
     stall: Option<Stall>,
     syncs: u64,
 }
@@ -127,6 +132,16 @@ impl SimDisk {
     /// From now on there is no room for another byte, or there is again.
     pub fn set_full(&self, full: bool) {
         self.lock().full = full;
+    }
+
+    /// From now on it says that so many bytes are free, or all are. It takes what is written nevertheless.
+    pub fn set_free(&self, bytes: Option<u64>) {
+        self.lock().free = bytes;
+    }
+
+    /// See [`SimDisk::set_free`].
+    pub(crate) fn space(&self) -> DiskSpace {
+        DiskSpace { free: self.lock().free.unwrap_or(SIZE), total: SIZE }
     }
 
     /// From now on what an engine reads fails its checksum, or does not.

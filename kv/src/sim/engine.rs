@@ -18,7 +18,9 @@ use std::sync::{Arc, RwLock};
 use bytes::{Buf, BufMut, Bytes};
 use futures::future::BoxFuture;
 
-use crate::engine::{Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot};
+use crate::engine::{
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot,
+};
 use crate::sim::disk::{DiskError, SimDisk};
 use crate::sim::journal::Journal;
 
@@ -95,6 +97,10 @@ impl SimEngine {
 impl Engine for SimEngine {
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         self.journal.disk().stall(FILE)
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        Some(self.journal.disk().space())
     }
 
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError> {

@@ -20,7 +20,7 @@ use crate::env::Env;
 use crate::ids::{NodeId, RangeId, StoreId};
 use crate::keys::Space;
 use crate::mutant::Mutant;
-use crate::range::command::LeaseReplaced;
+use crate::range::command::{Command, LeaseReplaced};
 use crate::range::lease::{Holder, Lease};
 use crate::range::state::RangeState;
 use crate::rpc::SnapshotHead;
@@ -56,6 +56,15 @@ pub(crate) struct ApplyTask {
     pub(crate) entries: Vec<(Entry, Option<Waiter>)>,
     /// What they count for in the queue.
     pub(crate) bytes: usize,
+}
+
+impl ApplyTask {
+    /// False iff it only changes keys, and nobody here has proposed that.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.entries
+            .iter()
+            .any(|(entry, waiter)| waiter.is_some() || !Command::is_batch(&entry.data))
+    }
 }
 
 /// What the apply loop works with.

@@ -7,7 +7,7 @@
 //! - I2. A lease of another replica, or of an earlier incarnation of this one, is succeeded only after its
 //!   expiration by this node's clock, or by whom it is handed to ([`super::hand_over`]). A holder never serves in the last maximum offset of its lease, so no
 //!   clock within the offset sees two holders at one timestamp.
-//! - I3. A lease is extended while half of it is left. At most one lease proposal of a group is in flight.
+//! - I3. A lease is extended while [`StoreConfig::lease_renewal`] is left of it. At most one lease proposal of a group is in flight.
 //! - I4. The leadership goes where the lease is: only the holder may serve, and only a leader can write. A leader hands it
 //!   over to the holder while the lease is good for longer than that takes, and at once when the lease has changed hands; a
 //!   holder whose group has no leader stands for election, again and again.
@@ -231,11 +231,15 @@ impl Replica {
             truncated: self.group.truncated_index().max(self.truncate_to),
             applied: state.applied_index,
             bytes: self.group.log_bytes(),
+            range_bytes: state.size.total(),
             looks: if is_in_the_way { bounds.looks } else { looks },
         };
         let mut followers = Vec::new();
         for (id, mut follower) in self.group.followers() {
-            if tick - self.peers.heard(id) > GONE_TICKS {
+            // Who installs a snapshot is silent (S8 of `store::snapshot`): whether it is there, its sender finds out.
+            if follower.state != FollowerState::TakesSnapshot
+                && tick - self.peers.heard(id) > GONE_TICKS
+            {
                 follower.state = FollowerState::Gone;
             }
             let is_probed = follower.state == FollowerState::Probed;
@@ -247,7 +251,7 @@ impl Replica {
         }
         let index = truncation::cut(&bounds, &length, followers.into_iter());
         // A replica that is behind makes the log grow without anything being applied.
-        self.has_grown = index.is_none() && length.is_beyond(&bounds, 1);
+        self.has_grown = index.is_none() && length.is_beyond(&bounds);
         self.truncated_in = if index.is_some() { tick } else { self.truncated_in };
         index
     }
@@ -640,10 +644,10 @@ impl Core {
                     // It is being handed over, or nobody knows whether it was: then it ends.
                     return;
                 }
-                let half = end.saturating_sub(duration / 2);
+                let due = end.saturating_sub(self.config.lease_renewal);
                 // What it rested on in a sleep is made a plain lease at once: Q4 of `store::support`.
-                if now < half && lease.expiration_ts() >= end {
-                    replica.quiet_until = half;
+                if now < due && lease.expiration_ts() >= end {
+                    replica.quiet_until = due;
                     return;
                 }
                 Lease { expiration: expiration.max(end.raw()), ..lease.clone() }

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Where little happens, what a write costs beside its fsync is waking threads: the loop's, and then that of whoever waits. So
-//! whoever brings something, a proposal or messages, takes the turn that follows, if nobody else sits in the [`Seat`].
+//! whoever brings something, a proposal, messages or a write that has ended, takes the turn that follows, if nobody else sits in the [`Seat`].
 //!
 //! - D1. One takes turns at a time, and has the seat for as long as that takes.
 //! - D2. Only the loop waits in the seat. Whoever else would have to gets up, and what is not done yet stays with the
@@ -14,9 +14,11 @@
 //! - D3. What comes while somebody sits there is the loop's.
 //! - D4. Where turns have had more than [`CROWD`] inputs lately all is left to the loop, so that one fsync serves many; and so it is
 //!   behind an fsync that took longer than [`BRIEF`], for the threads of sessions are not to stand still for a disk.
+//! - D5. Rows that nobody waits for, as on a follower, go to the apply loop together: with the next tick, with whatever else is to be applied, or
+//!   when they are many. It is woken once for them, and the engine takes one batch.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -33,7 +35,7 @@ use crate::mutant::Mutant;
 use crate::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
 use crate::store::apply::Work;
 use crate::store::core::{Core, Effects, Input};
-use crate::store::shared::{SharedRef, StopOnPanic};
+use crate::store::shared::{Shared, SharedRef, StopOnPanic};
 use crate::store::writer::{Write, Writes, bytes_in};
 
 /// Inputs taken in before the log is written.
@@ -44,6 +46,10 @@ const CROWD: usize = 3;
 const CALM_TURNS: u32 = 8;
 /// What sessions' threads may wait for the disk.
 const BRIEF: Duration = Duration::from_millis(1);
+/// Tasks of the apply loop that are gathered at most: D5.
+const GATHERED_MAX: usize = 64;
+/// The same in bytes.
+const GATHERED_BYTES_MAX: usize = 256 << 10;
 
 /// What turns are taken with.
 pub(crate) struct Driver {
@@ -54,6 +60,8 @@ pub(crate) struct Driver {
     shared: SharedRef,
     inputs: mpsc::Receiver<Input>,
     apply: mpsc::Sender<Work>,
+    /// What the apply loop has not been given yet, in its order, and how many bytes that is: D5.
+    gathered: (Vec<Work>, usize),
     /// The rest of a turn.
     due: Option<Due>,
     /// Turns without a crowd, in a row.
@@ -93,6 +101,7 @@ impl Seat {
             shared,
             inputs,
             apply,
+            gathered: (Vec::new(), 0),
             due: None,
             calm: 0,
             is_brief: true,
@@ -124,8 +133,15 @@ impl Seat {
         }
     }
 
+    /// After something was left for the core: its turn is taken here and now, or the loop is woken.
+    pub(crate) fn offer_turn(seat: Option<&Weak<Seat>>, shared: &Shared) {
+        if !seat.and_then(Weak::upgrade).is_some_and(|seat| seat.take_turn()) {
+            shared.wake.notify_one();
+        }
+    }
+
     /// Takes the turn of somebody who has just brought something, by D2 to D4. False: the loop has to be woken.
-    pub(crate) fn take_turn(&self) -> bool {
+    pub(super) fn take_turn(&self) -> bool {
         let Ok(mut driver) = self.0.try_lock() else { return false };
         if !driver.is_calm() {
             return false;
@@ -189,6 +205,7 @@ impl Driver {
             self.core.step(self.env.clock.now(), input)?;
         }
         if is_tick {
+            self.hand_on_gathered();
             self.core.step(self.env.clock.now(), Input::Tick)?;
         }
         if self.shared.disk.is_suspected() {
@@ -242,6 +259,9 @@ impl Driver {
         let Some(due) = &mut self.due else { return Ok(()) };
         if let Some(log) = due.log.take() {
             let is_empty = log.groups.is_empty();
+            if is_empty && !due.write.is_awaited() {
+                return self.written();
+            }
             self.log.append(log)?;
             if !due.is_alone && (due.is_replicated || self.writes.is_busy()) {
                 let due = self.due.take().expect("it was just there");
@@ -281,9 +301,26 @@ impl Driver {
         Ok(())
     }
 
-    /// Gives the apply loop something to do. Where that has ended, it has said why, and turns end at the next look.
-    fn hand_on(&self, work: Vec<Work>) {
+    /// Gives the apply loop something to do, now or by D5.
+    fn hand_on(&mut self, work: Vec<Work>) {
+        let (gathered, bytes) = &mut self.gathered;
+        let mut is_awaited = false;
         for work in work {
+            match &work {
+                Work::Apply(task) if !task.is_awaited() => *bytes += task.bytes,
+                _ => is_awaited = true,
+            }
+            gathered.push(work);
+        }
+        if is_awaited || gathered.len() >= GATHERED_MAX || *bytes >= GATHERED_BYTES_MAX {
+            self.hand_on_gathered();
+        }
+    }
+
+    /// Where the apply loop has ended, it has said why, and turns end at the next look.
+    fn hand_on_gathered(&mut self) {
+        self.gathered.1 = 0;
+        for work in self.gathered.0.drain(..) {
             if let Err(TrySendError::Full(_)) = self.apply.try_send(work) {
                 unreachable!("the core counts the tasks");
             }

@@ -28,7 +28,8 @@ use crate::range::state::RangeState;
 use crate::range::tracker::Slot;
 use crate::rpc::{NodeReport, RaftMessage, RangeStatus, Refusal, RefusalReason, SnapshotPart};
 use crate::seam::{
-    Access, Consequences, Eval, HeldRange, ProposeError, RangeSnapshot, Ranges, WriteBatch,
+    Access, Consequences, Eval, HeldRange, ProposeError, RangeSnapshot, Ranges, Room, Shortage,
+    WriteBatch,
 };
 use crate::store::core::Input;
 use crate::store::credit::QueuedBytes;
@@ -123,10 +124,7 @@ impl StoreHandle {
 
     /// After something was given to the core: its turn is taken here and now, or the consensus loop is woken.
     pub(super) fn take_turn(&self) {
-        let seat = self.seat.get().and_then(Weak::upgrade);
-        if !seat.is_some_and(|seat| seat.take_turn()) {
-            self.shared.wake.notify_one();
-        }
+        Seat::offer_turn(self.seat.get(), &self.shared);
     }
 
     /// Takes a part of a snapshot; of the last one this says whether the replica has it now.
@@ -137,6 +135,10 @@ impl StoreHandle {
             message,
             ..Refusal::default()
         };
+        if self.shared.room() == Room::Out {
+            // By O3 of `store::room`.
+            return Err(refuse("the disk is full".into()));
+        }
         if self.parts.try_send(Stage { part, answer }).is_err() {
             return Err(refuse("too many parts of snapshots".into()));
         }
@@ -366,6 +368,7 @@ impl StoreHandle {
             replicas,
             leases: self.all_held().len() as u64,
             bytes,
+            room: self.shared.room().into(),
             ..own.clone()
         }
     }
@@ -686,6 +689,10 @@ impl Ranges for StoreHandle {
             handle.propose_command(range, CommandKind::SetFloor(floor.raw())).await?;
             Ok(floor)
         })
+    }
+
+    fn shortage(&self, range: &RangeDescriptor) -> Option<Shortage> {
+        self.least_room(range)
     }
 
     fn damaged(&self, error: &EngineError) {

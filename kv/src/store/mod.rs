@@ -22,6 +22,7 @@
 //! - A replica whose leader has cut off what it lacks gets a [`snapshot`].
 //! - Two neighbours become one range: [`merges`], with what is left of the other in [`gone`].
 //! - A replica that was removed from its range ends: [`removal`]. What was removed leaves the disk: [`reclaim`].
+//! - A disk that is nearly full takes no more rows: [`room`].
 //! - [`StoreHandle`] is what everybody else holds: [`crate::seam::Ranges`] for the transaction server, and
 //!   administration for the node.
 //!
@@ -47,6 +48,7 @@ mod open;
 pub(crate) mod proposal;
 mod reclaim;
 mod removal;
+mod room;
 #[cfg(test)]
 mod scripts;
 mod shared;
@@ -78,8 +80,10 @@ pub struct StoreConfig {
     pub tick: Duration,
     /// How long a lease lasts from its last extension. Its last maximum offset serves nobody.
     pub lease_duration: Duration,
-    /// For how long a node asks the others for their support: so long the leases of ranges that sleep last when it is gone, and less
-    /// than others.
+    /// A lease is extended when so much is left of it: what the extension may take, and the maximum offset.
+    pub lease_renewal: Duration,
+    /// For how long a node asks the others for their support: so long the leases of ranges that sleep last when it is gone, and no
+    /// longer than others.
     pub support_duration: Duration,
     /// A range to which nothing was proposed for so long sleeps.
     pub sleep_after: Duration,
@@ -122,7 +126,8 @@ impl StoreConfig {
     pub fn recommended() -> Self {
         StoreConfig {
             tick: Duration::from_millis(100),
-            lease_duration: Duration::from_millis(2_500),
+            lease_duration: Duration::from_secs(2),
+            lease_renewal: Duration::from_millis(1_250),
             support_duration: Duration::from_secs(2),
             sleep_after: Duration::from_secs(3),
             closed_lag: Duration::from_secs(3),

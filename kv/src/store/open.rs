@@ -24,6 +24,7 @@ use crate::store::gone;
 use crate::store::handle::StoreHandle;
 use crate::store::reclaim::reclaim_loop;
 use crate::store::removal::{Remains, is_removed};
+use crate::store::room::room_loop;
 use crate::store::shared::Shared;
 use crate::store::snapshot::install::{self, Install, InstallNote};
 use crate::store::snapshot::{Installed, Stage, send_loop};
@@ -224,6 +225,8 @@ impl Store {
         let seat = Seat::new(self.env.clone(), self.core, log, shared.clone(), self.inputs, apply);
         let seat = Arc::new(seat);
         let _ = self.handle.seat.set(Arc::downgrade(&seat));
+        let (beside, told) = (Arc::downgrade(&seat), shared.clone());
+        let writer = writer.run(move || Seat::offer_turn(Some(&beside), &told));
         let consensus = seat.run(self.env.clone(), shared.clone(), self.config.tick);
         let applier = Applier {
             env: self.env.clone(),
@@ -253,12 +256,14 @@ impl Store {
         self.env.tasks.spawn("support", Box::pin(support));
         let watch = watch_loop(self.env.clone(), shared.clone());
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
+        let room = room_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let sync = sync_loop(self.env.clone(), self.engine, shared, self.config.sync_interval);
         self.env.tasks.spawn_blocking_loop("consensus", Box::pin(consensus));
-        self.env.tasks.spawn_blocking_loop("log", Box::pin(writer.run()));
+        self.env.tasks.spawn_blocking_loop("log", Box::pin(writer));
         self.env.tasks.spawn_blocking_loop("apply", Box::pin(applier.run()));
         self.env.tasks.spawn_blocking_loop("sync", Box::pin(sync));
         self.env.tasks.spawn_blocking_loop("reclaim", Box::pin(reclaim));
+        self.env.tasks.spawn_blocking_loop("room", Box::pin(room));
         // Of its own, too: what reads from a disk that does not answer keeps the threads of others.
         self.env.tasks.spawn_blocking_loop("disk-watch", Box::pin(watch));
     }

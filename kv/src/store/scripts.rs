@@ -270,6 +270,7 @@ impl World {
             config: StoreConfig {
                 snapshot_part_bytes: 64,
                 lease_duration: Duration::from_secs(4),
+                lease_renewal: Duration::from_secs(2),
                 ..StoreConfig::recommended()
             },
             mutant: None,

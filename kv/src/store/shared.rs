@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use bytes::Bytes;
@@ -365,6 +365,8 @@ pub(crate) struct Shared {
     pub(crate) removed: AtomicU64,
     /// Bytes of committed entries that are on their way through the engine.
     pub(crate) applying: AtomicUsize,
+    /// How much room the disk has: a [`crate::range::nodes::Room`].
+    pub(super) room: AtomicI32,
     pub(crate) failure: OnceLock<Failure>,
     /// The node is about to end: it takes no leases.
     pub(crate) draining: AtomicBool,

@@ -2,8 +2,9 @@
 //!
 //! - T1. What is not applied here stays; so does what a store's engine is not durable with, which each store sees to by itself
 //!   (I4 of `kv::log`).
-//! - T2. A replica that follows keeps what it lacks, and so does one to which a snapshot is on its way, from the snapshot on: but
-//!   no more than [`Bounds::patience`] times the bounds.
+//! - T2. A replica that follows keeps what it lacks, and so does one to which a snapshot is on its way, from the snapshot on: as
+//!   long as the log has no more than [`Bounds::patience`] times the bytes of its bound, or of the range if that is more. A snapshot takes
+//!   longer the larger the range is, and what is written meanwhile has to be there afterwards, or the next one follows, for ever.
 //! - T3. One of which the leader does not know yet what it has keeps everything for so many looks; then it counts as gone.
 //! - T4. One that is gone keeps nothing once the log is beyond its bounds. It gets a snapshot when it is back.
 //! - T5. A log that is within its bounds is left alone, until what it has is old: then what nobody needs goes.
@@ -22,7 +23,7 @@ const PROBING_LOOKS: u64 = 10;
 pub(crate) struct Bounds {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
-    /// How many times its bounds a log may have for replicas that are there and slow.
+    /// How many times its bytes a log may have for replicas that are there and slow.
     pub(crate) patience: u64,
     /// Looks for which a log within its bounds is left alone.
     pub(crate) looks: u64,
@@ -51,16 +52,16 @@ pub(crate) struct Length {
     pub(crate) applied: u64,
     /// Bytes of its entries, about.
     pub(crate) bytes: u64,
+    /// Bytes of the range: what a snapshot would cost.
+    pub(crate) range_bytes: u64,
     /// Looks since it was truncated last.
     pub(crate) looks: u64,
 }
 
 impl Length {
-    /// True iff the log has so many times its bounds.
-    pub(crate) fn is_beyond(&self, bounds: &Bounds, times: u64) -> bool {
-        let entries = self.applied.saturating_sub(self.truncated);
-        entries >= bounds.entries.saturating_mul(times)
-            || self.bytes >= bounds.bytes.saturating_mul(times)
+    /// True iff the log has reached one of its bounds.
+    pub(crate) fn is_beyond(&self, bounds: &Bounds) -> bool {
+        self.applied.saturating_sub(self.truncated) >= bounds.entries || self.bytes >= bounds.bytes
     }
 }
 
@@ -71,15 +72,16 @@ pub(crate) fn cut(
     length: &Length,
     followers: impl Iterator<Item = (Follower, u64)>,
 ) -> Option<u64> {
-    let is_beyond = |times| length.is_beyond(bounds, times);
+    let is_beyond = length.is_beyond(bounds);
     let is_old = length.looks >= bounds.looks;
-    if !is_beyond(1) && !is_old {
+    if !is_beyond && !is_old {
         return None;
     }
-    let is_patient = !is_beyond(bounds.patience);
+    let is_patient =
+        length.bytes < bounds.bytes.max(length.range_bytes).saturating_mul(bounds.patience);
     let needs = |(follower, probed): (Follower, u64)| match follower.state {
-        FollowerState::Gone if is_beyond(1) => None,
-        FollowerState::Probed if probed >= bounds.probing_looks && is_beyond(1) => None,
+        FollowerState::Gone if is_beyond => None,
+        FollowerState::Probed if probed >= bounds.probing_looks && is_beyond => None,
         FollowerState::Probed => is_patient.then_some(length.truncated),
         // Within the bounds one that is gone is not given up yet.
         FollowerState::Gone | FollowerState::Follows | FollowerState::TakesSnapshot => {
@@ -103,7 +105,7 @@ mod tests {
         looks: u64,
         followers: &[(FollowerState, u64, u64)],
     ) -> u64 {
-        let length = Length { truncated: 10, applied, bytes, looks };
+        let length = Length { truncated: 10, applied, bytes, range_bytes: 0, looks };
         let followers =
             followers.iter().map(|&(state, has, probed)| (Follower { state, has }, probed));
         cut(&BOUNDS, &length, followers).unwrap_or(0)
@@ -124,9 +126,12 @@ mod tests {
         assert_eq!(cut_of(110, 0, 0, &[(Gone, 12, 0), (Follows, 108, 0)]), 108);
         assert_eq!(cut_of(110, 0, 0, &[(TakesSnapshot, 50, 0), (Follows, 108, 0)]), 50);
         assert_eq!(cut_of(110, 0, 0, &[(Follows, 11, 0)]), 11);
-        assert_eq!(cut_of(409, 0, 0, &[(Follows, 11, 0)]), 11);
-        assert_eq!(cut_of(410, 0, 0, &[(Follows, 11, 0)]), 410, "four times the bounds");
-        assert_eq!(cut_of(110, 4_000, 0, &[(TakesSnapshot, 50, 0)]), 110, "in bytes, too");
+        assert_eq!(cut_of(9_000, 3_999, 0, &[(Follows, 11, 0)]), 11, "however many entries");
+        assert_eq!(cut_of(110, 4_000, 0, &[(TakesSnapshot, 50, 0)]), 110, "four times the bytes");
+        let large =
+            Length { truncated: 10, applied: 110, bytes: 7_999, range_bytes: 2_000, looks: 0 };
+        let takes = [(Follower { state: TakesSnapshot, has: 50 }, 0)];
+        assert_eq!(cut(&BOUNDS, &large, takes.into_iter()), Some(50), "or those of the range");
         assert_eq!(cut_of(110, 0, 0, &[(Probed, 0, 9), (Follows, 108, 0)]), 0);
         assert_eq!(cut_of(110, 0, 0, &[(Probed, 0, 10), (Follows, 108, 0)]), 108);
     }

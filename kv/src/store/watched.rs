@@ -11,7 +11,9 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt};
 use raft::eraftpb::Entry;
 
-use crate::engine::{Engine, EngineBatch, EngineError, EngineIter, EngineSnapshot, Visit};
+use crate::engine::{
+    DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineSnapshot, Visit,
+};
 use crate::ids::RangeId;
 use crate::log::{GroupState, LogBatch, LogError, RaftLog};
 use crate::store::shared::{Shared, SharedRef};
@@ -75,6 +77,10 @@ impl Engine for WatchedEngine {
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
         let snapshot = self.engine.snapshot();
         Arc::new(WatchedSnapshot { snapshot, shared: Arc::downgrade(&self.shared) })
+    }
+
+    fn space(&self) -> Option<DiskSpace> {
+        self.engine.space()
     }
 
     fn reclaim(&self, begins: bool) -> Result<bool, EngineError> {

@@ -45,6 +45,13 @@ pub(crate) struct Write {
     pub(crate) bytes: usize,
 }
 
+impl Write {
+    /// True iff something is to follow when it has ended.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.must_sync || !self.persisting.is_empty() || !self.after_sync.is_empty()
+    }
+}
+
 /// What a write that has ended leaves for the core.
 pub(crate) struct Written {
     pub(crate) persisting: Vec<Persisting>,
@@ -127,8 +134,8 @@ fn gone() -> LogError {
 }
 
 impl Writer {
-    /// Runs until the log fails or the consensus loop ends.
-    pub(crate) async fn run(mut self) {
+    /// Runs until the log fails or the consensus loop ends. `tell` sees to it that the core looks at what has ended.
+    pub(crate) async fn run(mut self, tell: impl Fn()) {
         let _stop = StopOnPanic { shared: self.shared.clone(), what: "log" };
         let mut writes = Vec::new();
         while self.queue.recv_many(&mut writes, WRITES_MAX).await > 0 {
@@ -142,11 +149,11 @@ impl Writer {
                 if self.ended.try_send(Written { persisting, bytes }).is_err() {
                     return;
                 }
-                self.shared.wake.notify_one();
                 for (node, messages) in after_sync {
                     self.env.transport.send_raft(node, messages);
                 }
             }
+            tell();
         }
     }
 }

@@ -63,6 +63,9 @@ pub enum TxnError {
         /// Its size.
         bytes: usize,
     },
+    /// Nothing was committed: a node that would have to hold the rows has no room for them. It says which. Report it.
+    #[error("{0}")]
+    DiskFull(String),
     /// The request makes no sense: a bug of the caller, or nodes of different versions.
     #[error("invalid request: {0}")]
     Invalid(String),
@@ -91,6 +94,7 @@ impl TxnError {
                 "54000"
             }
             TxnError::TooManyLocks => "53200",
+            TxnError::DiskFull(_) => "53100",
             TxnError::Invalid(_) => "XX000",
             TxnError::Stopped(failure) => failure.sqlstate(),
         }
@@ -112,6 +116,7 @@ impl TxnError {
             Ok(ErrorKind::Locked) => TxnError::Locked,
             Ok(ErrorKind::Deadlock) => TxnError::Deadlock { detail: error.message.clone() },
             Ok(ErrorKind::TooLarge) => TxnError::TooLarge,
+            Ok(ErrorKind::DiskFull) => TxnError::DiskFull(error.message.clone()),
             // Whoever lets a batch wait sends it again.
             Ok(ErrorKind::Waiting | ErrorKind::Invalid) | Err(_) => {
                 TxnError::Invalid(error.message.clone())

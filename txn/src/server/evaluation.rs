@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
-use kv::seam::{Eval, MAX_BATCH_BYTES, WriteBatch};
+use kv::seam::{Eval, MAX_BATCH_BYTES, Shortage, WriteBatch};
 
 use super::Inner;
 use super::ahead::Window;
@@ -156,6 +156,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) finished: &'a BTreeMap<Bytes, Finished>,
     /// There may be intents on the range.
     pub(super) has_intents: bool,
+    /// Who lacks room for the batch's writes.
+    pub(super) shortage: Option<Shortage>,
     /// Keys that this attempt has locked.
     pub(super) locked: BTreeSet<Bytes>,
     /// The transaction as the lock table keeps it, if this attempt has locked a key.
@@ -204,6 +206,7 @@ impl<'a> Evaluation<'a> {
             alive,
             finished,
             has_intents: server.may_have_intents(&eval.descriptor),
+            shortage: plan.puts.then(|| server.ranges.shortage(&eval.descriptor)).flatten(),
             locked: BTreeSet::new(),
             owner: None,
             now,

@@ -252,6 +252,17 @@ impl Command {
         out.freeze()
     }
 
+    /// True iff a log entry is a [`Batch`]. What that holds is not read.
+    pub fn is_batch(data: &Bytes) -> bool {
+        #[derive(Message)]
+        struct Glimpse {
+            #[prost(bytes = "bytes", optional, tag = "4")]
+            batch: Option<Bytes>,
+        }
+        data.first() == Some(&VERSION)
+            && Glimpse::decode(data.slice(1..)).is_ok_and(|glimpse| glimpse.batch.is_some())
+    }
+
     /// Reads a log entry. `None` means that it was written by a newer version or is damaged: either way this
     /// node cannot go on with the range. Keys and values share the entry's buffer.
     pub fn from_entry_data(data: &Bytes) -> Option<Command> {

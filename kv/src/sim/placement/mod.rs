@@ -61,7 +61,10 @@ impl World {
     pub fn host(&mut self, node: NodeId, is_up: bool, stays: bool, locality: Option<Locality>) {
         let known = self.hosts.get(&node).map(|host| host.locality.clone());
         let locality = locality.or(known).unwrap_or_default();
-        self.hosts.insert(node, Host { node, is_up, stays, is_draining: false, locality });
+        self.hosts.insert(
+            node,
+            Host { node, is_up, stays, is_draining: false, has_room: true, locality },
+        );
     }
 
     /// There is a range with these members.

@@ -48,6 +48,13 @@ impl Core {
             replica.group.pause_snapshots(true);
             self.paused.insert(range, self.ticks + PAUSE_TICKS);
         }
+        if has_arrived
+            && let Some(replica) = self.replicas.get_mut(&range)
+            && let Some(address) = replica.peers.address(to)
+        {
+            // The log is kept for it until it speaks again.
+            replica.peers.was_there(address.node, self.ticks);
+        }
         self.tell_snapshot(range, to, has_arrived);
     }
 

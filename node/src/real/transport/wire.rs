@@ -22,8 +22,9 @@ use proto::{Frame, Header, Hello, Opened};
 /// since Raft messages say from which node to which they go. Six since members change and
 /// ranges count their sizes. Seven since the meta range has the nodes written down. Eight since links are plain connections.
 /// Nine since nodes say where they are and how their ranges are, and ranges sleep and are compared. Ten since ranges merge.
-/// Eleven since replicas may follow for good: others would refuse such members, and their ranges' merges.
-pub(in crate::real) const VERSION: u32 = 11;
+/// Eleven since replicas may follow for good: others would refuse such members, and their ranges' merges. Twelve since nodes are written
+/// down with the room on their disks: replicas of the meta range would differ.
+pub(in crate::real) const VERSION: u32 = 12;
 /// Whoever dials a link begins with this. HTTP/2 begins otherwise, and so does TLS.
 pub(super) const GREETING: [u8; 8] = *b"meridian";
 /// Bytes in a frame of more than one message.

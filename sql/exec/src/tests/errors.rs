@@ -16,6 +16,7 @@ fn errors_of_the_transaction_keep_their_codes() {
         TxnError::Ambiguous,
         TxnError::Unavailable,
         TxnError::TooOld,
+        TxnError::DiskFull("full".into()),
         TxnError::LockTimeout,
         TxnError::TooLarge,
         TxnError::RowTooLarge { bytes: 1 << 30 },

@@ -9,12 +9,27 @@
 use kv::clock::Timestamp;
 use kv::keys;
 use kv::mutant::Mutant;
+use kv::range::bootstrap::SYSTEM_PREFIX;
+use kv::seam::{Room, Shortage};
 
 use super::{Command, Within};
 use crate::api::{ErrorKind, Put, Response};
 use crate::mvcc::{self, Intent, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, NewVersion, Stop, error};
 use crate::server::plan::Plan;
+
+impl Put {
+    /// By O1 and O2 of `kv::store::room`.
+    fn fits_disk(&self, shortage: Option<Shortage>) -> Result<(), Stop> {
+        let Some(Shortage { node, room }) = shortage else { return Ok(()) };
+        let makes_room = self.value.is_none() && room == Room::Short;
+        if makes_room || self.key.first() == Some(&SYSTEM_PREFIX) {
+            return Ok(());
+        }
+        let message = format!("could not write rows: the disk of {node} is nearly full");
+        Err(error(ErrorKind::DiskFull, Timestamp::ZERO, &message))
+    }
+}
 
 impl Command for Put {
     fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
@@ -30,6 +45,7 @@ impl Command for Put {
         if !evaluation.one_phase {
             evaluation.not_ended(txn)?;
         }
+        self.fits_disk(evaluation.shortage)?;
         let mode = Mode::WRITE;
         if !evaluation.ahead.is_free(&self.key)
             && !evaluation.server.env.mutation(Mutant::WriteOverLocks)

@@ -1,0 +1,107 @@
+#!/usr/bin/env bash
+# A cluster's life under pgbench, in real processes: one node grows to three, its range of more than 128 MiB splits, it grows to five; one
+# is lost for good and replaced; another one is decommissioned. The clients try nothing again. They are at the first node, and so are the leases
+# of their tables: a block that is open when its lease holder dies may get 40001 (`jepsen-style-tests failover` is about those).
+#
+# Needs a release build of meridian, psql and pgbench 15 or later.
+#     cargo build --release -p meridian && jepsen-style-tests/growth.sh
+# Prints the longest transaction of each step. Exits with 0 if that is below ten seconds, no transaction has failed, and exactly
+# those are there that were acknowledged. Takes five minutes.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+meridian=${MERIDIAN:-${CARGO_TARGET_DIR:-target}/release/meridian}
+port=${PORT:-25460}
+export PGHOST=127.0.0.1 PGPORT=$((port + 1)) PGUSER=root PGDATABASE=defaultdb PGOPTIONS='-c client_min_messages=warning'
+first=127.0.0.1:$((port + 11))
+
+work=$(mktemp -d)
+declare -A pids
+trap 'kill -9 "${pids[@]}" 2>/dev/null; wait 2>/dev/null; rm -rf "$work"' EXIT
+
+fail() {
+    echo "FAILED: $*"
+    tail -n 5 "$work"/*.log
+    exit 1
+}
+ask() { psql -qAtX -v ON_ERROR_STOP=1 -c "$1"; }
+# Waits until a command succeeds, for two minutes at most.
+await() {
+    for _ in $(seq 240); do
+        "$@" 2>/dev/null && return
+        sleep 0.5
+    done
+    fail "it never came to: $*"
+}
+is_known() { ask 'SHOW CLUSTER' | grep -q "^$1|"; }
+start() {
+    local join=(--join "$first")
+    [ "$1" = 1 ] && join=()
+    "$meridian" start --insecure --store "$work/$1" --sql-addr "127.0.0.1:$((port + $1))" --rpc-addr "127.0.0.1:$((port + 10 + $1))" \
+        --locality "zone=z$1" --dead-after 10s "${join[@]}" 2>"$work/$1.log" &
+    pids[$1]=$!
+    await is_known "$1"
+}
+# Every range has three replicas, and none on this node.
+are_whole_without() { ask 'SHOW RANGES' | awk -F'|' -v gone="$1" 'split($6, on, /[{,}]/) != 5 || index($6, gone) { exit 1 }'; }
+has_replicas() { ask 'SHOW CLUSTER' | awk -F'|' -v node="$1" '$1 == node && $4 > 0 { found = 1 } END { exit !found }'; }
+is_large() {
+    mib=$(ask 'SHOW RANGES FROM TABLE pgbench_accounts' | awk -F'|' '{ print int($4 / 1048576) }')
+    [ "$mib" -gt 128 ]
+}
+are_split() { [ "$(ask 'SHOW RANGES FROM TABLE pgbench_accounts' | wc -l)" -ge "$1" ]; }
+
+acknowledged=0
+# Runs a step while pgbench does, and two seconds longer.
+step() {
+    rm -f "$work"/commits.*
+    # It ends in good order, with its log written, at the alarm by which it counts its own time.
+    pgbench -n -b simple-update -c 4 -M prepared -T 600 --verbose-errors -l --log-prefix "$work/commits" >"$work/out" 2>&1 &
+    pids[pgbench]=$!
+    sleep 1
+    "$2"
+    sleep 2
+    kill -ALRM "${pids[pgbench]}"
+    wait "${pids[pgbench]}" || fail "$(cat "$work/out")"
+    local commits failed stall
+    read -r commits failed stall < <(awk '$3 == "failed" { failed++; next } { commits++; if ($3 > us) us = $3 }
+        END { printf "%d %d %.2f\n", commits, failed, us / 1e6 }' "$work"/commits.*)
+    printf '%-44s %8s %7s %8s\n' "$1" "$commits" "$failed" "$stall"
+    acknowledged=$((acknowledged + commits))
+    [ "$failed" = 0 ] || fail "$(grep -A1 ERROR "$work/out")"
+    [ "${stall%.*}" -lt 10 ] || fail "a client has waited for too long"
+}
+
+to_three() { start 2 && start 3 && await has_replicas 3 && await are_whole_without 0; }
+split() { ask 'ALTER RANGE default CONFIGURE ZONE DISCARD' && await are_split 2; }
+to_five() {
+    ask "ALTER TABLE pgbench_accounts SPLIT AT VALUES $(seq -f '(%.0f)' -s , 200000 200000 1200000)"
+    for table in accounts history; do
+        ask "ALTER TABLE pgbench_$table CONFIGURE ZONE USING constraints = '{\"+zone=z1\": 1}', lease_preferences = '[[+zone=z1]]'"
+    done
+    start 4 && start 5 && await has_replicas 4 && await has_replicas 5 && await are_whole_without 0
+}
+lose() {
+    await has_replicas 2
+    kill -9 "${pids[2]}"
+    wait "${pids[2]}" 2>/dev/null || true
+    rm -rf "$work/2"
+    start 6 && await are_whole_without 2 && await has_replicas 6
+}
+decommission() { "$meridian" node decommission 3 --insecure --rpc-addr "$first" 2>/dev/null && await are_whole_without 3; }
+
+start 1
+ask 'ALTER RANGE default CONFIGURE ZONE USING range_max_bytes = 1073741824'
+pgbench -i -I dtpG -s 13 -q >"$work/out" 2>&1 || fail "$(cat "$work/out")"
+# Rows count when their intents are resolved.
+await is_large
+printf '%-44s %8s %7s %8s\n' '' commits failed 'stall, s'
+step "one node to three: $mib MiB are installed" to_three
+step "the range of $mib MiB splits" split
+step "to five nodes" to_five
+step "a node is lost, and replaced" lose
+step "a node is decommissioned" decommission
+
+there=$(ask 'SELECT count(*) FROM pgbench_history')
+echo "$acknowledged transactions acknowledged, $there there"
+[ "$there" = "$acknowledged" ] || fail "they differ"
+[ "$(ask 'SELECT (SELECT sum(abalance) FROM pgbench_accounts) = sum(delta) FROM pgbench_history')" = t ] || fail "the balances do not add up"
