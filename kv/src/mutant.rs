@@ -133,6 +133,29 @@ mutants! {
     AnswerWhenProposed "answer-when-proposed" Keys 30;
     /// A committed batch counts as applied, whatever is applied before it (breaks I5 of `store::core`).
     CertainTooSoon "certain-too-soon" Keys 60;
+    /// Terms and votes are written, and not synced (breaks I1 of `kv::raft`). To vote twice takes a loss of power and a new start within one
+    /// election: `kv/testdata/store/vote_survives_the_power` has the loss.
+    VotesUnsynced "votes-unsynced" Nowhere 0;
+    /// Whoever stands deposes a leader, and one that hears nobody leads on (breaks I4 of `store::core`). It costs time and no truth:
+    /// `kv/testdata/store/snapshot_brings_back` shows the terms.
+    ElectionsUnchecked "elections-unchecked" Nowhere 0;
+    /// A command is applied under another lease than it was proposed under (breaks I2 of `kv::range::machine`).
+    LeaseSequenceUnchecked "lease-sequence-unchecked" Keys 60;
+    /// A command is applied although a later one was (breaks I3 of `kv::range::machine`). Nothing proposes a command twice:
+    /// `kv/testdata/machine/lease_index` does.
+    LeaseIndexUnchecked "lease-index-unchecked" Nowhere 0;
+    /// A batch is applied to keys that a split has taken away meanwhile (breaks I5 of `kv::range::machine`).
+    BoundsUnchecked "bounds-unchecked" Keys 60;
+    /// The right side of a split begins without a lease (breaks I2 of `store::core`). Its first election takes longer than clocks may differ:
+    /// `kv/testdata/store/split_serves_at_once` shows that.
+    SplitWithoutLease "split-without-lease" Nowhere 0;
+    /// A range serves under a lease before the observer has heard of that (breaks I2 of `kv::store`). It takes threads, and a seed has one: the
+    /// observer of `kv/testdata/store` looks.
+    ServedBeforeTold "served-before-told" Nowhere 0;
+    /// A clock follows another one, however far ahead that is (breaks I2 of `node::inbound`).
+    ClockFollowsAnybody "clock-follows-anybody" Keys 60;
+    /// A lease holder does not know what became of a request, and it is sent to another (breaks I2 of `kv::router`).
+    UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;
     /// A replica answers others before its log is synced (breaks I1 of `kv::raft`).
     AnswerBeforeSync "answer-before-sync" Sql 60;
     /// A log is cut beyond what the engine is durable with (breaks I4 of `kv::log`).

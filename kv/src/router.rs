@@ -567,6 +567,7 @@ impl<P: Protocol> Router<P> {
             }
             RefusalReason::Unavailable => Ok(None),
             RefusalReason::Unknown if repeatable => Ok(None),
+            RefusalReason::Unknown if self.0.env.mutation(Mutant::UnknownSentElsewhere) => Ok(None),
             RefusalReason::Unknown => Err(SendError::Unknown),
             RefusalReason::Invalid => Err(SendError::Invalid(refusal.message)),
             RefusalReason::BelowFloor => Err(SendError::TooOld),

@@ -35,14 +35,16 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
     Some(match mutant? {
         // Whoever is cut off, and behind, serves while another one does.
         Mutant::LeaseToItsEnd => vec![ClockOffset, Isolate, MoveLeases],
-        Mutant::TrustWrongClock => vec![ClockBeyond, MoveLeases],
+        Mutant::TrustWrongClock | Mutant::ClockFollowsAnybody => vec![ClockBeyond, MoveLeases],
         Mutant::HandOverWhileServing | Mutant::HandOverWithoutWaiting | Mutant::ReadSummaryLost => {
             vec![MoveLeases, Drain, SlowLinks, ClockOffset]
         }
         Mutant::LeaseOfFormerLife => vec![Crash, CrashAll, ClockOffset],
         Mutant::TimestampCacheLostOnLeaseChange => vec![Crash, Isolate, Pause, BlackHole],
         // A store that fails, under a commit that others have in their logs.
-        Mutant::UnknownTakenForRefused => vec![DiskFull, DiskRot, SlowLinks],
+        Mutant::UnknownTakenForRefused | Mutant::UnknownSentElsewhere => {
+            vec![DiskFull, DiskRot, SlowLinks]
+        }
         // A gateway that is cut off while its commit is on its way, until others have finished it.
         Mutant::StagedTakenForFailed => vec![Isolate, BlackHole, SlowLinks],
         Mutant::ToldTooSoon => vec![ClockOffset, CutOneWay, SlowLinks, Partition],
@@ -53,7 +55,9 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
 /// How far the nodes are from each other.
 pub(super) fn distances_of(seed: u64, mutant: Option<Mutant>) -> Distances {
     match mutant {
-        Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate) => Distances::apart(seed),
+        Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate | Mutant::BoundsUnchecked) => {
+            Distances::apart(seed)
+        }
         _ => Distances::of_seed(seed),
     }
 }

@@ -23,6 +23,7 @@ mod peers;
 mod source;
 mod timestamp;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -58,6 +59,8 @@ struct Inner {
     source: Arc<dyn TimeSource>,
     max_offset: Duration,
     steady: Mutex<Steady>,
+    /// A deliberate bug: see [`Clock::follow_anybody`].
+    is_credulous: AtomicBool,
     /// The generator's three steps (set physical time, update, read) must not interleave.
     hlc: Mutex<HlcGenerator<ManualClock>>,
 }
@@ -99,7 +102,13 @@ impl Clock {
             peers: Peers::new(anchor_ms),
         };
         let (hlc, steady) = (Mutex::new(hlc), Mutex::new(steady));
-        Clock(Arc::new(Inner { source, max_offset, steady, hlc }))
+        Clock(Arc::new(Inner {
+            source,
+            max_offset,
+            steady,
+            is_credulous: AtomicBool::new(false),
+            hlc,
+        }))
     }
 
     /// The largest difference between any two clocks of the cluster.
@@ -248,13 +257,18 @@ impl Clock {
         let wall = self.steady_ms();
         let max_offset_ms = self.0.max_offset.as_millis() as u64;
         let ahead_ms = remote.wall_ms().saturating_sub(wall);
-        if ahead_ms > max_offset_ms {
+        if ahead_ms > max_offset_ms && !self.0.is_credulous.load(Ordering::Relaxed) {
             return Err(ClockError { ahead_ms, max_offset_ms });
         }
         let hlc = self.0.hlc.lock().expect("no panic while the clock is held");
         self.set_physical(&hlc);
         forward(&hlc, remote);
         Ok(())
+    }
+
+    /// A deliberate bug: [`Clock::update`] refuses nothing from now on.
+    pub(crate) fn follow_anybody(&self) {
+        self.0.is_credulous.store(true, Ordering::Relaxed);
     }
 
     /// Time since an arbitrary start, for timeouts on this node.

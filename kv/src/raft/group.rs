@@ -171,6 +171,11 @@ impl<W> Group<W> {
         }
     }
 
+    /// A deliberate bug: nobody asks before it stands, and a leader does not look whether it is heard.
+    pub(crate) fn elect_unchecked(&mut self) {
+        (self.node.raft.pre_vote, self.node.raft.check_quorum) = (false, false);
+    }
+
     /// Term, vote and commit index as they are now. What is committed and not in the log yet is being written.
     pub(crate) fn hard_state(&self) -> HardState {
         self.node.raft.hard_state()

@@ -26,7 +26,8 @@
 use ::raft::eraftpb::{Entry, EntryType};
 
 use crate::engine::{EngineBatch, EngineError};
-use crate::range::command::{Command, Rejection, SideEffects};
+use crate::mutant::Mutant;
+use crate::range::command::{Command, CommandKind, Rejection, SideEffects};
 use crate::range::merge::Merging;
 use crate::range::state::{RangeState, damaged};
 
@@ -35,7 +36,7 @@ pub type Outcome = Result<SideEffects, Rejection>;
 
 impl RangeState {
     /// Applies one entry: adds its changes to `batch`. The new applied state goes there once the last entry of the batch is
-    /// applied ([`RangeState::save_applied`]).
+    /// applied ([`RangeState::save_applied`]). `mutation` says which deliberate bug there is.
     ///
     /// # Errors
     /// [`EngineError::Corrupt`] when the entry cannot be understood: the node must stop.
@@ -43,6 +44,7 @@ impl RangeState {
         &mut self,
         entry: &Entry,
         batch: &mut EngineBatch,
+        mutation: &impl Fn(Mutant) -> bool,
     ) -> Result<Outcome, EngineError> {
         let range = self.descriptor.id();
         assert_eq!(entry.index, self.applied.index + 1, "entries of {range} are applied in order");
@@ -62,7 +64,7 @@ impl RangeState {
                 let command = Command::from_entry_data(data)
                     .filter(|command| command.changes_members() == changes_members)
                     .ok_or_else(|| damaged("undecodable log entry", range))?;
-                self.execute(command, batch)?
+                self.execute(command, batch, mutation)?
             }
         };
         Ok(outcome)
@@ -72,33 +74,53 @@ impl RangeState {
         &mut self,
         command: Command,
         batch: &mut EngineBatch,
+        mutation: &impl Fn(Mutant) -> bool,
     ) -> Result<Outcome, EngineError> {
-        if let Err(rejection) = self.check(&command) {
+        if let Err(rejection) = self.check(&command, mutation) {
             return Ok(Err(rejection));
         }
         self.applied.lease_index = self.applied.lease_index.max(command.max_lease_index);
         self.applied.closed_ts = self.applied.closed_ts.max(command.closed_ts);
-        command.kind.expect("decoding checked it").apply(self, batch).map(Ok)
+        let kind = command.kind.expect("decoding checked it");
+        if matches!(kind, CommandKind::Split(_)) && mutation(Mutant::SplitWithoutLease) {
+            let lease = self.lease.take();
+            let effects = kind.apply(self, batch);
+            self.lease = lease;
+            return effects.map(Ok);
+        }
+        kind.apply(self, batch).map(Ok)
     }
 
     /// I2 to I7.
-    fn check(&self, command: &Command) -> Result<(), Rejection> {
+    fn check(
+        &self,
+        command: &Command,
+        mutation: &impl Fn(Mutant) -> bool,
+    ) -> Result<(), Rejection> {
         if let Some(Merging::Frozen(_)) = self.applied.merging {
             return Err(Rejection::Merging);
         }
         let kind = command.kind.as_ref().expect("decoding checked it");
         if !kind.replaces_lease() {
-            if self.lease.as_ref().map(|lease| lease.sequence) != Some(command.lease_sequence) {
+            if self.lease.as_ref().map(|lease| lease.sequence) != Some(command.lease_sequence)
+                && !mutation(Mutant::LeaseSequenceUnchecked)
+            {
                 return Err(Rejection::Lease);
             }
-            if command.max_lease_index <= self.applied.lease_index {
+            if command.max_lease_index <= self.applied.lease_index
+                && !mutation(Mutant::LeaseIndexUnchecked)
+            {
                 return Err(Rejection::LeaseIndex);
             }
             if command.write_ts != 0 && command.write_ts <= self.applied.floor {
                 return Err(Rejection::Floor);
             }
         }
-        kind.check(self)?;
+        match kind.check(self) {
+            Err(Rejection::Bounds)
+                if matches!(kind, CommandKind::Batch(_)) && mutation(Mutant::BoundsUnchecked) => {}
+            checked => checked?,
+        }
         match command.write_ts != 0 && command.write_ts <= self.applied.closed_ts {
             true => Err(Rejection::Closed),
             false => Ok(()),

@@ -365,7 +365,7 @@ impl Applier {
         for (entry, waiter) in task.entries {
             let state = self.states.get_mut(&range).expect("it was just there");
             let before = state.applied.size.total();
-            let outcome = state.apply(&entry, &mut pass.batch)?;
+            let outcome = state.apply(&entry, &mut pass.batch, &|bug| self.env.mutation(bug))?;
             let gone = before.saturating_sub(state.applied.size.total());
             if let Some(waiter) = waiter {
                 let fate = match &outcome {
@@ -429,6 +429,11 @@ impl Applier {
     fn announce(&mut self, done: Done) {
         // A right side stands for election, a joint configuration is left, the leadership follows the lease: at once.
         let is_awaited = !done.reports.is_empty() || !done.events.is_empty();
+        if let Some(state) = self.states.get(&done.range)
+            && self.env.mutation(Mutant::ServedBeforeTold)
+        {
+            self.shared.publish(state, |_, _| {});
+        }
         // The observer hears before anything is served under a change.
         for event in &done.events {
             match event {

@@ -423,6 +423,9 @@ impl Core {
         self.awake.insert(range);
         let mut replica = Replica::new(self.groups, group, state, peers);
         replica.bed.busy_in = self.ticks;
+        if self.env.mutation(Mutant::ElectionsUnchecked) {
+            replica.group.elect_unchecked();
+        }
         self.replicas.insert(range, replica);
         self.replicas.get_mut(&range).expect("it was just put there")
     }
@@ -843,7 +846,8 @@ impl Core {
                         }
                     }
                 }
-                effects.must_sync |= turn.must_sync;
+                effects.must_sync |= turn.must_sync
+                    && !(turn.write.entries.is_empty() && self.env.mutation(Mutant::VotesUnsynced));
                 let persisting = |turn| Persisting { range, group: replica.number, turn };
                 effects.persisting.extend(turn.number.map(persisting));
                 effects.is_replicated |= !turn.write.entries.is_empty()

@@ -9,6 +9,7 @@ use crate::engine::{Engine, EngineError};
 use crate::env::Env;
 use crate::ids::RangeId;
 use crate::log::{LogError, RaftLog};
+use crate::mutant::Mutant;
 use crate::range::bootstrap::{self, IdentError, StoreIdent};
 use crate::range::lease::Holder;
 use crate::range::state::RangeState;
@@ -93,6 +94,9 @@ impl Store {
         let ident = bootstrap::read_ident(&*engine)?.ok_or(OpenError::Empty)?;
         if ident.node_id != env.node_id.0 {
             return Err(OpenError::WrongNode { found: ident.node_id });
+        }
+        if env.mutation(Mutant::ClockFollowsAnybody) {
+            env.clock.follow_anybody();
         }
         let holder = Holder { node: env.node_id, incarnation: env.rng.next_u64() };
         let shared = Arc::new(Shared::default());

@@ -44,7 +44,7 @@ use crate::seam::{
 use crate::sim::disk::SimDisk;
 use crate::sim::engine::SimEngine;
 use crate::sim::log::SimLog;
-use crate::sim::testing::{Seeded, each_file};
+use crate::sim::testing::{Seeded, assert_finds, each_file};
 use crate::store::apply::Applier;
 use crate::store::apply::Work;
 use crate::store::closing::Teller;
@@ -162,6 +162,7 @@ struct Watcher {
     node: NodeId,
     time: Arc<Time>,
     told: Told,
+    running: Running,
 }
 
 impl RangeObserver for Watcher {
@@ -178,7 +179,12 @@ impl RangeObserver for Watcher {
                 let with = summary.as_ref().map(|summary| summary.0.escape_ascii().to_string());
                 let with = with.map_or_else(String::new, |with| format!(", with {with}"));
                 let (range, number) = (descriptor.id(), lease.sequence);
-                format!("{range} lease {number} acquired, until {until}{with}")
+                // By I2 of `kv::store` it is not.
+                let handle = self.running.lock().unwrap().get(&self.node).cloned();
+                let shown = handle.and_then(|handle| handle.shared().published(range));
+                let is_shown = shown.is_some_and(|shown| shown.lease.as_ref() == Some(lease));
+                let shown = if is_shown { ", and served under already" } else { "" };
+                format!("{range} lease {number} acquired, until {until}{with}{shown}")
             }
             RangeEvent::LeaseLost { descriptor } => format!("{} lease lost", descriptor.id()),
             RangeEvent::Installed { descriptor } => format!("{} installed", descriptor.id()),
@@ -255,6 +261,10 @@ type Mail = (NodeId, NodeId, Vec<RaftMessage>);
 
 impl World {
     pub(super) fn new() -> World {
+        World::with(None)
+    }
+
+    fn with(mutant: Option<Mutant>) -> World {
         let ids = [1, 2, 3].map(NodeId);
         let mut world = World {
             time: Arc::new(Time(Arc::default(), AtomicBool::new(false))),
@@ -273,7 +283,7 @@ impl World {
                 lease_renewal: Duration::from_secs(2),
                 ..StoreConfig::recommended()
             },
-            mutant: None,
+            mutant,
             has_supports: false,
             sent: 0,
             late: 0,
@@ -334,7 +344,12 @@ impl World {
     }
 
     fn watcher(&self, node: NodeId) -> Arc<dyn RangeObserver> {
-        Arc::new(Watcher { node, time: self.time.clone(), told: self.told.clone() })
+        Arc::new(Watcher {
+            node,
+            time: self.time.clone(),
+            told: self.told.clone(),
+            running: self.reachable.clone(),
+        })
     }
 
     /// Everybody does what there is to do, until there is nothing more.
@@ -887,8 +902,21 @@ impl goldenscript::Runner for World {
     }
 }
 
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/store");
+
 #[test]
 fn scripts() {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/store");
-    each_file(dir, |path| goldenscript::run(&mut World::new(), path));
+    each_file(SCRIPTS, |path| goldenscript::run(&mut World::new(), path));
+}
+
+#[test]
+fn scripts_find_deliberate_bugs() {
+    for (mutant, script) in [
+        (Mutant::VotesUnsynced, "vote_survives_the_power"),
+        (Mutant::ElectionsUnchecked, "snapshot_brings_back"),
+        (Mutant::SplitWithoutLease, "split_serves_at_once"),
+        (Mutant::ServedBeforeTold, "lease_begins_and_goes_on"),
+    ] {
+        assert_finds(SCRIPTS, script, World::with(Some(mutant)));
+    }
 }

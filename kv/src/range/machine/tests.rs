@@ -14,8 +14,7 @@ use crate::keys::{self, Space};
 use crate::range::batch::WriteBatch;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, initial_ranges};
 use crate::range::command::{
-    CommandKind, CommitMerge, Freeze, LeaseChange, PrepareMerge, Recount, RollbackMerge, Split,
-    Truncate,
+    CommitMerge, Freeze, LeaseChange, PrepareMerge, Recount, RollbackMerge, Split, Truncate,
 };
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::{Lease, ReadSummary};
@@ -23,6 +22,7 @@ use crate::range::merge::{Frozen, Merging, Takes};
 use crate::range::nodes::NodeDescriptor;
 use crate::range::size::Size;
 use crate::range::spans::SpanEntry;
+use crate::sim::testing::{assert_finds, each_file};
 
 type Answer<T> = Result<T, Box<dyn Error>>;
 
@@ -31,14 +31,15 @@ struct World {
     state: RangeState,
     /// What a split has made of its right side.
     right: Option<RangeState>,
+    mutant: Option<Mutant>,
 }
 
 impl World {
-    fn new() -> Self {
+    fn new(mutant: Option<Mutant>) -> Self {
         let ranges = initial_ranges(&[NodeId(1), NodeId(2), NodeId(3)]);
         let data = ranges.into_iter().find(|range| range.id() == FIRST_DATA_RANGE);
         let data = data.expect("there is one at the beginning");
-        World { state: RangeState::initial(data, None, Timestamp::ZERO), right: None }
+        World { state: RangeState::initial(data, None, Timestamp::ZERO), right: None, mutant }
     }
 
     /// Applies an entry; says what came of it, and what goes to the engine.
@@ -46,7 +47,7 @@ impl World {
         let index = self.state.applied.index + 1;
         let entry = Entry { index, term: 6, data, ..Entry::default() };
         let mut batch = EngineBatch::default();
-        let outcome = self.state.apply(&entry, &mut batch)?;
+        let outcome = self.state.apply(&entry, &mut batch, &|bug| self.mutant == Some(bug))?;
         if let Ok(effects) = &outcome {
             if let Some(right) = &effects.created {
                 self.right = Some((**right).clone());
@@ -340,8 +341,20 @@ fn op_text(op: &EngineOp) -> String {
     format!("{verb} {:?} {}", space.expect("a keyed space"), user_key.escape_ascii())
 }
 
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/machine");
+
 #[test]
 fn scripts() {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/machine");
-    crate::sim::testing::each_file(dir, |path| goldenscript::run(&mut World::new(), path));
+    each_file(SCRIPTS, |path| goldenscript::run(&mut World::new(None), path));
+}
+
+#[test]
+fn scripts_find_deliberate_bugs() {
+    for (mutant, script) in [
+        (Mutant::LeaseSequenceUnchecked, "lease_sequence"),
+        (Mutant::LeaseIndexUnchecked, "lease_index"),
+        (Mutant::BoundsUnchecked, "split"),
+    ] {
+        assert_finds(SCRIPTS, script, World::new(Some(mutant)));
+    }
 }
