@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, connect};
 
-/// A client that hears of no success for longer has hung. A lease of a dead node ends within 2.5 s, an election
+/// A client that hears of no success for longer has hung. A lease of a dead node ends within 2 s, an election
 /// takes about as long at most.
 const STALL_MAX: Duration = Duration::from_secs(10);
 const WRITERS: i64 = 4;

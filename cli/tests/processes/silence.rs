@@ -10,7 +10,7 @@ use crate::kill::{Written, write};
 use crate::links::Links;
 
 /// Longest wait of a client of the other two for its next answer. A quiet machine needs until the silence is noticed and the
-/// lease has ended, 2.5 to 4.5 s, and 5 s is the promise; this leaves room for a busy one.
+/// lease has ended, about 2 s, and 4 s is the promise; this leaves room for a busy one.
 const STALL_MAX: Duration = Duration::from_secs(9);
 /// The same where a node is told to end. A quiet machine needs a tenth of it, and half a second is the promise; where leases
 /// have to end first it takes at least 2 s.
