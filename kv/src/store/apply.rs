@@ -20,7 +20,7 @@ use crate::env::Env;
 use crate::ids::{NodeId, RangeId, StoreId};
 use crate::keys::Space;
 use crate::mutant::Mutant;
-use crate::range::command::LeaseReplaced;
+use crate::range::command::{Command, LeaseReplaced};
 use crate::range::lease::{Holder, Lease};
 use crate::range::state::RangeState;
 use crate::rpc::SnapshotHead;
@@ -56,6 +56,15 @@ pub(crate) struct ApplyTask {
     pub(crate) entries: Vec<(Entry, Option<Waiter>)>,
     /// What they count for in the queue.
     pub(crate) bytes: usize,
+}
+
+impl ApplyTask {
+    /// False iff it only changes keys, and nobody here has proposed that.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.entries
+            .iter()
+            .any(|(entry, waiter)| waiter.is_some() || !Command::is_batch(&entry.data))
+    }
 }
 
 /// What the apply loop works with.
@@ -356,7 +365,7 @@ impl Applier {
         for (entry, waiter) in task.entries {
             let state = self.states.get_mut(&range).expect("it was just there");
             let before = state.applied.size.total();
-            let outcome = state.apply(&entry, &mut pass.batch)?;
+            let outcome = state.apply(&entry, &mut pass.batch, &|bug| self.env.mutation(bug))?;
             let gone = before.saturating_sub(state.applied.size.total());
             if let Some(waiter) = waiter {
                 let fate = match &outcome {
@@ -420,6 +429,11 @@ impl Applier {
     fn announce(&mut self, done: Done) {
         // A right side stands for election, a joint configuration is left, the leadership follows the lease: at once.
         let is_awaited = !done.reports.is_empty() || !done.events.is_empty();
+        if let Some(state) = self.states.get(&done.range)
+            && self.env.mutation(Mutant::ServedBeforeTold)
+        {
+            self.shared.publish(state, |_, _| {});
+        }
         // The observer hears before anything is served under a change.
         for event in &done.events {
             match event {
