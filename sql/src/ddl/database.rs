@@ -208,7 +208,11 @@ impl Run for AlterDatabase {
                 if !work.has_option(|own| own.create_db).await? {
                     return Err(denied("permission denied to change owner of database"));
                 }
-                work.change_rights_of(&old, |rights| Ok(rights.give_to(role))).await?;
+                work.change_rights_of(&old, |rights| {
+                    rights.give_to(role);
+                    Ok(())
+                })
+                .await?;
             }
             AlterDatabaseAction::Options(options) => {
                 options.iter().try_for_each(|option| apply(&mut new, option))?;

@@ -71,7 +71,7 @@ impl Work<'_> {
         self.acting = self.acting().await?;
         let mut seen = BTreeSet::new();
         for (name, only) in &lock.tables {
-            let Some(named) = self.to_be_locked(name, lock.mode).await? else { continue };
+            let Some(named) = self.find_lockable(name, lock.mode).await? else { continue };
             let mut left = vec![named];
             while let Some(id) = left.pop() {
                 let Open { txn, catalog, .. } = &mut *self.open;
@@ -104,7 +104,7 @@ impl Work<'_> {
     }
 
     /// The table or view of a name; none for one of the system's, which nobody writes.
-    async fn to_be_locked(
+    async fn find_lockable(
         &mut self,
         name: &Name,
         mode: TableLockMode,
