@@ -139,21 +139,27 @@ mutants! {
     /// Whoever stands deposes a leader, and one that hears nobody leads on (breaks I4 of `store::core`). It costs time and no truth:
     /// `kv/testdata/store/snapshot_brings_back` shows the terms.
     ElectionsUnchecked "elections-unchecked" Nowhere 0;
-    /// A command is applied under another lease than it was proposed under (breaks I2 of `kv::range::machine`).
-    LeaseSequenceUnchecked "lease-sequence-unchecked" Keys 60;
+    /// A command is applied under another lease than it was proposed under (breaks I2 of `kv::range::machine`). The core has made the same check a
+    /// moment before, and twelve seeds saw nothing: `kv/testdata/machine/lease_sequence` does.
+    LeaseSequenceUnchecked "lease-sequence-unchecked" Nowhere 0;
     /// A command is applied although a later one was (breaks I3 of `kv::range::machine`). Nothing proposes a command twice:
     /// `kv/testdata/machine/lease_index` does.
     LeaseIndexUnchecked "lease-index-unchecked" Nowhere 0;
-    /// A batch is applied to keys that a split has taken away meanwhile (breaks I5 of `kv::range::machine`).
-    BoundsUnchecked "bounds-unchecked" Keys 60;
+    /// A batch is applied to keys that a split has taken away meanwhile (breaks I5 of `kv::range::machine`). It takes a right side whose log
+    /// overtakes the left one's, and twelve seeds had none: `kv/testdata/machine/split` shows it.
+    BoundsUnchecked "bounds-unchecked" Nowhere 0;
     /// The right side of a split begins without a lease (breaks I2 of `store::core`). Its first election takes longer than clocks may differ:
     /// `kv/testdata/store/split_serves_at_once` shows that.
     SplitWithoutLease "split-without-lease" Nowhere 0;
     /// A range serves under a lease before the observer has heard of that (breaks I2 of `kv::store`). It takes threads, and a seed has one: the
     /// observer of `kv/testdata/store` looks.
     ServedBeforeTold "served-before-told" Nowhere 0;
-    /// A clock follows another one, however far ahead that is (breaks I2 of `node::inbound`).
-    ClockFollowsAnybody "clock-follows-anybody" Keys 60;
+    /// A clock follows another one, however far ahead that is (breaks I2 of `node::inbound`). Clocks of seeds drift, and their nodes stop
+    /// before they are that far off: `store::tests` has one that is.
+    ClockFollowsAnybody "clock-follows-anybody" Nowhere 0;
+    /// A move ends with the request that asks for it (breaks P5 of `service::placement`). Ranges of seeds are copied in a moment:
+    /// `sim::tests` of the harness has one that is not.
+    MovesForgotten "moves-forgotten" Nowhere 0;
     /// A lease holder does not know what became of a request, and it is sent to another (breaks I2 of `kv::router`).
     UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;
     /// A replica answers others before its log is synced (breaks I1 of `kv::raft`).

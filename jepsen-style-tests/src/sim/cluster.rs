@@ -446,8 +446,12 @@ fn live(
         mutant,
     };
     let log: Arc<dyn RaftLog> = Arc::new(log);
+    let mut store = settings::store_config(seed);
+    if growth.is_some_and(|growth| growth.has_slow_snapshots) {
+        (store.snapshot_part_bytes, store.snapshot_bytes_per_second) = (1_000, 1_000);
+    }
     let config = NodeConfig {
-        store: settings::store_config(seed),
+        store,
         txn: settings::txn_config(seed),
         garbage: settings::garbage_config(seed),
         members: ALL.to_vec(),

@@ -31,6 +31,8 @@ pub(super) struct Growth {
     pub(super) founders: &'static [NodeId],
     /// When a node is lost for good, from the beginning on.
     lost_at: Option<Duration>,
+    /// Snapshots are sent at a thousand bytes a second.
+    pub(super) has_slow_snapshots: bool,
 }
 
 /// What a seed's lots say of it.
@@ -44,7 +46,7 @@ pub(super) fn growth_of(seed: u64) -> Growth {
     let founders = if rng.below(2) == 0 { &NODES[..1] } else { &NODES[..] };
     let lost_at = rng.duration_between(Duration::from_secs(15), Duration::from_secs(40));
     let lost_at = (rng.below(2) == 0).then_some(lost_at);
-    Growth { policy, has_zones: rng.below(2) == 0, founders, lost_at }
+    Growth { policy, has_zones: rng.below(2) == 0, founders, lost_at, has_slow_snapshots: false }
 }
 
 impl Growth {

@@ -35,7 +35,7 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
     Some(match mutant? {
         // Whoever is cut off, and behind, serves while another one does.
         Mutant::LeaseToItsEnd => vec![ClockOffset, Isolate, MoveLeases],
-        Mutant::TrustWrongClock | Mutant::ClockFollowsAnybody => vec![ClockBeyond, MoveLeases],
+        Mutant::TrustWrongClock => vec![ClockBeyond, MoveLeases],
         Mutant::HandOverWhileServing | Mutant::HandOverWithoutWaiting | Mutant::ReadSummaryLost => {
             vec![MoveLeases, Drain, SlowLinks, ClockOffset]
         }
@@ -55,9 +55,7 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
 /// How far the nodes are from each other.
 pub(super) fn distances_of(seed: u64, mutant: Option<Mutant>) -> Distances {
     match mutant {
-        Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate | Mutant::BoundsUnchecked) => {
-            Distances::apart(seed)
-        }
+        Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate) => Distances::apart(seed),
         _ => Distances::of_seed(seed),
     }
 }

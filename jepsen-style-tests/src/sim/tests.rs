@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
+use kv::mutant::Mutant;
 use kv::range::bootstrap::{DATA_PREFIX, FIRST_DATA_RANGE, SYSTEM_PREFIX};
+use kv::range::descriptor::ReplicaKind;
 use kv::sim::disk::Stall;
 use kv::store::{ENDED_AFTER, QueuedBytes};
 use tokio::task::LocalSet;
@@ -20,9 +22,9 @@ use crate::generator::{Generator, GeneratorConfig};
 use crate::history::Recorder;
 use crate::nemesis::{Action, Fault, FaultPlan, Step};
 use crate::rng::SeedRng;
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::{ALL, Cluster, NODES};
 use crate::sim::kv_client::KvClient;
-use crate::sim::nemesis;
+use crate::sim::{growth, nemesis, settings};
 use crate::worker::{Worker, drain};
 
 fn in_the_world<'t, T: 't>(test: impl Future<Output = T> + 't) -> LocalBoxFuture<'t, T> {
@@ -226,6 +228,43 @@ async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
         assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
     })
     .await;
+}
+
+/// Whether a range of twenty thousand bytes gets a voter on a node that has joined, at a thousand bytes a second.
+async fn slow_move_ends(mutant: Option<Mutant>) -> bool {
+    // One whose ranges do not split.
+    let seed = (1..).find(|seed| settings::keeps_erasures(*seed)).unwrap();
+    let mut growth = growth::growth_of(seed);
+    (growth.founders, growth.has_slow_snapshots) = (&NODES, true);
+    let cluster = Cluster::start_with(seed, mutant, None, Some(growth)).await;
+    let spare = &ALL[NODES.len()..];
+    for id in spare {
+        cluster.crash(*id).await;
+    }
+    let (gateway, _) = cluster.node(holder(&cluster).await).unwrap();
+    let prefixes = [SYSTEM_PREFIX, DATA_PREFIX];
+    for (prefix, row) in prefixes.into_iter().flat_map(|at| (0..20).map(move |row| (at, row))) {
+        let mut txn = gateway.db().begin(TxnOptions::default());
+        txn.put(vec![prefix, b'z', row].into(), vec![row; 1_000].into()).unwrap();
+        txn.commit().await.unwrap();
+    }
+    spare.iter().for_each(|id| cluster.restart(*id));
+    tokio::time::sleep(Duration::from_secs(90)).await;
+    let known = gateway.store().directory_from(&[SYSTEM_PREFIX], prefixes.len());
+    let mut members = known.iter().flat_map(|range| &range.replicas);
+    let has_ended =
+        members.any(|own| own.kind() == ReplicaKind::Voter && spare.contains(&own.node()));
+    cluster.stop().await;
+    assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
+    has_ended
+}
+
+/// Caught by `growth.sh`: snapshots that waited for each other took longer than a request lasts, and their replicas were let go
+/// and made again, over and over. P5 of `kv::service::placement`.
+#[tokio::test(start_paused = true)]
+async fn a_move_outlasts_the_request_that_asks_for_it() {
+    assert!(in_the_world(slow_move_ends(None)).await);
+    assert!(!in_the_world(slow_move_ends(Some(Mutant::MovesForgotten))).await);
 }
 
 /// Caught: seed 3105 through SQL. A node came back that had been given up by one whose clock left the offset meanwhile. It

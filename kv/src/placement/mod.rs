@@ -13,7 +13,8 @@
 //! - D3. No move takes a majority of voters that are heard from a range, neither when it is done nor on the way. A range that has
 //!   none is left alone: whoever is missing may have what was acknowledged.
 //! - D4. A range makes one move at a time. How many move at once is bounded, and so is what one node takes.
-//! - D5. What was begun is finished rather than begun anew: a replica that learns already is preferred to one that does not.
+//! - D5. What was begun is finished rather than begun anew: a move goes on for as long as [`is_possible`], and in a new plan a
+//!   replica that learns already is preferred to one that does not.
 //! - D6. Nodes have about as much each, in bytes and in number of replicas, and a move that only serves this is worth its bytes: what
 //!   a node that comes takes is its share, and nothing moves between the others.
 //! - D7. A replica is where the range's rule allows it, and nowhere else ([`rules`]). What is demanded of some of its replicas comes
@@ -42,7 +43,7 @@ use std::time::Duration;
 use fleet::{Fit, Fleet};
 pub use leases::{LeaseMove, LeaseWhy, plan_leases};
 pub use locality::Locality;
-use replicas::Case;
+use replicas::{Case, has_voted};
 pub use rules::{Constraint, Demand, Demands, Rule, SpanRules, Terms};
 
 use crate::ids::{NodeId, RangeId};
@@ -236,6 +237,17 @@ pub fn plan<'r>(
         }));
     }
     moves
+}
+
+/// True iff a move of a range to these places can still come to its end: their nodes are heard and stay, and who is to get a
+/// replica has room for it.
+pub fn is_possible(hosts: &[Host], range: &RangeDescriptor, places: &[Place]) -> bool {
+    places.iter().all(|place| {
+        let node = NodeId(place.node_id);
+        let has_data = || range.replicas.iter().any(|own| own.node() == node && has_voted(own));
+        let host = hosts.iter().find(|host| host.node == node);
+        host.is_some_and(|host| host.is_up && host.stays && (host.has_room || has_data()))
+    })
 }
 
 /// What terms mean for the nodes of a round. Ranges come in the order of their keys, and so mostly on the same terms as the one

@@ -6,6 +6,8 @@
 //! - P2. Two drivers at a time do no harm: the range's lease holder takes one legal step after the other, whoever asks for which.
 //! - P3. A range counts as moving until the directory has it as it is then. Otherwise the next round would plan by what it was.
 //! - P4. Before the rules of spans are known nothing is planned: what is where a rule has it would be brought back.
+//! - P5. A move outlasts the request that asks for it: snapshots wait for each other, and a large one takes minutes. To the next plan
+//!   its learner would be in nobody's place, and be let go; and the plan after that would begin it again, for ever.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -14,13 +16,15 @@ use std::time::Duration;
 use super::Service;
 use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
+use crate::mutant::Mutant;
 use crate::placement::{
-    Host, LeaseMove, LeaseWhy, Move, Policy, RangeView, SpanRules, hosts, plan, plan_leases,
+    Host, LeaseMove, LeaseWhy, Move, Policy, RangeView, SpanRules, hosts, is_possible, plan,
+    plan_leases,
 };
 use crate::range::bootstrap::META_RANGE;
 use crate::range::directory::Directory;
 use crate::range::members::Place;
-use crate::seam::Protocol;
+use crate::seam::{Protocol, SendError};
 
 /// Between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,14 +36,25 @@ const CALM_ROUNDS: u32 = 10;
 const REST: Duration = Duration::from_secs(60);
 /// A lease that is to be where a rule prefers it is tried to be moved again after so long.
 const RETRY: Duration = Duration::from_secs(5);
+/// A move that has not come to its end after so long is planned anew, whatever holds it up.
+const MOVE_MAX: Duration = Duration::from_secs(600);
 
-/// The ranges that move, and where they go.
+/// What the loop shares with the moves that it has begun.
 #[derive(Clone, Default)]
-struct Moving(Arc<Mutex<BTreeMap<RangeId, Vec<Place>>>>);
+struct Moving {
+    /// The ranges that move, and where they go.
+    ranges: Arc<Mutex<BTreeMap<RangeId, Vec<Place>>>>,
+    /// The nodes as of the last round; none while this node does not plan.
+    hosts: Arc<Mutex<Vec<Host>>>,
+}
 
 impl Moving {
     fn ranges(&self) -> MutexGuard<'_, BTreeMap<RangeId, Vec<Place>>> {
-        self.0.lock().expect("no panic while moves are held")
+        self.ranges.lock().expect("no panic while moves are held")
+    }
+
+    fn hosts(&self) -> MutexGuard<'_, Vec<Host>> {
+        self.hosts.lock().expect("no panic while hosts are held")
     }
 }
 
@@ -99,6 +114,7 @@ impl<P: Protocol> Service<P> {
             env.clock.sleep(INTERVAL).await;
             if self.store.held_range(META_RANGE).is_none() {
                 self.census.forget();
+                moving.hosts().clear();
                 continue;
             }
             // Whoever is not written down, or not as silent, is before anything is planned.
@@ -107,6 +123,7 @@ impl<P: Protocol> Service<P> {
             let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
             let (draining, now_ms) = (self.census.draining(), env.clock.now().wall_ms());
             let hosts = hosts(&nodes, &heard, &draining, now_ms, &policy);
+            moving.hosts().clone_from(&hosts);
             if last.is_calm(&hosts, &directory, &rules) {
                 continue;
             }
@@ -116,7 +133,7 @@ impl<P: Protocol> Service<P> {
             for planned in moves {
                 if let Some(range) = directory.of(planned.range) {
                     let start = range.start.clone();
-                    let work = self.clone().move_range(start, planned, moving.clone());
+                    let work = self.clone().move_range(env.clone(), start, planned, moving.clone());
                     env.tasks.spawn("move", Box::pin(work));
                 }
             }
@@ -159,6 +176,7 @@ impl<P: Protocol> Service<P> {
     /// Asks for a move. It counts from the call on, and until the future ends.
     fn move_range(
         self,
+        env: Env,
         start: bytes::Bytes,
         planned: Move,
         moving: Moving,
@@ -168,11 +186,28 @@ impl<P: Protocol> Service<P> {
         let busy = Busy { moving, range };
         async move {
             tracing::info!(%range, to = ?nodes_of(&places), ?why, "replicas move");
-            match self.router.move_replicas(start, places).await {
+            let deadline = env.clock.monotonic() + MOVE_MAX;
+            // By P5.
+            let goes_on = || {
+                let directory = self.store.shared().directory();
+                let hosts = busy.moving.hosts();
+                env.mutant != Some(Mutant::MovesForgotten)
+                    && env.clock.monotonic() < deadline
+                    && directory.of(range).is_some_and(|now| is_possible(&hosts, now, &places))
+            };
+            let moved = loop {
+                match self.router.move_replicas(start.clone(), places.clone()).await {
+                    Err(SendError::Unavailable | SendError::Unknown) if goes_on() => {
+                        env.clock.sleep(INTERVAL).await;
+                    }
+                    moved => break moved,
+                }
+            };
+            match moved {
                 // By P3. If nobody takes it now, the range's lease holder says so again.
                 Ok(now) => drop(self.router.report(now).await),
                 // What was done stays. The next round finds out what is left to do.
-                Err(why) => tracing::info!(%range, %why, "replicas are on their way still"),
+                Err(why) => tracing::info!(%range, %why, "a move was given up"),
             }
             drop(busy);
         }

@@ -28,7 +28,6 @@ impl Rng for Seeded {
 }
 
 /// Fails unless a script comes to other results than it has written down, when it is run by something that has a deliberate bug.
-#[expect(clippy::disallowed_methods, reason = "tests read their scripts")]
 pub(crate) fn assert_finds(dir: &str, script: &str, mut buggy: impl goldenscript::Runner) {
     let expected = std::fs::read_to_string(Path::new(dir).join(script)).expect("a script");
     let found = goldenscript::generate(&mut buggy, &expected).expect("it runs to its end");

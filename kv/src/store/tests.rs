@@ -17,6 +17,7 @@ use crate::env::{Env, RpcError, TaskScope, Transport};
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::keys::Space;
 use crate::log::RaftLog;
+use crate::mutant::Mutant;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap};
 use crate::range::command::{
     Batch, Command, CommandKind, LeaseChange, MAX_COMMAND_BYTES, Truncate,
@@ -74,6 +75,10 @@ fn store() -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
 }
 
 fn store_on(disk: Arc<SimDisk>) -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
+    store_with(disk, None)
+}
+
+fn store_with(disk: Arc<SimDisk>, mutant: Option<Mutant>) -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
     let engine = SimEngine::open(disk.clone()).unwrap();
     let ident = StoreIdent::first(1, NodeId(1));
     bootstrap(&engine, &ident, &[NodeId(1)]).now_or_never().expect("no latency").unwrap();
@@ -84,7 +89,7 @@ fn store_on(disk: Arc<SimDisk>) -> (Store, Arc<SimLog>, Arc<dyn Engine>) {
         rng: Arc::new(Seeded::new(1)),
         transport: Arc::new(Still),
         tasks: Arc::new(Still),
-        mutant: None,
+        mutant,
     };
     let engine: Arc<dyn Engine> = Arc::new(engine);
     let config = StoreConfig::recommended();
@@ -458,4 +463,16 @@ fn whoever_proposes_takes_the_turn_where_little_happens() {
     assert_eq!(committed(), 4);
     propose(1);
     assert!(!seat.take_turn());
+}
+
+#[test]
+fn a_clock_that_is_far_ahead_drags_no_store_along() {
+    let is_dragged = |mutant| {
+        let handle = store_with(SimDisk::new(), mutant).0.handle();
+        let far = handle.now().saturating_add(Duration::from_secs(60));
+        let _ = handle.clock().update(far);
+        handle.now() >= far
+    };
+    assert!(!is_dragged(None));
+    assert!(is_dragged(Some(Mutant::ClockFollowsAnybody)));
 }
