@@ -333,6 +333,17 @@ fn unnest(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new((0..).map_while(row)))
 }
 
+/// Each element with its place, from 1 whatever the array's bounds are. Of several dimensions the first is counted, and has no elements.
+fn expand(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
+    let values = array(args, 0)?.clone();
+    let dimensions = values.dimensions(1);
+    let (len, is_flat) = (dimensions.first().map_or(0, |first| first.len), dimensions.len() == 1);
+    Ok(Box::new((1..=len).map(move |place| {
+        let value = values.get(place as usize - 1).filter(|_| is_flat);
+        Ok(vec![value.cloned().unwrap_or(Datum::Null), Datum::Int4(place)])
+    })))
+}
+
 fn subscripts(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let Some(found) = dimension(args)? else { return Ok(Box::new(std::iter::empty())) };
     let row = |at: i32| Ok(vec![Datum::Int4(at)]);
@@ -573,5 +584,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3279, "array_positions", &[ANY_COMPATIBLE_ARRAY, ANY_COMPATIBLE], INT4_ARRAY, positions).lenient(),
     set(6160, "string_to_table", &[TEXT, TEXT], TEXT, text_rows, &["string_to_table"]).lenient(),
     set(6161, "string_to_table", &[TEXT, TEXT, TEXT], TEXT, text_rows, &["string_to_table"]).lenient(),
+    set(13208, "_pg_expandarray", &[ANY_ARRAY], RECORD, expand, &["x", "n"]),
     scalar(6172, "trim_array", &[ANY_ARRAY, INT4], ANY_ARRAY, trim),
 ];

@@ -76,6 +76,15 @@ pub struct OutputColumn {
     pub ty: SqlType,
     /// The table column it comes from, if it is one unchanged.
     pub source: Option<(TableId, ColumnId)>,
+    /// Of a `record`: the names and types of its fields, if they are known.
+    pub fields: Option<Vec<(String, SqlType)>>,
+}
+
+impl OutputColumn {
+    /// One of which there is nothing to say but its name and type.
+    pub fn new(name: impl Into<String>, ty: SqlType) -> Self {
+        OutputColumn { name: name.into(), ty, source: None, fields: None }
+    }
 }
 
 /// How two inputs are joined.

@@ -446,7 +446,7 @@ pub(super) fn unknown_cursor(name: &str) -> SqlError {
 }
 
 pub(super) fn text_column(name: &str) -> OutputColumn {
-    OutputColumn { name: name.to_owned(), ty: SqlType::Text, source: None }
+    OutputColumn::new(name, SqlType::Text)
 }
 
 /// Rows of one text column.

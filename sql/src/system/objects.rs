@@ -386,10 +386,13 @@ fn function(rows: &mut Builder<'_>, function: &Function) {
         Body::Scalar(_) | Body::Set(..) | Body::Asks(_) | Body::Written(_) => 'f',
     };
     let variadic = function.args.last().filter(|_| function.variadic);
+    // So are the helpers of `information_schema` named, and no others.
+    let schema =
+        if function.name.starts_with("_pg_") { "information_schema" } else { "pg_catalog" };
     rows.add(&[
         ("oid", Datum::Oid(function.oid)),
         ("proname", text(function.name)),
-        ("pronamespace", Datum::Oid(oids::PG_CATALOG)),
+        ("pronamespace", sql_catalog::system::schema_oid(schema).map_or(Datum::Null, Datum::Oid)),
         ("proowner", Datum::Oid(oids::OWNER)),
         ("prolang", Datum::Oid(12)),
         ("procost", Datum::Float4(1.0)),

@@ -204,6 +204,24 @@ impl Binder<'_> {
         }
     }
 
+    /// The fields of a `record`, also of one that a subquery in FROM gives. That is no row which is written out, and is not compared as one.
+    pub(crate) fn record_fields(&self, row: &Expr) -> Option<Vec<Field>> {
+        let of_column = |outward: usize, slot: usize| {
+            let entries = &self.levels.iter().rev().nth(outward)?.scope.entries;
+            let column = Expr::Slot(slot, SqlType::Record);
+            let mut fields = entries.iter().find(|entry| entry.expr == column)?.fields.clone()?;
+            let literals = fields.iter_mut().filter(|(_, ty)| *ty == SqlType::Unknown);
+            literals.for_each(|(_, ty)| *ty = SqlType::Text);
+            Some(fields)
+        };
+        match *row {
+            _ if row.ty() != SqlType::Record => None,
+            Expr::Slot(slot, _) if slot < SETS => of_column(0, slot),
+            Expr::Outer { level, slot, .. } => of_column(level + 1, slot),
+            _ => self.fields(row),
+        }
+    }
+
     /// A field of a row by its place.
     pub(crate) fn field_at(&mut self, row: &Expr, at: usize, ty: SqlType) -> SqlResult<Expr> {
         match row {
@@ -227,7 +245,7 @@ impl Binder<'_> {
             let text = format!("could not identify column \"{name}\" in {what}");
             SqlError::new(SqlState::UNDEFINED_COLUMN, text)
         };
-        let Some(fields) = self.fields(&row) else {
+        let Some(fields) = self.record_fields(&row).or_else(|| self.fields(&row)) else {
             return Err(match row.ty() {
                 SqlType::Record => missing("record data type".into()),
                 ty => {

@@ -193,8 +193,11 @@ impl Binder<'_> {
                 let mut scope = Scope::default();
                 scope.add(
                     Item::derived(String::new()),
-                    columns.into_iter().map(|c| (c.name, c.ty, c.source, false)),
+                    columns.iter().map(|c| (c.name.clone(), c.ty, c.source, false)),
                 );
+                for (entry, column) in scope.entries.iter_mut().zip(columns) {
+                    entry.fields = column.fields;
+                }
                 rename(&mut scope, alias.as_ref())?;
                 Ok(Source { node, scope, lateral })
             }

@@ -132,7 +132,14 @@ impl Binder<'_> {
             for entry in scope.entries.iter_mut().filter(|entry| entry.name == *name) {
                 entry.qualified = true;
             }
-            merged.push(Entry { table: None, name: name.clone(), expr, source, qualified: false });
+            merged.push(Entry {
+                table: None,
+                name: name.clone(),
+                expr,
+                source,
+                qualified: false,
+                fields: None,
+            });
         }
         let entries = &scope.entries;
         let hidden = |index: &usize| {

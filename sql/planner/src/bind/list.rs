@@ -2,11 +2,12 @@
 
 use sql_catalog::descriptor::{ColumnId, TableId};
 use sql_parse::{ALL_FIELDS, name};
-use sql_plan::Expr;
+use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, SelectItem};
 
+use super::access::Field;
 use super::{Binder, Scope, output};
 
 /// How many columns a query may compute, those that it only sorts or groups by included.
@@ -27,6 +28,16 @@ pub(crate) struct Output {
     pub(crate) name: String,
     pub(crate) source: Option<(TableId, ColumnId)>,
     pub(crate) position: Option<u32>,
+    /// Of a `record`, if they are known.
+    pub(crate) fields: Option<Vec<Field>>,
+}
+
+impl Output {
+    /// What is seen of it from outside.
+    pub(crate) fn column(&self) -> OutputColumn {
+        let (name, fields) = (self.name.clone(), self.fields.clone());
+        OutputColumn { name, ty: self.expr.ty(), source: self.source, fields }
+    }
 }
 
 impl Binder<'_> {
@@ -79,7 +90,8 @@ impl Binder<'_> {
             let plain = matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_));
             let source = if plain { self.source_of(&bound) } else { None };
             let name = alias.unwrap_or_else(|| output::column_name(expr));
-            outputs.push(Output { expr: bound, name, source, position });
+            let fields = self.record_fields(&bound);
+            outputs.push(Output { expr: bound, name, source, position, fields });
             check_targets(outputs.len())?;
         }
         check_targets(outputs.len())?;
@@ -141,7 +153,8 @@ impl Binder<'_> {
         for (at, (name, ty)) in fields.into_iter().enumerate() {
             let expr = self.field_at(&row, at, ty)?;
             let source = self.source_of(&expr);
-            outputs.push(Output { expr: self.settle(expr, position)?, name, source, position });
+            let (fields, expr) = (self.record_fields(&expr), self.settle(expr, position)?);
+            outputs.push(Output { expr, name, source, position, fields });
         }
         Ok(outputs)
     }
@@ -171,7 +184,7 @@ impl Binder<'_> {
         };
         for name in columns {
             let expr = self.qualified_column(schema, &table.name, &name, position)?;
-            outputs.push(Output { expr, name, source: None, position });
+            outputs.push(Output { expr, name, source: None, position, fields: None });
         }
         Ok(())
     }
@@ -228,6 +241,7 @@ impl Binder<'_> {
                 name: entry.name,
                 source: entry.source,
                 position,
+                fields: entry.fields,
             });
         }
         Ok(())

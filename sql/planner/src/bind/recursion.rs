@@ -157,11 +157,8 @@ impl Binder<'_> {
         rename(&mut columns, cte, name).map_err(|error| error.at_if(own))?;
         let carried = self.carried(&columns, recursion)?;
         let mut working = columns.clone();
-        working.extend(carried.iter().map(|column| OutputColumn {
-            name: column.name.to_owned(),
-            ty: column.first.ty(),
-            source: None,
-        }));
+        working
+            .extend(carried.iter().map(|column| OutputColumn::new(column.name, column.first.ty())));
         self.recursions += 1;
         let number = self.recursions;
         let kind = Kind::Recursion(number, working, carried.len());
@@ -413,7 +410,7 @@ fn shown(
         return (union, columns);
     }
     for (name, expr) in names.into_iter().zip(&exprs[width..]) {
-        columns.push(OutputColumn { name: name.clone(), ty: expr.ty(), source: None });
+        columns.push(OutputColumn::new(name.clone(), expr.ty()));
     }
     (Node::Project(node::Project { input: Box::new(union), exprs }), columns)
 }

@@ -7,6 +7,7 @@ use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, AssignmentTarget, SelectItem};
 
+use super::list::Output;
 use super::scope::{Clause, Level};
 use super::target::{Target, Write};
 use super::{Binder, Scope};
@@ -24,10 +25,7 @@ impl Binder<'_> {
         let Some(items) = items else { return Ok((None, Vec::new())) };
         let level = Level::new(scope, Clause::Returning);
         let (outputs, _) = self.within(level, |binder| binder.select_list(items, None))?;
-        let columns = outputs
-            .iter()
-            .map(|o| OutputColumn { name: o.name.clone(), ty: o.expr.ty(), source: o.source })
-            .collect();
+        let columns = outputs.iter().map(Output::column).collect();
         Ok((Some(outputs.into_iter().map(|output| output.expr).collect()), columns))
     }
 

@@ -9,6 +9,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::Binder;
+use super::access::Field;
 use super::sets::SetOf;
 use super::suggest::Missing;
 use super::window::{NamedWindow, Window};
@@ -24,6 +25,8 @@ pub(crate) struct Entry {
     pub(crate) source: Option<(TableId, ColumnId)>,
     /// Only with the table's name, because a join merged it.
     pub(crate) qualified: bool,
+    /// Of a subquery's `record`, if they are known.
+    pub(crate) fields: Option<Vec<Field>>,
 }
 
 /// A table (or subquery, function) with its name in this query.
@@ -220,6 +223,7 @@ impl Scope {
                 expr: Expr::Slot(slot, ty),
                 source,
                 qualified: false,
+                fields: None,
             });
         }
     }

@@ -108,11 +108,7 @@ impl Binder<'_> {
         distinct: Option<&Distinct>,
         tail: Tail<'_>,
     ) -> SqlResult<(Node, Vec<OutputColumn>)> {
-        let columns: Vec<OutputColumn> = parts
-            .outputs
-            .iter()
-            .map(|o| OutputColumn { name: o.name.clone(), ty: o.expr.ty(), source: o.source })
-            .collect();
+        let columns: Vec<OutputColumn> = parts.outputs.iter().map(Output::column).collect();
         let width = columns.len();
         let (extra, key) = (!parts.extras.is_empty(), parts.key);
         let mut exprs: Vec<Expr> = parts.outputs.into_iter().map(|o| o.expr).collect();

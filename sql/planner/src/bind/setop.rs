@@ -96,7 +96,7 @@ impl Binder<'_> {
                 super::output::check_ordered(ty, "equality")?;
             }
             types.push(ty);
-            columns.push(OutputColumn { name: one.name.clone(), ty, source: None });
+            columns.push(OutputColumn::new(one.name.clone(), ty));
         }
         let left = self.retyped(left, &types, what)?;
         let right = self.retyped(right, &types, what)?;
@@ -225,11 +225,7 @@ impl Binder<'_> {
         let columns = types
             .iter()
             .enumerate()
-            .map(|(index, ty)| OutputColumn {
-                name: format!("column{}", index + 1),
-                ty: *ty,
-                source: None,
-            })
+            .map(|(index, ty)| OutputColumn::new(format!("column{}", index + 1), *ty))
             .collect();
         Ok((Node::Values(node::Values { rows: bound, types }), columns))
     }

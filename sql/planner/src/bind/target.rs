@@ -167,6 +167,7 @@ impl Target {
                 expr: expr.clone(),
                 source: Some((seen.view.id, column.id)),
                 qualified: false,
+                fields: None,
             });
         }
         scope

@@ -131,8 +131,7 @@ fn only_in_blocks(what: &str) -> SqlError {
 
 /// The columns of an answer, by names and types.
 fn output(columns: &[(&str, SqlType)]) -> Vec<OutputColumn> {
-    let column =
-        |(name, ty): &(&str, SqlType)| OutputColumn { name: (*name).into(), ty: *ty, source: None };
+    let column = |(name, ty): &(&str, SqlType)| OutputColumn::new(*name, *ty);
     columns.iter().map(column).collect()
 }
 

@@ -68,7 +68,7 @@ pub(super) struct FakeSession {
 }
 
 fn column(name: &str, ty: SqlType) -> OutputColumn {
-    OutputColumn { name: name.to_owned(), ty, source: None }
+    OutputColumn::new(name, ty)
 }
 
 /// How long `wait` and `long commit` take.
