@@ -3,13 +3,13 @@
 //! It knows nothing of versions, transactions or SQL: it replicates write batches. The modules in reading order, which
 //! is the order of use: each uses those above it alone.
 //!
-//! - The ground: [`ids`], [`keys`], `torn` (files whose end a power loss has torn), time in [`clock`].
+//! - The ground: [`ids`], [`keys`], `torn` (files whose end a power loss has torn), time in [`clock`], and the
+//!   deliberate bugs that any of what follows may have ([`mutant`]).
 //! - The disk: the [`engine`] holds what ranges have applied, the Raft [`log`] what they are going to; [`failure`] says
 //!   what it means that either fails.
 //! - What a [`range`] is, where its replicas are to live ([`placement`]), and what is said about it between nodes ([`rpc`])
 //!   and to people ([`shown`]; of a store whose node does not run: [`inspect`]).
-//! - The injected world ([`env`](mod@env)) and the deliberate bugs that it may have ([`mutant`]), and the simulated disk with
-//!   the engine and the log on it ([`sim`]).
+//! - The injected world ([`env`](mod@env)), and the simulated disk with the engine and the log on it ([`sim`]).
 //! - One Raft group (`raft`), and a node's [`store`] of many, which keeps to the interface in [`seam`].
 //! - The way to the lease holder ([`router`]), and what a node answers there ([`service`]).
 //!
@@ -21,6 +21,7 @@
 
 pub mod ids;
 pub mod keys;
+pub mod mutant;
 mod torn;
 
 pub mod clock;
@@ -37,8 +38,6 @@ pub mod rpc;
 pub mod shown;
 
 pub mod inspect;
-
-pub mod mutant;
 
 pub mod env;
 pub mod sim;
