@@ -192,7 +192,10 @@ async fn a_lease_holder_that_is_gone_stalls_the_majority_for_five_seconds_at_mos
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
     in_the_world(async {
-        let cluster = Cluster::start(1, None, None).await;
+        // Nodes say how they are where the cluster places replicas itself; none is to move.
+        let mut growth = growth::growth_of(1);
+        (growth.founders, growth.policy.moves_max) = (&NODES, 0);
+        let cluster = Cluster::start_with(1, None, None, Some(growth)).await;
         let holder = holder(&cluster).await;
         let follower = NODES.into_iter().find(|id| *id != holder).unwrap();
         let (gateway, _) = cluster.node(holder).unwrap();
