@@ -22,7 +22,8 @@ fn seeds_hold_what_is_promised() {
 
 /// It begins with one node, and one of those that join is lost for good.
 ///
-/// Caught: a commit in one round that others had finished while its gateway was cut off, and collected, was reported as failed.
+/// Caught: a commit in one round that others had finished while its gateway was cut off, and collected, was reported as failed; placement
+/// counted a member whose disk was nearly full among those that take replicas.
 #[test]
 fn a_cluster_that_places_its_replicas_itself_holds_the_same() {
     let report = run_seed(&SeedOptions { seed: 0, grows: true, ..SeedOptions::default() }).report;

@@ -133,6 +133,12 @@ impl Fleet {
         });
     }
 
+    /// True iff a node is one of those that take replicas.
+    pub(super) fn is_taker(&self, seat: usize) -> bool {
+        let Seat { group, weight, .. } = self.seats[seat];
+        self.groups[group].takers.contains(&(weight, seat))
+    }
+
     /// A node has one less.
     pub(super) fn remove(&mut self, seat: usize, weight: u64) {
         self.change(seat, |seat| seat.weight = seat.weight.saturating_sub(weight));

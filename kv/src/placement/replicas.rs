@@ -131,10 +131,7 @@ impl Fleet {
 
     /// How many replicas of the range are to vote, and how many to follow. By D1 and D9.
     fn size(&self, case: &Case<'_>) -> (usize, usize) {
-        let is_taker = |seat: &&usize| {
-            let node = self.seat(**seat);
-            node.is_up && node.stays && self.is_allowed(&case.fit, **seat)
-        };
+        let is_taker = |seat: &&usize| self.is_taker(**seat) && self.is_allowed(&case.fit, **seat);
         let others = case.fit.takers - case.seats.iter().filter(is_taker).count();
         let possible = case.fit.replicas.min(case.seats.len() + others);
         let odd = possible.min(case.fit.voters);
