@@ -229,7 +229,12 @@ fn little_memory_is_enough_for_an_error() {
 
 #[test]
 fn texts_of_values_and_values_of_texts_are_counted() {
-    let types: Vec<SqlType> = registry().all_casts().iter().flat_map(|c| [c.from, c.to]).collect();
+    let mut types: Vec<SqlType> = Vec::new();
+    for ty in registry().all_casts().iter().flat_map(|cast| [cast.from, cast.to]) {
+        if !types.contains(&ty) {
+            types.push(ty);
+        }
+    }
     let arrays: Vec<SqlType> = types.iter().filter_map(|ty| ty.array()).collect();
     let interrupt = Interrupt::bounded(u32::MAX);
     for ty in types.into_iter().chain(arrays) {
