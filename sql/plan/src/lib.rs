@@ -67,6 +67,22 @@ impl Drop for Plan {
     }
 }
 
+impl Plan {
+    /// One that no statement was bound to: it needs no rights, and its columns have no names.
+    pub fn of(root: Node) -> Self {
+        Plan {
+            root,
+            columns: Vec::new(),
+            parameters: Vec::new(),
+            tables: Vec::new(),
+            needs: Vec::new(),
+            ctes: Vec::new(),
+            writes: false,
+            looks_up: false,
+        }
+    }
+}
+
 /// A result column as clients see it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutputColumn {

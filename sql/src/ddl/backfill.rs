@@ -20,13 +20,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
 use sql_exec::{OrSql, Row, row, store};
+use sql_plan::Plan;
 use sql_plan::{Expr, Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnOptions};
 
 use super::Table;
 use super::alter::violated;
-use super::rows::{duplicated, plan_of};
+use super::rows::duplicated;
 use crate::catalog::jobs::{Job, Progress, Task};
 use crate::work::Work;
 use crate::work::sinks::Collected;
@@ -74,7 +75,7 @@ impl Work<'_> {
 
     async fn rows_of(&mut self, root: Node) -> SqlResult<Vec<Row>> {
         let mut rows = Collected::default();
-        self.run(&plan_of(root), &[], &mut rows).await?;
+        self.run(&Plan::of(root), &[], &mut rows).await?;
         Ok(rows.0)
     }
 

@@ -217,7 +217,7 @@ impl Work<'_> {
             looks: None,
             reverse: false,
         });
-        let plan = plan_of(Node::Project(node::Project { input: Box::new(scan), exprs: values }));
+        let plan = Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }));
         let mut execution = Execution::new(&plan, &self.memory());
         // A function that a value calls ends what its caller's statement was to see.
         let before = self.open.txn.suspend();
@@ -233,20 +233,6 @@ impl Work<'_> {
             }
             self.open.txn.write_through([]).await.or_sql()?;
         }
-    }
-}
-
-/// A plan of our own making, which needs no rights and is kept by nobody.
-pub(super) fn plan_of(root: Node) -> Plan {
-    Plan {
-        root,
-        columns: Vec::new(),
-        parameters: Vec::new(),
-        tables: Vec::new(),
-        needs: Vec::new(),
-        ctes: Vec::new(),
-        writes: false,
-        looks_up: false,
     }
 }
 

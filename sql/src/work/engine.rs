@@ -239,16 +239,7 @@ mod tests {
             rows: (0..rows).map(|_| row()).collect(),
             types: Vec::new(),
         });
-        Arc::new(Plan {
-            root,
-            columns: Vec::new(),
-            parameters: Vec::new(),
-            tables: Vec::new(),
-            needs: Vec::new(),
-            ctes: Vec::new(),
-            writes: false,
-            looks_up: false,
-        })
+        Arc::new(Plan::of(root))
     }
 
     fn key(number: usize) -> PlanKey {

@@ -673,16 +673,7 @@ impl Work<'_> {
         if types.iter().any(|ty| ty.holds_names()) {
             self.open.catalog.load_whole(&mut self.open.txn).await?;
         }
-        let plan = Plan {
-            root: Node::Values(node::Values { rows: vec![exprs], types }),
-            columns: Vec::new(),
-            parameters: Vec::new(),
-            tables: Vec::new(),
-            needs: Vec::new(),
-            ctes: Vec::new(),
-            writes: false,
-            looks_up: false,
-        };
+        let plan = Plan::of(Node::Values(node::Values { rows: vec![exprs], types }));
         let mut rows = Collected::default();
         self.run(&Arc::new(plan), &[], &mut rows).await?;
         rows.0.pop().ok_or_else(|| SqlError::internal("expressions without values"))
