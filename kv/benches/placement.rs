@@ -1,8 +1,8 @@
 //! What does a cluster's placement cost when it is large, and how much does it move?
 //!
 //! A thousand nodes and a hundred thousand ranges live through a few years (`kv::sim::placement::phases`): `cargo bench -p kv --bench
-//! placement`, or with other numbers: `... -- NODES RANGES`. Printed are the bytes that moved beside those that had to, and the time of a
-//! round of planning. The figures are in `docs/performance.md`.
+//! placement`, or with other numbers: `... -- NODES RANGES`, and behind them words of those phases that are to be run. Printed are the bytes
+//! that moved beside those that had to, and the time of a round of planning. The figures are in `docs/performance.md`.
 
 #![allow(clippy::print_stdout, reason = "a benchmark says what it has found")]
 #![expect(clippy::disallowed_methods, reason = "it measures time")]
@@ -14,10 +14,13 @@ use kv::sim::placement::{World, phases};
 fn main() {
     let number = |at| std::env::args().filter_map(|text| text.parse::<u64>().ok()).nth(at);
     let (nodes, ranges) = (number(0).unwrap_or(1_000), number(1).unwrap_or(100_000));
+    let is_word = |text: &String| text.starts_with(char::is_alphabetic);
+    let words: Vec<String> = std::env::args().skip(1).filter(is_word).collect();
+    let is_wanted = |name: &str| words.is_empty() || words.iter().any(|word| name.contains(word));
     println!("{nodes} nodes, {ranges} ranges");
     let (mut rounds, mut all, mut longest) = (0, Duration::ZERO, Duration::ZERO);
     let begun = Instant::now();
-    let phases = phases(nodes, ranges, &mut |world: &World| {
+    let phases = phases((nodes, ranges), &is_wanted, &mut |world: &World| {
         let start = Instant::now();
         let moves = world.plan();
         let took = start.elapsed();

@@ -80,9 +80,12 @@ mutants! {
     /// Who leads does not heed what its voters have promised to a leader before it (breaks Q2 of `store::support`). It takes two
     /// faults at once, and those of seeds leave a majority alone: `kv/testdata/store/range_sleeps_by_former_promises` has them.
     PromisesForgotten "promises-forgotten" Nowhere 0;
-    /// Who sleeps votes for whoever was told to take over (breaks Q2 of `store::support`). It takes a message that comes seconds too late, over a
+    /// Who is pledged votes for whoever was told to take over (breaks Q2 of `store::support`). It takes a message that comes seconds too late, over a
     /// link beside a broken one: `kv/testdata/store/range_sleeps_by_its_vote` has it.
     SleepersForced "sleepers-forced" Nowhere 0;
+    /// A range is split under a lease that rests on support, and its right side has what the log says (breaks Q4 of `store::support`). To be
+    /// seen, the right side has to elect another leader than the holder at once: `kv/testdata/store/range_sleeps_and_is_changed` shows its lease.
+    LeaseLeftResting "lease-left-resting" Nowhere 0;
     /// A replica shows a time that is not closed (breaks P1 of `store::closing`).
     ReadAboveClosed "read-above-closed" Keys 30;
     /// Versions are collected that somebody may still read (breaks X1 of `server::garbage`).

@@ -84,24 +84,25 @@ pub struct RaftMessage {
     /// nothing yet, and the range that it comes from may be with it.
     #[prost(bytes = "bytes", tag = "20")]
     pub start_key: Bytes,
-    /// What it has to say of sleep: in messages of leaders, and in answers to calls.
+    /// In messages of leaders that call or have called, and in the answers of whoever is pledged.
     #[prost(message, optional, tag = "21")]
-    pub rest: Option<Rest>,
-    /// With a vote: until when a former leader may rely on the voter. A timestamp.
+    pub pledge: Option<Pledge>,
+    /// With a vote, the request for one, or the end of a call: until when the sender has relied on others, or a former leader may rely on it.
+    /// A timestamp.
     #[prost(fixed64, tag = "22")]
     pub promised: u64,
 }
 
-/// What a leader says of its calls to sleep, and whoever follows them: see `store::support`.
+/// What a leader says of its calls, and whoever is pledged by one: see `store::support`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Rest {
+pub struct Pledge {
     /// The number of a call, in the leader's term.
     #[prost(uint64, tag = "1")]
     pub call: u64,
     /// This one and all before it are over.
     #[prost(bool, tag = "2")]
     pub is_over: bool,
-    /// In an answer: the number of the support for the leader's node by which the replica sleeps.
+    /// In an answer: the number of the support for the leader's node by which the replica is pledged.
     #[prost(fixed64, tag = "3")]
     pub support: u64,
 }
@@ -513,7 +514,7 @@ pub struct NodeReport {
     /// Ranges that have a replica on it.
     #[prost(uint64, tag = "5")]
     pub replicas: u64,
-    /// Ranges that it serves.
+    /// Ranges of which it is the lease holder.
     #[prost(uint64, tag = "6")]
     pub leases: u64,
     /// Bytes of versions in its replicas.
@@ -525,7 +526,7 @@ pub struct NodeReport {
     /// Where it is: a `crate::placement::Locality`.
     #[prost(string, tag = "9")]
     pub locality: String,
-    /// How some of the ranges are that it serves; the others' turn comes.
+    /// How those of the ranges are that it serves of which there is something new to say; or some of them.
     #[prost(message, repeated, tag = "10")]
     pub served: Vec<ServedRange>,
     /// How much room it has on its disk.
@@ -542,12 +543,15 @@ pub struct ServedRange {
     /// Bytes of versions.
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
-    /// Requests a second since this was said last.
+    /// Requests a second, of late.
     #[prost(uint64, tag = "3")]
     pub requests: u64,
     /// Of these, those that other nodes have asked.
     #[prost(uint64, tag = "4")]
     pub foreign: u64,
+    /// Of the lease under which it is served.
+    #[prost(uint64, tag = "5")]
+    pub sequence: u64,
 }
 
 /// Whether a node is to stay.
@@ -574,6 +578,9 @@ pub struct NodesAnswer {
     /// The number of whoever wanted to join.
     #[prost(uint64, tag = "3")]
     pub joined_as: u64,
+    /// Another number than before, and nothing is remembered of earlier reports.
+    #[prost(fixed64, tag = "4")]
+    pub census: u64,
 }
 
 /// The answer to an [`RpcRequest`].

@@ -288,9 +288,10 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Tells the directory of those of the ranges that this node holds; what did not get through is `untold`.
+    /// Tells the directory of those of the ranges whose last holder this node is; what did not get through is `untold`. A lease that
+    /// may not be used just now can be again without any entry, so that nothing would bring its range here another time.
     async fn tell(&self, ranges: BTreeSet<RangeId>, untold: &mut BTreeSet<RangeId>) {
-        let held = ranges.into_iter().filter_map(|range| self.store.held_range(range));
+        let held = ranges.into_iter().filter_map(|range| self.store.own_range(range));
         let news: Vec<_> = held.filter(|range| !self.store.directory_has(range)).collect();
         for some in news.chunks(REPORTS_AT_ONCE) {
             let told = some.iter().map(|range| self.router.report(range.clone()));

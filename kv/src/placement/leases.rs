@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Host, RangeView};
 use crate::ids::{NodeId, RangeId};
-use crate::range::descriptor::{Replica, ReplicaKind};
+use crate::range::descriptor::Replica;
 
 /// With fewer requests a second a range is idle.
 const BUSY: u64 = 10;
@@ -146,8 +146,7 @@ impl Serving<'_> {
 
     /// The others that could serve a range.
     fn others(&self, held: &Held<'_>) -> impl Iterator<Item = usize> {
-        let voters =
-            held.view.range.replicas.iter().filter(|member| member.kind() == ReplicaKind::Voter);
+        let voters = held.view.range.voters();
         let seats = voters.filter_map(|member| self.by_node.get(&member.node()).copied());
         seats.filter(move |seat| *seat != held.holder && self.hosts[*seat].serves())
     }

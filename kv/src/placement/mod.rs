@@ -53,6 +53,10 @@ use crate::range::nodes::{NodeDescriptor, Nodes, Room, Standing};
 
 /// Of so many nodes one may take a replica at a time, however many moves are allowed in a small cluster.
 const MOVERS: usize = 4;
+/// Of so many leases one may move in a round: what was split off on one node is spread within two minutes,
+const LEASES_PART: usize = 100;
+/// unless that is more than so many for each replica that may move.
+const LEASES_FOR_A_MOVE: usize = 16;
 
 /// What is asked of placement. To be the same on all nodes, or it changes with the meta range's lease.
 #[derive(Clone, Debug)]
@@ -75,6 +79,12 @@ impl Policy {
     /// Ranges that move at the same time among so many nodes.
     pub fn moves_among(&self, nodes: usize) -> usize {
         if self.moves_max == 0 { 0 } else { self.moves_max.max(nodes / MOVERS) }
+    }
+
+    /// Leases that move in one round among so many nodes and ranges. That costs an entry in a log, and no copy.
+    pub fn lease_moves_among(&self, nodes: usize, ranges: usize) -> usize {
+        let moves = self.moves_among(nodes);
+        (ranges / LEASES_PART).clamp(moves, moves * LEASES_FOR_A_MOVE)
     }
 }
 

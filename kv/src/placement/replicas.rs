@@ -47,8 +47,7 @@ impl Case<'_> {
     }
 
     fn voters(&self) -> usize {
-        let voters = self.range.replicas.iter();
-        voters.filter(|member| member.kind() == ReplicaKind::Voter).count()
+        self.range.voters().count()
     }
 
     /// It has what is asked for, and nobody comes or goes.

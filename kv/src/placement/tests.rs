@@ -265,7 +265,7 @@ fn whatever_comes_and_goes_it_ends_well() {
 /// What the large simulation shows (`cargo bench -p kv --bench placement`), with sixty nodes.
 #[test]
 fn a_cluster_that_grows_and_shrinks_moves_little_more_than_it_must() {
-    for phase in crate::sim::placement::phases(30, 500, &mut World::plan) {
+    for phase in crate::sim::placement::phases((30, 500), &|_| true, &mut World::plan) {
         let (moved, least) = (phase.settled.bytes, phase.unavoidable);
         assert!(moved * 2 <= least * 3, "{}: {moved} bytes moved, {least} had to", phase.name);
     }

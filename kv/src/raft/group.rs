@@ -330,10 +330,28 @@ impl<W> Group<W> {
     /// The leader is gone: this replica need not wait for it before it votes or stands.
     pub(crate) fn forget_leader(&mut self) {
         if self.node.raft.state == StateRole::Follower {
-            let term = self.node.raft.term;
-            self.node.raft.become_follower(term, 0);
-            self.fix_election_timeout();
+            self.step_down();
         }
+    }
+
+    /// This replica follows, and knows no leader.
+    pub(crate) fn step_down(&mut self) {
+        let term = self.node.raft.term;
+        self.node.raft.become_follower(term, 0);
+        self.fix_election_timeout();
+    }
+
+    /// A leader sends them now, rather than when they are due.
+    pub(crate) fn send_heartbeats(&mut self) {
+        self.node.ping();
+    }
+
+    /// True iff this replica leads, and another one has its whole log and has said that all of it is committed.
+    pub(crate) fn knows_all(&self, replica: ReplicaId) -> bool {
+        self.node.raft.prs().get(replica.0).is_some_and(|progress| {
+            progress.state == ProgressState::Replicate
+                && progress.committed_index.min(progress.matched) == self.last_index()
+        })
     }
 
     /// Nothing will be sent for long: what is kept ready for that goes.

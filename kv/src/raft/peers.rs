@@ -29,6 +29,8 @@ pub(crate) struct Peers {
 struct Peer {
     address: Address,
     /// The tick in which it was last heard.
+    spoke: u64,
+    /// Until which tick it is known to have been there: the same, or later where it had no reason to speak.
     heard: u64,
 }
 
@@ -39,7 +41,8 @@ impl Peers {
         self.known.retain(|id, _| Some(*id) > newest || descriptor.node_of(*id).is_some());
         for replica in &descriptor.replicas {
             let address = Address { node: replica.node(), store: replica.store() };
-            self.known.entry(replica.id()).or_insert(Peer { address, heard: 0 }).address = address;
+            let new = Peer { address, spoke: 0, heard: 0 };
+            self.known.entry(replica.id()).or_insert(new).address = address;
         }
     }
 
@@ -49,9 +52,9 @@ impl Peers {
             Address { node: NodeId(message.from_node), store: StoreId(message.from_store) };
         let id = ReplicaId(message.from);
         if let Some(peer) = self.known.get_mut(&id) {
-            peer.heard = tick;
+            (peer.spoke, peer.heard) = (tick, tick);
         } else if self.known.len() < HEARD_MAX {
-            self.known.insert(id, Peer { address, heard: tick });
+            self.known.insert(id, Peer { address, spoke: tick, heard: tick });
         }
     }
 
@@ -62,7 +65,12 @@ impl Peers {
         }
     }
 
-    /// The tick in which a replica was last heard.
+    /// The tick of a replica's last message.
+    pub(crate) fn spoke(&self, replica: ReplicaId) -> u64 {
+        self.known.get(&replica).map_or(0, |peer| peer.spoke)
+    }
+
+    /// The tick in which a replica was last heard, or known to be there.
     pub(crate) fn heard(&self, replica: ReplicaId) -> u64 {
         self.known.get(&replica).map_or(0, |peer| peer.heard)
     }

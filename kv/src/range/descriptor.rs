@@ -149,6 +149,11 @@ impl RangeDescriptor {
         conf
     }
 
+    /// The members that vote, and neither come nor go.
+    pub fn voters(&self) -> impl Iterator<Item = &Replica> + Clone {
+        self.replicas.iter().filter(|member| member.kind() == ReplicaKind::Voter)
+    }
+
     /// The member with this id.
     pub fn member(&self, replica: ReplicaId) -> Option<&Replica> {
         self.replicas.iter().find(|member| member.replica_id == replica.0)

@@ -1,7 +1,8 @@
 //! How ranges are: what lease holders say of those that they serve, and what placement makes of it.
 //!
-//! A node says something of a thousand ranges in each of its reports, or of a tenth of those that it has if that is more: so the node
-//! that places replicas knows all within ten seconds, and of a small cluster within one.
+//! For each of its reports a node looks at a thousand ranges, or at a tenth of those that it has if that is more: so the node
+//! that places replicas knows all within ten seconds, and of a small cluster within one. Of a range that is as it was nothing is said,
+//! unless whoever listens has begun anew.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,91 +11,103 @@ use crate::ids::{NodeId, RangeId};
 use crate::placement::Figures;
 use crate::range::directory::Directory;
 use crate::rpc::{NodeReport, ServedRange};
-use crate::store::{Looks, StoreHandle};
+use crate::store::{Counts, StoreHandle};
 
 /// Ranges that are looked at for a report at least, if there are so many.
 const PORTION_MIN: usize = 1_000;
-/// A report has this part of all.
+/// For a report this part of all is looked at.
 const PORTIONS: usize = 10;
-/// What was said of a range longer ago than this is not compared with.
+/// What was seen of a range longer ago than this is not compared with.
 const REMEMBERED: Duration = Duration::from_secs(60);
+/// What was said is said again after so long: of a range that the directory did not have yet it may have been forgotten.
+const REPEATED_AFTER: Duration = Duration::from_secs(600);
 
-/// What a node has said of itself and of the ranges that it serves.
+/// What a node has said of the ranges that it serves.
 #[derive(Default)]
 pub(super) struct Tally {
-    /// Requests of all and of other nodes, and when that was.
-    said: BTreeMap<RangeId, (u64, u64, Duration)>,
+    seen: BTreeMap<RangeId, Seen>,
     /// Whose turn comes next.
     next: Option<RangeId>,
-    looks: Looks,
-    last: NodeReport,
+    /// Who has heard it: see `NodesAnswer::census`.
+    census: Option<u64>,
+}
+
+/// A range as it was when it was last looked at.
+struct Seen {
+    at: Duration,
+    served: Counts,
+    /// What has followed from that, and when it was said.
+    figures: ServedRange,
+    said: Option<Duration>,
 }
 
 impl Tally {
     /// What is to be said now. `own` never changes.
     pub(super) fn report(&mut self, store: &StoreHandle, own: &NodeReport) -> NodeReport {
-        if self.looks.is_due(&store.shared()) {
-            self.last = store.report(own);
-        }
-        let served = self.portion(store);
-        NodeReport { served, is_draining: store.is_draining(), ..self.last.clone() }
-    }
-
-    fn portion(&mut self, store: &StoreHandle) -> Vec<ServedRange> {
+        let report = store.report(own);
+        let most = (report.replicas as usize / PORTIONS).max(PORTION_MIN);
+        let (served, next) = store.served(self.next.unwrap_or(RangeId(0)), most);
         let now = store.clock().monotonic();
-        let most = (self.last.replicas as usize / PORTIONS).max(PORTION_MIN);
-        let first = self.next.unwrap_or(RangeId(0));
-        let (served, next) = store.served(first, most);
         self.next = next;
         if next.is_none() {
-            self.said.retain(|_, (.., at)| now.saturating_sub(*at) < REMEMBERED);
+            self.seen.retain(|_, seen| now.saturating_sub(seen.at) < REMEMBERED);
         }
-        let mut portion = Vec::with_capacity(served.len());
-        for one in served {
-            let before = self.said.insert(one.range, (one.requests, one.foreign, now));
-            let rate = |now_is: u64, was: u64, at: Duration| {
-                let ms = u64::try_from((now - at).as_millis()).unwrap_or(u64::MAX).max(1);
-                now_is.saturating_sub(was).saturating_mul(1_000) / ms
-            };
-            // Of the first time there is nothing to compare with.
-            let (requests, foreign) = before.map_or((0, 0), |(all, others, at)| {
-                (rate(one.requests, all, at), rate(one.foreign, others, at))
+        let served = served.into_iter().filter_map(|served| self.news(served, now)).collect();
+        NodeReport { served, ..report }
+    }
+
+    /// The last report has gone into this census, or perhaps into none.
+    pub(super) fn was_heard(&mut self, census: Option<u64>) {
+        if census.is_none() || census != self.census {
+            self.seen.values_mut().for_each(|seen| seen.said = None);
+        }
+        self.census = census;
+    }
+
+    /// What is to be said of a range that is so now. What is asked for goes up and down: half of what it was counts.
+    fn news(&mut self, served: Counts, now: Duration) -> Option<ServedRange> {
+        let Counts { range, sequence, bytes, .. } = served;
+        let before = self.seen.get(&range).filter(|seen| seen.served.sequence == sequence);
+        // Of the first time there is nothing to compare with.
+        let (requests, foreign) =
+            before.map_or((0, 0), |Seen { at, served: was, figures, .. }| {
+                let ms = u64::try_from((now - *at).as_millis()).unwrap_or(u64::MAX).max(1);
+                let rate = |is: u64, was: u64| is.saturating_sub(was).saturating_mul(1_000) / ms;
+                (
+                    figures.requests / 2 + rate(served.requests, was.requests) / 2,
+                    figures.foreign / 2 + rate(served.foreign, was.foreign) / 2,
+                )
             });
-            let (range_id, bytes) = (one.range.0, one.bytes);
-            portion.push(ServedRange { range_id, bytes, requests, foreign });
-        }
-        portion
+        let figures = ServedRange { range_id: range.0, sequence, bytes, requests, foreign };
+        let said = before.filter(|seen| seen.figures == figures).and_then(|seen| seen.said);
+        let said = said.filter(|said| now - *said < REPEATED_AFTER);
+        self.seen.insert(range, Seen { at: now, served, figures, said: said.or(Some(now)) });
+        said.is_none().then_some(figures)
     }
 }
 
-/// What all nodes have said of their ranges.
+/// What all nodes have said of their ranges, and under leases of which sequences.
 #[derive(Default)]
-pub(super) struct Known(BTreeMap<RangeId, Figures>);
+pub(super) struct Known(BTreeMap<RangeId, (u64, Figures)>);
 
 impl Known {
-    /// A node serves a range. What is asked for goes up and down: half of what was known counts.
+    /// A node serves a range; or it did, and this comes late.
     pub(super) fn hear(&mut self, node: NodeId, said: &ServedRange) {
-        let known = self.0.entry(RangeId(said.range_id)).or_default();
-        let half = |old: u64, new: u64| match known.holder == Some(node) {
-            true => old / 2 + new / 2,
-            false => new,
-        };
-        *known = Figures {
-            holder: Some(node),
-            bytes: said.bytes,
-            requests: half(known.requests, said.requests),
-            foreign: half(known.foreign, said.foreign),
-        };
+        let ServedRange { range_id, sequence, bytes, requests, foreign } = *said;
+        let known = self.0.entry(RangeId(range_id)).or_default();
+        if sequence >= known.0 {
+            *known = (sequence, Figures { holder: Some(node), bytes, requests, foreign });
+        }
     }
 
     /// What is known of a range.
     pub(super) fn of(&self, range: RangeId) -> Figures {
-        self.0.get(&range).copied().unwrap_or_default()
+        self.0.get(&range).map(|(_, figures)| *figures).unwrap_or_default()
     }
 
     /// A range has another holder.
     pub(super) fn given(&mut self, range: RangeId, to: NodeId) {
-        if let Some(known) = self.0.get_mut(&range) {
+        if let Some((_, known)) = self.0.get_mut(&range) {
             known.holder = Some(to);
         }
     }
@@ -112,15 +125,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_new_holder_says_counts_at_once() {
+    fn of_a_range_that_is_as_it_was_nothing_is_said() {
+        let mut tally = Tally::default();
+        tally.was_heard(Some(1));
+        let say = |tally: &mut Tally, second, sequence, requests| {
+            let served = Counts { range: RangeId(7), sequence, bytes: 9, requests, foreign: 0 };
+            tally.news(served, Duration::from_secs(second)).map(|said| said.requests)
+        };
+        let said = [(0, 0), (1, 0), (2, 8), (3, 8), (4, 8), (5, 8), (6, 8)];
+        let said = said.map(|(second, requests)| say(&mut tally, second, 1, requests));
+        assert_eq!(said, [Some(0), None, Some(4), Some(2), Some(1), Some(0), None]);
+        assert_eq!(say(&mut tally, 7, 3, 8), Some(0), "another one has had the lease meanwhile");
+        tally.was_heard(Some(1));
+        assert_eq!(say(&mut tally, 8, 3, 8), None);
+        for (second, census) in [(9, Some(2)), (10, None)] {
+            tally.was_heard(census);
+            assert_eq!(say(&mut tally, second, 3, 8), Some(0), "{census:?} has not heard it");
+        }
+    }
+
+    #[test]
+    fn what_the_last_holder_says_counts() {
         let mut known = Known::default();
-        let said = |requests| ServedRange { range_id: 7, bytes: 9, requests, foreign: requests };
-        known.hear(NodeId(1), &said(100));
-        known.hear(NodeId(1), &said(300));
-        assert_eq!(known.of(RangeId(7)).requests, 200);
-        known.hear(NodeId(2), &said(10));
+        let said = |sequence, requests| ServedRange {
+            range_id: 7,
+            sequence,
+            requests,
+            ..ServedRange::default()
+        };
+        known.hear(NodeId(1), &said(1, 100));
+        known.hear(NodeId(2), &said(2, 10));
+        known.hear(NodeId(1), &said(1, 300));
         let now = known.of(RangeId(7));
-        assert_eq!((now.holder, now.requests, now.foreign), (Some(NodeId(2)), 10, 10));
+        assert_eq!((now.holder, now.requests), (Some(NodeId(2)), 10));
         assert_eq!(known.of(RangeId(8)), Figures::default());
         known.sweep(&Directory::default());
         assert_eq!(known.of(RangeId(7)), Figures::default());

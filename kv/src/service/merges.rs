@@ -91,13 +91,10 @@ impl<P: Protocol> Service<P> {
             let since = env.clock.monotonic();
             // A lease has come with a merge that is under way: half of its keys are served by nobody.
             env.clock.timeout(LOOK, shared.merge_due.notified()).await;
-            let open = match unfinished.is_due(&shared) {
-                true => self.store.unfinished_merges(),
-                false => Vec::new(),
-            };
+            let open = self.store.unfinished_merges(&unfinished.take(&shared));
             for range in open {
                 if let Err(why) = self.merge(range).await {
-                    unfinished.look_again();
+                    unfinished.look_again([range]);
                     tracing::debug!(%range, why = why.message, "a merge is unfinished still");
                 }
             }

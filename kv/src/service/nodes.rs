@@ -12,7 +12,7 @@
 //! - E3. A node is removed when the directory has no replica of it, and it was told to leave before.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use super::figures::{Known, Tally};
@@ -60,6 +60,10 @@ pub(super) struct Census {
 struct Heard {
     /// Since when this node counts, on its own clock.
     since: Option<Duration>,
+    /// Tells this count from all others: the time of its first answer.
+    number: Option<u64>,
+    /// The last directory of which it is known that all its nodes are written down.
+    directory: Weak<Directory>,
     /// What each node has said last, and when.
     reports: BTreeMap<NodeId, (Duration, NodeReport)>,
     /// What they have said of the ranges that they serve.
@@ -113,6 +117,9 @@ impl<P: Protocol> Service<P> {
             let onwards = NodesRequest { pass_on: false, ..request };
             return self.router.nodes(onwards).await.map_err(to_refusal);
         }
+        // Before anything is heard: that may be forgotten meanwhile.
+        let now = self.store.clock().now().raw();
+        let census = *self.census.heard().number.get_or_insert(now);
         let joined_as = match request.wish {
             Some(NodeWish::Report(report)) => {
                 self.hear(report).await?;
@@ -128,7 +135,7 @@ impl<P: Protocol> Service<P> {
         let nodes = self.store.nodes();
         let reports = if request.with_reports { self.reports(&nodes) } else { Vec::new() };
         let nodes = nodes.since(request.known_revision).cloned().collect();
-        Ok(NodesAnswer { nodes, reports, joined_as })
+        Ok(NodesAnswer { nodes, reports, joined_as, census })
     }
 
     /// What is known of each node that is not gone. A replica counts when it votes, or is to follow: until then its node could be lost with
@@ -325,9 +332,15 @@ impl<P: Protocol> Service<P> {
         let silent_after =
             (policy.dead_after / SILENT_PART).clamp(*SILENT_AFTER.start(), *SILENT_AFTER.end());
         let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
-        let members = directory.from(&[]).flat_map(|range| &range.replicas);
-        let mut all: BTreeSet<NodeId> =
-            members.map(Replica::node).filter(|id| nodes.get(*id).is_none()).collect();
+        let mut all = BTreeSet::new();
+        let seen = Arc::downgrade(&directory);
+        if !self.census.heard().directory.ptr_eq(&seen) {
+            let members = directory.from(&[]).flat_map(|range| &range.replicas);
+            all.extend(members.map(Replica::node).filter(|id| nodes.get(*id).is_none()));
+        }
+        if all.is_empty() {
+            self.census.heard().directory = seen;
+        }
         all.extend(nodes.iter().map(NodeDescriptor::id));
         let mut there = BTreeSet::new();
         for id in all {
@@ -363,7 +376,9 @@ impl<P: Protocol> Service<P> {
                 ..NodesRequest::default()
             };
             // Whoever does not answer now does so later.
-            if let Ok(answer) = self.router.nodes(request).await {
+            let answer = self.router.nodes(request).await.ok();
+            tally.was_heard(answer.as_ref().map(|answer| answer.census));
+            if let Some(answer) = answer {
                 self.store.learn_nodes(answer.nodes);
             }
             let nodes = self.store.nodes();

@@ -9,7 +9,7 @@
 //! - P5. A move outlasts the request that asks for it: snapshots wait for each other, and a large one takes minutes. To the next plan
 //!   its learner would be in nobody's place, and be let go; and the plan after that would begin it again, for ever.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -140,7 +140,8 @@ impl<P: Protocol> Service<P> {
             let now = env.clock.monotonic();
             rested.retain(|_, until| now < *until);
             let resting = moving.ranges().keys().chain(rested.keys()).copied().collect();
-            for lease in plan_some(&hosts, views.iter().copied(), &resting, &policy) {
+            let most = policy.lease_moves_among(hosts.len(), views.len());
+            for lease in plan_leases(&hosts, views.iter().copied(), &resting, most) {
                 last.has_planned = true;
                 let rest = if lease.why == LeaseWhy::Levels { REST } else { RETRY };
                 rested.insert(lease.range, now + rest);
@@ -211,19 +212,6 @@ impl<P: Protocol> Service<P> {
             }
             drop(busy);
         }
-    }
-}
-
-/// Leases that are to move, unless nothing ever is to.
-fn plan_some<'r>(
-    hosts: &[Host],
-    ranges: impl Iterator<Item = RangeView<'r>>,
-    resting: &BTreeSet<RangeId>,
-    policy: &Policy,
-) -> Vec<LeaseMove> {
-    match policy.moves_among(hosts.len()) {
-        0 => Vec::new(),
-        most => plan_leases(hosts, ranges, resting, most),
     }
 }
 

@@ -60,13 +60,13 @@ impl<P: Protocol> Service<P> {
                     }
                 }
             }
-            if !looks.is_due(&shared) {
-                continue;
-            }
-            if !self.divide_by_rules().await {
-                looks.look_again();
-            }
-            let large = self.store.large_ranges();
+            let changed = looks.take(&shared);
+            let bordered = self.store.bordered_ranges(&changed);
+            let large = self.store.large_ranges(&changed);
+            // Whatever comes of it, the next look finds out.
+            looks.look_again(bordered.iter().map(|(range, _)| *range));
+            looks.look_again(large.iter().map(|(range, ..)| *range));
+            self.divide_by_rules(bordered).await;
             stuck.retain(|range, _| large.iter().any(|(large, ..)| large == range));
             let is_free = |(range, size, _): &(RangeId, u64, u64)| {
                 stuck.get(range).is_none_or(|from| size >= from)
@@ -81,30 +81,22 @@ impl<P: Protocol> Service<P> {
                     match divided {
                         Ok(Divided::Stuck(size)) => drop(stuck.insert(*range, size + size / 8)),
                         Ok(Divided::Done) => {}
-                        // It has another holder, or the meta range none: the next look finds out.
-                        Err(refusal) => {
-                            looks.look_again();
-                            tracing::debug!(%range, why = refusal.message, "not split");
-                        }
+                        // It has another holder, or the meta range none.
+                        Err(refusal) => tracing::debug!(%range, why = refusal.message, "not split"),
                     }
                 }
             }
         }
     }
 
-    /// Splits ranges where other terms begin: by U2 of `placement::rules`. False: the next look has to see to what is left.
-    async fn divide_by_rules(&self) -> bool {
-        let mut is_done = true;
-        for (range, border) in self.store.bordered_ranges() {
+    /// Splits ranges where other terms begin: by U2 of `placement::rules`.
+    async fn divide_by_rules(&self, bordered: Vec<(RangeId, Bytes)>) {
+        for (range, border) in bordered {
             match self.split(range, border, 0).await {
                 Ok(_) => tracing::info!(%range, "a range was split where a rule begins or ends"),
-                Err(refusal) => {
-                    is_done = false;
-                    tracing::debug!(%range, why = refusal.message, "not split");
-                }
+                Err(refusal) => tracing::debug!(%range, why = refusal.message, "not split"),
             }
         }
-        is_done
     }
 
     /// Splits a range where that divides what is asked for, if any key does.

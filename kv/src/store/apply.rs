@@ -305,6 +305,8 @@ impl Applier {
         }
         let mut shown = None;
         self.shared.publish(&state, |_, state| shown = Some(state.clone()));
+        // It may have come with the lease.
+        self.shared.report(range);
         self.states.insert(range, state);
         self.staging = None;
         self.shared.installed.fetch_add(1, Ordering::Relaxed);

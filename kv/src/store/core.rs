@@ -2,12 +2,12 @@
 //!
 //! It owns the groups and decides what a leader does by itself: acquire and extend leases, truncate logs.
 //!
-//! Leases (expiration leases bound to leadership):
+//! Leases, which are bound to the leadership ([`leases`]):
 //! - I1. Only a leader that has applied an entry of its own term proposes a lease, so it knows the current one.
 //! - I2. A lease of another replica, or of an earlier incarnation of this one, is succeeded only after its
 //!   expiration by this node's clock, or by whom it is handed to ([`super::hand_over`]). A holder never serves in the last maximum offset of its lease, so no
 //!   clock within the offset sees two holders at one timestamp.
-//! - I3. A lease is extended while [`StoreConfig::lease_renewal`] is left of it. At most one lease proposal of a group is in flight.
+//! - I3. A lease is extended while [`StoreConfig::lease_renewal`] is left of it, unless it rests on [`pledges`]. At most one lease proposal of a group is in flight.
 //! - I4. The leadership goes where the lease is: only the holder may serve, and only a leader can write. A leader hands it
 //!   over to the holder while the lease is good for longer than that takes, and at once when the lease has changed hands; a
 //!   holder whose group has no leader stands for election, again and again.
@@ -24,8 +24,10 @@
 //! begun that a lease's end could meet.
 
 mod closing;
+mod leases;
 mod members;
 mod merges;
+mod pledges;
 mod sleep;
 mod snapshots;
 mod uninitialised;
@@ -44,12 +46,10 @@ use crate::ids::{NodeId, RangeId, ReplicaId, StoreId};
 use crate::log::{LogBatch, LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::raft::{
-    Address, ELECTION_TICKS, FollowerState, Group, GroupStorage, Peers, RecentBytes, SnapshotGate,
+    Address, FollowerState, Group, GroupStorage, Peers, RecentBytes, SnapshotGate,
     UNCOMMITTED_BYTES_MAX, bytes_of,
 };
-use crate::range::command::{
-    Command, CommandKind, LeaseChange, MAX_COMMAND_BYTES, Rejection, Truncate,
-};
+use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES, Rejection, Truncate};
 use crate::range::lease::{Holder, Lease};
 use crate::rpc::RaftMessage;
 use crate::store::StoreConfig;
@@ -152,7 +152,9 @@ struct Replica {
     said_quiet: Option<Place>,
     /// Since which tick it is not known what these replicas have.
     probed: BTreeMap<ReplicaId, u64>,
-    bed: sleep::Bed,
+    pledges: pledges::Pledges,
+    /// The last tick in which there was something to do but for the lease.
+    busy_in: u64,
 }
 
 impl Replica {
@@ -188,7 +190,8 @@ impl Replica {
             closed_at: Place::default(),
             said_quiet: None,
             probed: BTreeMap::new(),
-            bed: sleep::Bed::default(),
+            pledges: pledges::Pledges::default(),
+            busy_in: 0,
         }
     }
 
@@ -306,14 +309,12 @@ pub(crate) struct Core {
     paused: BTreeMap<RangeId, u64>,
     /// Snapshots that were asked for and not ordered.
     refused: Vec<(RangeId, ReplicaId)>,
-    /// The groups that count time: all others sleep.
+    /// The groups that count time: all others are pledged, or sleep.
     awake: BTreeSet<RangeId>,
     /// Those that sleep and are led from here.
     led: BTreeMap<RangeId, sleep::Led>,
     /// Ranges of which the others have been told that they are quiet, and that are not held here any more.
     unsaid: BTreeSet<RangeId>,
-    /// Calls to sleep that leave with the next turn.
-    calls: BTreeMap<NodeId, Vec<RaftMessage>>,
     /// Until when this store can have promised something in a former life, by its own clock; zero if it had none.
     promised_before: Timestamp,
     /// The groups that may have something to do: those that inputs, notices and ticks have touched. A turn looks at no
@@ -326,7 +327,7 @@ pub(crate) struct Core {
     /// The groups whose committed entries wait for room there.
     waiting: BTreeSet<RangeId>,
     ticks: u64,
-    /// So many ticks without anything to do, and a range sleeps.
+    /// [`StoreConfig::sleep_after`] in ticks.
     sleep_ticks: u64,
 }
 
@@ -368,7 +369,6 @@ impl Core {
             awake: BTreeSet::new(),
             led: BTreeMap::new(),
             unsaid: BTreeSet::new(),
-            calls: BTreeMap::new(),
             promised_before,
             active: BTreeSet::new(),
             turned: BTreeSet::new(),
@@ -404,9 +404,9 @@ impl Core {
         self.uninitialised.remove(&range);
         self.leaving.forget(range);
         let before = self.let_go(range);
-        let (peers, bed) = before.map(|before| (before.peers, before.bed)).unwrap_or_default();
-        let tick = self.ticks;
-        self.add(range, group, Some(state), peers).bed = sleep::Bed::after(&bed, tick);
+        let (peers, before) = before.map(|old| (old.peers, old.pledges)).unwrap_or_default();
+        let pledges = pledges::Pledges::after(before, self.ticks);
+        self.add(range, group, Some(state), peers).pledges = pledges;
         Ok(())
     }
 
@@ -422,7 +422,7 @@ impl Core {
         self.active.insert(range);
         self.awake.insert(range);
         let mut replica = Replica::new(self.groups, group, state, peers);
-        replica.bed.busy_in = self.ticks;
+        replica.busy_in = self.ticks;
         if self.env.mutation(Mutant::ElectionsUnchecked) {
             replica.group.elect_unchecked();
         }
@@ -442,7 +442,14 @@ impl Core {
                     self.hear(message, stalls)?;
                 }
             }
-            Input::Propose(proposal) => self.propose(now, *proposal),
+            Input::Propose(proposal) => {
+                self.wake(proposal.range);
+                let kind = proposal.command.kind.as_ref();
+                if let Some(kind) = kind.filter(|kind| self.needs_plain_lease(kind)) {
+                    self.make_plain(proposal.range, now, kind.replaces_lease());
+                }
+                self.propose(now, *proposal);
+            }
             Input::Tick => {
                 self.ticks += 1;
                 self.tick(now);
@@ -455,7 +462,7 @@ impl Core {
         let Proposal { range, mut command, span, mut waiter, slot, queued } = proposal;
         drop(queued);
         let is_lease = command.kind.as_ref().is_some_and(CommandKind::replaces_lease);
-        self.wake_to_propose(range, now, is_lease);
+        let needs_plain_lease = command.kind.iter().any(|kind| self.needs_plain_lease(kind));
         let Some(replica) = self.replicas.get_mut(&range) else {
             waiter.settle(Fate::Superseded);
             return;
@@ -481,9 +488,7 @@ impl Core {
                 waiter.settle(Fate::Rejected(Rejection::Lease));
                 return;
             }
-            let is_plain =
-                state.lease.as_ref().map(Lease::expiration_ts) >= Some(state.lease_end());
-            if !is_batch && !is_plain && replica.lease_in_flight.is_none() {
+            if needs_plain_lease && !state.is_plain() && replica.lease_in_flight.is_none() {
                 // By Q4 of `store::support`.
                 waiter.settle(Fate::Overloaded);
                 return;
@@ -531,10 +536,6 @@ impl Core {
             Ok(_) => {}
             Err(waiter) => waiter.settle(Fate::Superseded),
         }
-        let is_extension = is_lease && replica.lease_in_flight.is_some();
-        if !is_extension {
-            replica.bed.busy_in = self.ticks;
-        }
         self.active.insert(range);
     }
 
@@ -543,32 +544,30 @@ impl Core {
         let may_stand =
             self.ticks.is_multiple_of(CANDIDACY_TICKS) && !self.shared.disk.is_suspected();
         let looks_at_logs = self.ticks.is_multiple_of(TRUNCATION_TICKS);
-        self.wake_the_leaderless(now);
-        self.keep_sleeping(now);
-        let (mut due, mut idle, mut calling) = (Vec::new(), Vec::new(), Vec::new());
-        let (ticks, sleep_ticks) = (self.ticks, self.sleep_ticks);
+        self.release_the_leaderless(now);
+        let outlook = self.outlook(now);
+        self.keep_sleeping(&outlook);
+        let (mut due, mut idle) = (Vec::new(), Vec::new());
         self.awake.retain(|&range| {
             let Some(replica) = self.replicas.get_mut(&range) else { return false };
+            if replica.pledges.follows() {
+                return false;
+            }
             if replica.is_installing {
                 return true;
             }
-            if replica.bed.sleep != sleep::Sleep::Awake {
-                calling.push(range);
-                return true;
-            }
             replica.group.tick();
+            replica.keep_pledges(&outlook);
             if replica.group.has_turn() {
                 self.active.insert(range);
             }
-            let is_leader = replica.group.is_leader();
-            let is_due = match is_leader {
+            let is_due = match replica.group.is_leader() {
                 true => now >= replica.quiet_until || (looks_at_logs && replica.has_grown),
                 false => may_stand && replica.group.is_leaderless(),
             };
             if is_due {
                 due.push(range);
-            }
-            if is_leader && ticks - replica.bed.busy_in >= sleep_ticks {
+            } else if replica.may_sleep(&outlook) {
                 idle.push(range);
             }
             true
@@ -576,8 +575,9 @@ impl Core {
         for range in due {
             self.look(range, now, looks_at_logs);
         }
-        self.fall_asleep(calling);
-        self.call_to_sleep(idle, now);
+        for range in idle {
+            self.lie_down(range);
+        }
         if self.ticks.is_multiple_of(closing::CLOSING_TICKS) {
             self.close_quiet(now);
         }
@@ -595,7 +595,7 @@ impl Core {
         let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else { return };
         if !replica.group.is_leader() {
             let holds = |lease: &Lease| lease.is_held_by(self.holder) && now < state.lease_end();
-            if state.lease.as_ref().is_some_and(holds) || replica.bed.is_heir {
+            if state.lease.as_ref().is_some_and(holds) || replica.pledges.is_heir {
                 replica.group.campaign();
                 self.active.insert(range);
             }
@@ -604,93 +604,15 @@ impl Core {
         if state.applied_term != replica.group.term() {
             return;
         }
-        self.keep_lease(range, now, &state);
+        if !self.rests_on_pledges(range, now, &state) {
+            self.keep_lease(range, now, &state);
+        }
         if state.descriptor.is_joint() {
             self.leave_joint(range, now, &state);
         }
         if looks_at_log {
             self.keep_log_short(range, now, &state);
         }
-    }
-
-    fn keep_lease(&mut self, range: RangeId, now: Timestamp, state: &Published) {
-        let holder = self.holder;
-        let duration = self.config.lease_duration;
-        let last = state.lease.as_ref().filter(|lease| !lease.is_held_by(holder));
-        let promised_before =
-            last.map_or(Timestamp::ZERO, |last| self.promised_before(Some(NodeId(last.node_id))));
-        let Some(replica) = self.replicas.get_mut(&range) else { return };
-        if still_waiting(&mut replica.lease_in_flight) {
-            return;
-        }
-        let id = replica.group.id();
-        let far = now.saturating_add(duration).saturating_add(self.env.clock.max_offset());
-        let others = state.descriptor.replicas.iter().map(|other| other.id());
-        let others: Vec<ReplicaId> =
-            others.filter(|other| *other != id && state.descriptor.may_lead(*other)).collect();
-        let mut now = now;
-        // No clock that was right has made such a lease, and nobody else has one that could show it.
-        if let Some(lease) = state
-            .lease
-            .as_ref()
-            .filter(|lease| !lease.is_held_by(holder) && is_alone_with(state, lease, far))
-        {
-            tracing::warn!(%range, "the clock was ahead in an earlier life: timestamps go on from there");
-            self.env.clock.forward(lease.expiration_ts());
-            now = self.env.clock.now();
-        }
-        let expiration = now.saturating_add(duration).raw();
-        let end = replica.lease_end(state, holder).max(promised_before);
-        let next = match &state.lease {
-            Some(lease) if lease.is_held_by(holder) && now < end => {
-                if state.tracker.is_revoked(lease.sequence) {
-                    // It is being handed over, or nobody knows whether it was: then it ends.
-                    return;
-                }
-                let due = end.saturating_sub(self.config.lease_renewal);
-                // What it rested on in a sleep is made a plain lease at once: Q4 of `store::support`.
-                if now < due && lease.expiration_ts() >= end {
-                    replica.quiet_until = due;
-                    return;
-                }
-                Lease { expiration: expiration.max(end.raw()), ..lease.clone() }
-            }
-            Some(lease) if now < end => {
-                let transfer = self.config.tick * ELECTION_TICKS as u32;
-                if lease.node_id != holder.node.0 && now.saturating_add(transfer) < end {
-                    replica.group.transfer_to(ReplicaId(lease.replica_id));
-                    self.active.insert(range);
-                }
-                return;
-            }
-            // By M2 of `range::members` whoever is to go takes no lease, nor does who is to end: unless nobody has taken it for long.
-            _ if !state.descriptor.may_lead(id)
-                || self.shared.draining.load(Ordering::SeqCst)
-                    && !others.is_empty()
-                    && now < end.saturating_add(duration * 2) =>
-            {
-                // In each term another one first: who is asked may be about to end as well.
-                let turn = replica.group.term() as usize % others.len().max(1);
-                let in_turn = others.iter().cycle().skip(turn).take(others.len());
-                in_turn.for_each(|other| replica.group.transfer_to(*other));
-                self.active.insert(range);
-                return;
-            }
-            old => Lease {
-                sequence: old.as_ref().map_or(0, |lease| lease.sequence) + 1,
-                replica_id: id.0,
-                node_id: holder.node.0,
-                incarnation: holder.incarnation,
-                start: now.raw(),
-                expiration,
-            },
-        };
-        let previous = state.lease.clone();
-        let change = LeaseChange { previous, next, ..LeaseChange::default() };
-        let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
-        let (waiter, fate) = Waiter::new(None);
-        replica.lease_in_flight = Some(fate);
-        self.propose(now, Proposal::of_store(range, command, waiter));
     }
 
     fn keep_log_short(&mut self, range: RangeId, now: Timestamp, state: &Published) {
@@ -757,7 +679,7 @@ impl Core {
                 replica.durable_to_log |= self.env.mutation(Mutant::LogCutBeforeSync);
                 replica.quiet_until = Timestamp::ZERO;
                 replica.has_grown = true;
-                replica.bed.is_heir = false;
+                replica.pledges.is_heir = false;
                 self.active.insert(range);
                 // Whoever got the lease from this node is to lead at once.
                 if (changed_hands || changes_members) && replica.group.is_leader() {
@@ -799,8 +721,7 @@ impl Core {
     pub(crate) fn turn(&mut self) -> Result<Option<Effects>, LogError> {
         let mut effects = Effects::default();
         let mut snapshots = Vec::new();
-        let mut is_turn = !self.calls.is_empty();
-        effects.messages = std::mem::take(&mut self.calls);
+        let mut is_turn = false;
         let now = self.env.clock.now();
         let before = self.promised_before(None);
         let promised_before = if now < before { before } else { Timestamp::ZERO };
@@ -841,7 +762,7 @@ impl Core {
                         if message.is_snapshot() {
                             snapshots.push((range, message));
                         } else if replica.address(self.own, &mut message) {
-                            replica.tell_rest(&mut message, promised_before);
+                            replica.tell_pledges(&mut message, promised_before);
                             by_node.entry(NodeId(message.to_node)).or_default().push(message);
                         }
                     }
@@ -957,11 +878,6 @@ fn apply_task(
     replica.applying += bytes;
     applying.add(bytes);
     Some(Work::Apply(ApplyTask { range, entries, bytes }))
-}
-
-/// True iff the range has one replica, and its lease reaches beyond `far`.
-fn is_alone_with(state: &Published, lease: &Lease, far: Timestamp) -> bool {
-    state.descriptor.replicas.len() == 1 && lease.expiration_ts() > far
 }
 
 /// True while a proposal of this store's own is undecided; forgets it otherwise.

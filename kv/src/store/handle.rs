@@ -47,8 +47,10 @@ type Reading = (Timestamp, bool);
 
 /// How a range is that this node serves.
 #[derive(Clone, Copy)]
-pub(crate) struct Figures {
+pub(crate) struct Counts {
     pub(crate) range: RangeId,
+    /// Of its lease.
+    pub(crate) sequence: u64,
     pub(crate) bytes: u64,
     /// Since the store was opened.
     pub(crate) requests: u64,
@@ -221,37 +223,40 @@ impl StoreHandle {
         self.shared.table().iter().map(|(_, shown)| shown).filter(is_held).cloned().collect()
     }
 
-    /// The ranges whose leases this node holds and may use now, if their size was not counted or is beyond what their terms
+    /// Those of these ranges whose leases this node holds and may use now, if their size was not counted or is beyond what their terms
     /// allow: with that size and that bound. Not the meta range, which has no keys.
-    pub(crate) fn large_ranges(&self) -> Vec<(RangeId, u64, u64)> {
+    pub(crate) fn large_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, u64, u64)> {
         let (rules, base) = (self.shared.rules(), self.shared.terms());
-        let bytes_max = |published: &Published| {
-            let terms = rules.as_ref().map(|rules| rules.of(&published.descriptor.start));
-            terms.unwrap_or(&base).range_bytes_max
+        let large = |shown: &Published| {
+            let terms = rules.as_ref().map(|rules| rules.of(&shown.descriptor.start));
+            let (bytes, bytes_max) = (shown.size.total(), terms.unwrap_or(&base).range_bytes_max);
+            let is_due = !shown.is_counted || bytes > bytes_max;
+            is_due.then_some((shown.descriptor.id(), bytes, bytes_max))
         };
-        let is_due = |published: &Published| {
-            !published.is_counted || published.size.total() > bytes_max(published)
-        };
-        let table = self.shared.table();
-        let due =
-            table.iter().filter(|(range, published)| *range != META_RANGE && is_due(published));
-        let due: Vec<_> = due.map(|(range, published)| (range, published.clone())).collect();
-        drop(table);
-        let now = self.env.clock.now();
-        let held = due.iter().filter(|(_, published)| self.usable_lease(published, now).is_some());
-        held.map(|(range, shown)| (*range, shown.size.total(), bytes_max(shown))).collect()
+        self.held_with_keys(among).filter_map(large).collect()
     }
 
-    /// Of the ranges that this node holds, those in the midst of which other terms begin: with the first key where they do.
-    pub(crate) fn bordered_ranges(&self) -> Vec<(RangeId, Bytes)> {
+    /// Those of these ranges that this node holds and in the midst of which other terms begin: with the first key where they do.
+    pub(crate) fn bordered_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, Bytes)> {
         let Some(rules) = self.shared.rules().filter(|rules| rules.has_borders()) else {
             return Vec::new();
         };
-        let held = self.held_ranges().into_iter().filter(|range| range.id() != META_RANGE);
-        let border = |range: RangeDescriptor| {
+        let border = |Published { descriptor: range, .. }: &Published| {
             Some((range.id(), rules.border(&range.start, &range.end)?.clone()))
         };
-        held.filter_map(border).collect()
+        self.held_with_keys(among).filter_map(border).collect()
+    }
+
+    /// Those of these ranges that this node holds, but for the meta range.
+    pub(super) fn held_with_keys<'r>(
+        &self,
+        among: &'r [Arc<Published>],
+    ) -> impl Iterator<Item = &'r Published> {
+        let reading = self.reading();
+        among.iter().map(Arc::as_ref).filter(move |shown| {
+            self.lease_at(shown, reading.0, reading).is_some()
+                && shown.descriptor.id() != META_RANGE
+        })
     }
 
     /// Says on which terms ranges are of which no rule says anything else. Before anybody is served.
@@ -261,14 +266,15 @@ impl StoreHandle {
 
     /// How ranges are that this node serves: bytes, requests and those of them that other nodes have asked, since the store
     /// was opened. Looks at so many ranges from one on, and says which comes next; none: it was at the last one.
-    pub(crate) fn served(&self, from: RangeId, most: usize) -> (Vec<Figures>, Option<RangeId>) {
+    pub(crate) fn served(&self, from: RangeId, most: usize) -> (Vec<Counts>, Option<RangeId>) {
         let reading = self.reading();
         let table = self.shared.table();
         let mut rest = table.from(from);
         let is_held = |shown: &&Arc<Published>| self.lease_at(shown, reading.0, reading).is_some();
         let held = rest.by_ref().take(most).map(|(_, shown)| shown).filter(is_held);
-        let served = held.map(|shown| Figures {
+        let served = held.map(|shown| Counts {
             range: shown.descriptor.id(),
+            sequence: shown.lease.as_ref().map_or(0, |lease| lease.sequence),
             bytes: shown.size.total(),
             requests: shown.tracker.begun(),
             foreign: shown.load.foreign(),
@@ -301,6 +307,13 @@ impl StoreHandle {
     pub(crate) fn held_range(&self, range: RangeId) -> Option<RangeDescriptor> {
         let published = self.shared.published(range)?;
         self.usable_lease(&published, self.env.clock.now())?;
+        Some((*published.descriptor).clone())
+    }
+
+    /// The range, if this node is its last lease holder: nobody else speaks for it, even while this one may not serve.
+    pub(crate) fn own_range(&self, range: RangeId) -> Option<RangeDescriptor> {
+        let published = self.shared.published(range)?;
+        self.own_lease(&published)?;
         Some((*published.descriptor).clone())
     }
 
@@ -360,14 +373,15 @@ impl StoreHandle {
     /// What this node says of itself, beside what never changes.
     pub(crate) fn report(&self, own: &NodeReport) -> NodeReport {
         let table = self.shared.table();
-        let bytes = table.iter().map(|(_, published)| published.size.total()).sum();
-        let replicas = table.iter().count() as u64;
+        let (replicas, bytes) = (table.len() as u64, table.bytes());
+        let leases = table.leases_of(self.holder);
         drop(table);
         NodeReport {
             node_id: self.env.node_id.0,
             replicas,
-            leases: self.all_held().len() as u64,
+            leases,
             bytes,
+            is_draining: self.is_draining(),
             room: self.shared.room().into(),
             ..own.clone()
         }

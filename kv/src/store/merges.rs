@@ -23,10 +23,9 @@ use crate::ids::RangeId;
 use crate::mutant::Mutant;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, META_RANGE, SYSTEM_RANGE};
 use crate::range::command::{
-    Command, CommandKind, CommitMerge, Freeze, PrepareMerge, Rejection, RollbackMerge, Truncate,
+    Command, CommandKind, CommitMerge, Freeze, PrepareMerge, Rejection, RollbackMerge,
 };
 use crate::range::descriptor::{RangeDescriptor, Replica};
-use crate::range::lease::Lease;
 use crate::range::merge::{Frozen, Merging, Takes};
 use crate::rpc::{Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest};
 use crate::store::core::Input;
@@ -108,14 +107,10 @@ impl StoreHandle {
         self.carry_on(range, known).await
     }
 
-    /// The ranges that this node holds and that are to take their neighbours, whoever began that.
-    pub(crate) fn unfinished_merges(&self) -> Vec<RangeId> {
-        let table = self.shared.table();
-        let is_open = |shown: &Published| matches!(shown.merging, Some(Merging::Takes(_)));
-        let open: Vec<RangeId> =
-            table.iter().filter(|(_, shown)| is_open(shown)).map(|(range, _)| range).collect();
-        drop(table);
-        open.into_iter().filter(|range| self.held_now(*range).is_some()).collect()
+    /// Those of these ranges that this node holds and that are to take their neighbours, whoever began that.
+    pub(crate) fn unfinished_merges(&self, among: &[Arc<Published>]) -> Vec<RangeId> {
+        let is_open = |shown: &&Published| matches!(shown.merging, Some(Merging::Takes(_)));
+        self.held_with_keys(among).filter(is_open).map(|shown| shown.descriptor.id()).collect()
     }
 
     fn held_now(&self, range: RangeId) -> Option<Arc<Published>> {
@@ -142,7 +137,7 @@ impl StoreHandle {
         }
         let elsewhere = || Apart::Served((*right.descriptor).clone());
         let lease = self.usable_lease(&right, self.env.clock.now()).ok_or_else(elsewhere)?;
-        let right = self.woken(right).await?;
+        let right = self.made_plain(right).await?;
         if !self.all_have(&left.descriptor, 0).await {
             return Err(Apart::Later("one of its replicas does not answer"));
         }
@@ -157,20 +152,16 @@ impl StoreHandle {
         Ok(right.lease_index)
     }
 
-    /// The range when its lease is one that lies in its log: what sleeps is woken by a command that does nothing.
-    async fn woken(&self, right: Arc<Published>) -> Result<Arc<Published>, Apart> {
-        let range = right.descriptor.id();
-        if right.lease.as_ref().map(Lease::expiration_ts) >= Some(right.lease_end()) {
+    /// The range when its lease is one that lies in its log: a command that does nothing sees to that.
+    async fn made_plain(&self, right: Arc<Published>) -> Result<Arc<Published>, Apart> {
+        if right.is_plain() {
             return Ok(right);
         }
-        let nothing = CommandKind::Truncate(Truncate { index: 0 });
-        let done = self.propose_command(range, nothing).await;
-        done.map_err(|_| Apart::Later("its neighbour does not wake"))?;
+        let (range, later) = (right.descriptor.id(), "its neighbour's lease is not extended");
+        let done = self.propose_command(range, CommandKind::SetFloor(0)).await;
+        done.map_err(|_| Apart::Later(later))?;
         let right = self.shared.published(range).ok_or(Apart::Placed)?;
-        match right.lease.as_ref().map(Lease::expiration_ts) >= Some(right.lease_end()) {
-            true => Ok(right),
-            false => Err(Apart::Later("its neighbour does not wake")),
-        }
+        if right.is_plain() { Ok(right) } else { Err(Apart::Later(later)) }
     }
 
     /// True iff all members of a range have applied its log up to an index, durably. They get some time for it.

@@ -18,7 +18,7 @@
 //!   range has ([`follow`]).
 //! - What lies far enough back any replica shows, and hears of it from the lease holder: [`closing`].
 //! - Whether the replicas hold the same is looked at now and then: [`check`].
-//! - A range on which nothing happens sleeps, and its lease lasts as long as others hear of its node: [`support`].
+//! - A lease lasts as long as others hear of its node, and a range on which nothing happens sleeps: [`support`].
 //! - A replica whose leader has cut off what it lacks gets a [`snapshot`].
 //! - Two neighbours become one range: [`merges`], with what is left of the other in [`gone`].
 //! - A replica that was removed from its range ends: [`removal`]. What was removed leaves the disk: [`reclaim`].
@@ -42,6 +42,7 @@ mod follow;
 mod gone;
 mod hand_over;
 mod handle;
+mod looks;
 mod merges;
 mod moves;
 mod open;
@@ -67,10 +68,12 @@ use std::time::Duration;
 pub use check::Difference;
 pub use credit::QueuedBytes;
 pub use hand_over::Kept;
+pub(crate) use handle::Counts;
 pub use handle::StoreHandle;
+pub(crate) use looks::Looks;
 pub(crate) use merges::{Apart, Pair};
 pub use open::{OpenError, Store};
-pub(crate) use shared::{Looks, SharedRef};
+pub(crate) use shared::SharedRef;
 pub use stall::{ENDED_AFTER, SUSPECTED_AFTER};
 
 /// Settings of a store, the same on every node.
@@ -82,10 +85,10 @@ pub struct StoreConfig {
     pub lease_duration: Duration,
     /// A lease is extended when so much is left of it: what the extension may take, and the maximum offset.
     pub lease_renewal: Duration,
-    /// For how long a node asks the others for their support: so long the leases of ranges that sleep last when it is gone, and no
-    /// longer than others.
+    /// For how long a node asks the others for their support, twice a second: so long its leases last when it is gone. Less than
+    /// a lease in the log.
     pub support_duration: Duration,
-    /// A range to which nothing was proposed for so long sleeps.
+    /// A lease rests on support when its range has had nothing but batches for so long, and the range sleeps when it has had nothing at all.
     pub sleep_after: Duration,
     /// How far behind the present a lease holder closes timestamps. What is written later than that after its transaction
     /// began moves up in time.
@@ -128,7 +131,7 @@ impl StoreConfig {
             tick: Duration::from_millis(100),
             lease_duration: Duration::from_secs(2),
             lease_renewal: Duration::from_millis(1_250),
-            support_duration: Duration::from_secs(2),
+            support_duration: Duration::from_millis(1_750),
             sleep_after: Duration::from_secs(3),
             closed_lag: Duration::from_secs(3),
             sync_interval: Duration::from_millis(500),

@@ -29,7 +29,7 @@ pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: Shar
     while shared.failure.get().is_none() {
         env.clock.sleep(LOOK).await;
         let removed = shared.removed.load(Ordering::Relaxed);
-        let held: u64 = shared.table().iter().map(|(_, shown)| shown.size.total()).sum();
+        let held = shared.table().bytes();
         if removed < REMOVED_MIN.max(held / 8) {
             continue;
         }

@@ -236,6 +236,8 @@ pub(super) struct World {
     disks: BTreeMap<NodeId, Arc<SimDisk>>,
     nodes: BTreeMap<NodeId, Node>,
     cut: BTreeSet<NodeId>,
+    /// No message of a replica reaches it, nor does an answer when it asks for support.
+    deaf: Option<NodeId>,
     reachable: Running,
     /// What nodes are about, such as to give a lease away, and what will have come of it.
     busy: Vec<(String, BoxFuture<'static, String>)>,
@@ -272,6 +274,7 @@ impl World {
             disks: ids.into_iter().map(|id| (id, SimDisk::new())).collect(),
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
+            deaf: None,
             reachable: Running::default(),
             busy: Vec::new(),
             evals: BTreeMap::new(),
@@ -430,7 +433,8 @@ impl World {
                 continue;
             };
             idle = false;
-            let is_cut = self.cut.contains(&from) || self.cut.contains(&to);
+            let is_cut =
+                self.cut.contains(&from) || self.cut.contains(&to) || self.deaf == Some(to);
             if let Some(node) = self.nodes.get_mut(&to).filter(|_| !is_cut) {
                 let now = node.handle.now();
                 node.core.step(now, Input::Raft(messages, None))?;
@@ -684,7 +688,7 @@ impl World {
 }
 
 /// What a replica says unasked: a leader's heartbeat, or the question for a vote by one that was told to take over.
-fn said(what: &str, term: u64) -> RaftMessage {
+fn said(what: &str, term: u64, log_term: u64) -> RaftMessage {
     match what {
         "heartbeat" => {
             RaftMessage { kind: MessageType::MsgHeartbeat as i32, term, ..RaftMessage::default() }
@@ -692,7 +696,7 @@ fn said(what: &str, term: u64) -> RaftMessage {
         _ => RaftMessage {
             kind: MessageType::MsgRequestVote as i32,
             term,
-            log_term: term,
+            log_term,
             index: 1_000,
             context: raft::CAMPAIGN_TRANSFER.into(),
             ..RaftMessage::default()
@@ -736,8 +740,14 @@ impl goldenscript::Runner for World {
                     self.reachable.lock().unwrap().remove(&id);
                 }
             }
+            // It is heard, and hears nothing.
+            "deafen" => {
+                let id = node(args.next_pos())?;
+                self.deaf = Some(id);
+            }
             "heal" => {
                 self.cut.clear();
+                self.deaf = None;
                 let handles = self.nodes.iter().map(|(id, node)| (*id, node.handle.clone()));
                 *self.reachable.lock().unwrap() = handles.collect();
             }
@@ -822,7 +832,8 @@ impl goldenscript::Runner for World {
                 let from = node(args.take_key("from"))?;
                 let replica: u64 = args.take_key("replica").ok_or("which replica?")?.parse()?;
                 let term = args.take_key("term").map_or(Ok(6), str::parse)?;
-                self.hears(range, from, (node(here)?, replica), said(&line.name, term))?;
+                let log_term = args.take_key("log").map_or(Ok(term), str::parse)?;
+                self.hears(range, from, (node(here)?, replica), said(&line.name, term, log_term))?;
             }
             // The node is about to end, and takes no leases.
             "drain" => self.drain(node(args.next_pos())?),
@@ -915,6 +926,7 @@ fn scripts_find_deliberate_bugs() {
         (Mutant::VotesUnsynced, "vote_survives_the_power"),
         (Mutant::ElectionsUnchecked, "snapshot_brings_back"),
         (Mutant::SplitWithoutLease, "split_serves_at_once"),
+        (Mutant::LeaseLeftResting, "range_sleeps_and_is_changed"),
         (Mutant::ServedBeforeTold, "lease_begins_and_goes_on"),
     ] {
         assert_finds(SCRIPTS, script, World::with(Some(mutant)));

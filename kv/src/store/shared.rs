@@ -17,7 +17,7 @@ use crate::range::bootstrap::META_RANGE;
 use crate::range::command::Command;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
-use crate::range::lease::Lease;
+use crate::range::lease::{Holder, Lease};
 use crate::range::load::Load;
 use crate::range::merge::Merging;
 use crate::range::nodes::{NodeDescriptor, Nodes};
@@ -61,7 +61,12 @@ impl Published {
         matches!(self.merging, Some(Merging::Frozen(_)))
     }
 
-    /// When the lease ends, for whoever holds it here: later than the log says, while the range sleeps.
+    /// True iff the lease ends when the log says so: it rests on no pledges, or has been extended beyond them.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.lease.as_ref().map(Lease::expiration_ts) >= Some(self.tracker.lasts())
+    }
+
+    /// When the lease ends, for whoever holds it here: later than the log says, while it rests on pledges.
     pub(crate) fn lease_end(&self) -> Timestamp {
         let end = self.lease.as_ref().map_or(Timestamp::ZERO, Lease::expiration_ts);
         end.max(self.tracker.lasts())
@@ -92,38 +97,65 @@ pub(crate) struct Table {
     ends: BTreeMap<Bytes, RangeId>,
     /// Who evaluates on ranges that are not shown, while a snapshot is installed, say. What is closed and revoked stays so.
     aside: BTreeMap<RangeId, Arc<Tracker>>,
-    /// Grows with whatever is shown otherwise than before.
-    changes: u64,
-}
-
-/// For those who go through all ranges again and again: whether anything is otherwise than when they looked last. Leases end by time
-/// alone, so now and then they look nevertheless.
-#[derive(Default)]
-pub(crate) struct Looks {
-    seen: Option<u64>,
-    skipped: u32,
-}
-
-/// Looks in a row that nobody takes as long as nothing changes.
-const SKIPPED_MAX: u32 = 10;
-
-impl Looks {
-    /// Is a look due?
-    pub(crate) fn is_due(&mut self, shared: &Shared) -> bool {
-        let changes = shared.table().changes;
-        let is_due = self.seen != Some(changes) || self.skipped >= SKIPPED_MAX;
-        self.seen = Some(changes);
-        self.skipped = if is_due { 0 } else { self.skipped + 1 };
-        is_due
-    }
-
-    /// There is something left to do: the next look is due in any case.
-    pub(crate) fn look_again(&mut self) {
-        self.seen = None;
-    }
+    /// The number of each range's last change, and the other way round. They count from one.
+    changes: BTreeMap<RangeId, u64>,
+    changed: BTreeMap<u64, RangeId>,
+    last_change: u64,
+    /// Bytes of versions in all of them.
+    bytes: u64,
+    /// How many of their leases name each holder: a node, and its incarnation.
+    leases: BTreeMap<(u64, u64), u64>,
 }
 
 impl Table {
+    /// How many ranges there are.
+    pub(crate) fn len(&self) -> usize {
+        self.ranges.len()
+    }
+
+    /// Bytes of versions in all ranges.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Of how many ranges this is the last holder. Some of these leases may be over.
+    pub(crate) fn leases_of(&self, holder: Holder) -> u64 {
+        self.leases.get(&(holder.node.0, holder.incarnation)).copied().unwrap_or(0)
+    }
+
+    /// Grows with whatever is shown otherwise than before.
+    pub(crate) fn last_change(&self) -> u64 {
+        self.last_change
+    }
+
+    /// The ranges that have changed since [`Table::last_change`] was this; with zero, all.
+    pub(crate) fn changed_since(&self, change: u64) -> impl Iterator<Item = RangeId> {
+        self.changed.range(change + 1..).map(|(_, range)| *range)
+    }
+
+    fn note_change(&mut self, range: RangeId) {
+        self.last_change += 1;
+        if let Some(before) = self.changes.insert(range, self.last_change) {
+            self.changed.remove(&before);
+        }
+        self.changed.insert(self.last_change, range);
+    }
+
+    /// What was shown of a range counts no more, and what is shown of it does.
+    fn count(&mut self, old: Option<&Published>, new: Option<&Published>) {
+        let bytes = |shown: Option<&Published>| shown.map_or(0, |shown| shown.size.total());
+        self.bytes = self.bytes.wrapping_sub(bytes(old)).wrapping_add(bytes(new));
+        let holder = |shown: Option<&Published>| {
+            shown?.lease.as_ref().map(|lease| (lease.node_id, lease.incarnation))
+        };
+        let (old, new) = (holder(old), holder(new));
+        if old != new {
+            old.into_iter().for_each(|old| *self.leases.entry(old).or_insert(1) -= 1);
+            new.into_iter().for_each(|new| *self.leases.entry(new).or_default() += 1);
+            self.leases.retain(|_, count| *count > 0);
+        }
+    }
+
     /// The ranges by id.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (RangeId, &Arc<Published>)> {
         self.ranges.iter().map(|(range, published)| (*range, published))
@@ -172,7 +204,10 @@ impl Table {
     /// Shows a range no more.
     fn remove(&mut self, range: RangeId) {
         let Some(old) = self.ranges.remove(&range) else { return };
-        self.changes += 1;
+        self.count(Some(&old), None);
+        if let Some(change) = self.changes.remove(&range) {
+            self.changed.remove(&change);
+        }
         if self.ends.get(&old.descriptor.end) == Some(&range) {
             self.ends.remove(&old.descriptor.end);
         }
@@ -183,9 +218,9 @@ impl Table {
     }
 
     /// Shows a range as it is. Who leads it is known from before.
-    fn publish(&mut self, state: &RangeState) -> &Arc<Published> {
-        self.changes += 1;
+    fn publish(&mut self, state: &RangeState) -> Arc<Published> {
         let range = state.descriptor.id();
+        self.note_change(range);
         let old = self.ranges.get(&range);
         let leader = old.and_then(|old| old.leader);
         let load = old.map(|old| old.load.clone()).unwrap_or_default();
@@ -221,9 +256,10 @@ impl Table {
             merging: state.applied.merging.clone(),
             leader,
         };
-        let place = self.ranges.entry(range).or_insert_with(|| Arc::new(published.clone()));
-        *place = Arc::new(published);
-        place
+        let published = Arc::new(published);
+        let old = self.ranges.insert(range, published.clone());
+        self.count(old.as_deref(), Some(&published));
+        published
     }
 }
 
@@ -447,7 +483,7 @@ impl Shared {
         {
             let mut table = self.table();
             let published = table.publish(state);
-            note(&mut self.notices.lock().expect("no panic while notices are held"), published);
+            note(&mut self.notices.lock().expect("no panic while notices are held"), &published);
         }
         self.unsynced(|unsynced| {
             unsynced.applied.insert(state.descriptor.id(), state.applied.index);
@@ -519,7 +555,10 @@ impl Shared {
         let mut shown = self.rules.lock().expect("no panic while rules are held");
         shown.1 = Some(Arc::new(SpanRules::new(shown.0.clone(), rules)));
         drop(shown);
-        self.table().changes += 1;
+        // Any range may be on other terms now.
+        let mut table = self.table();
+        let all: Vec<RangeId> = table.ranges.keys().copied().collect();
+        all.into_iter().for_each(|range| table.note_change(range));
     }
 
     /// How well a node would serve a range, by the range's rule: zero is best.

@@ -1,30 +1,32 @@
-//! Ranges that sleep, and the leases that last meanwhile: nodes support each other, by one message a pair.
+//! Leases that rest on support: nodes support each other, by one message a pair, however many ranges they share and whatever happens there.
 //!
-//! A range on which nothing happens has no ticks, no heartbeats and no entries: its leader has called the others to sleep
-//! (`store::core::sleep`). Its lease, which nobody extends, lasts as long as a majority of its voters supports the holder's node.
+//! A leader that has the lease calls the others to pledge themselves to it (`store::core::pledges`). From then on nobody extends that lease: it
+//! lasts as long as a majority of the range's voters supports the holder's node. Where nothing happens the leader sleeps, too (`store::core::sleep`):
+//! such a range has no ticks, no heartbeats and no entries. (These are CockroachDB's leader leases, with promises that travel with votes
+//! in the place of promises on the disk: `docs/design/0011`.)
 //!
 //! ```text
 //!  n1, twice a second, for all of its ranges      "support me until 70" ──▶ n2     "until 70, without a break since number 5"
-//!  n1, once a range          "sleep, by my call 3" ──▶ replica on n2     "I do, by call 3, on support number 5"
+//!  n1, with whatever it says in a range           "this is my call 3" ──▶ replica on n2     "pledged, by call 3, on support number 5"
 //!
-//!  n2 hears nothing of n1 until its clock shows 70: number 5 is over, and whatever slept by it wakes, stands, and votes:
+//!  n2 hears nothing of n1 until its clock shows 70: number 5 is over, and whoever was pledged by it stands, and votes:
 //!                            "you have my vote; n1 may serve until 70" ──▶ replica on n3, whose lease begins behind 70
 //! ```
 //!
-//! - Q1. A lease rests on the support of those voters alone that have agreed to sleep, each by the support that goes on without a break
-//!   since. It lasts until the latest time that a majority of all voters has promised.
-//! - Q2. A replica that sleeps votes for nobody; with each later vote it says until when a former leader may rely on it. No lease begins
+//! - Q1. A lease rests on the support of those voters alone that are pledged by the leader's present call, each by the support that goes on
+//!   without a break since. It lasts until the latest time that a majority of all voters has promised.
+//! - Q2. A replica that is pledged votes for nobody; with each later vote it says until when a former leader may rely on it. No lease begins
 //!   before any of the times that its leader was told by its voters: one of them is among those on whom the old lease rests.
-//! - Q3. Who wakes relies on nothing that was promised later. Whoever was called to sleep is woken by a message that is younger than the
-//!   call, by a higher term, or by the end of the support: not by what comes late.
-//! - Q4. The first entry behind a sleep extends the lease in the log beyond all that it rested on, before whatever else is proposed:
-//!   what follows from a lease that lies in the log is true again. Nothing ever makes a lease end earlier.
+//! - Q3. A replica is released only when its leader relies on nothing that is promised later: not by what comes late.
+//! - Q4. Batches and truncations are proposed under a lease that rests on support. Before anything else the call ends, and an entry extends the
+//!   lease in the log beyond all that it rested on: a split copies it from there, and other members have promised nothing. While an
+//!   extension is under way the lease gets no longer otherwise. Nothing ever makes a lease end earlier.
 //! - Q5. A store that begins anew says, for as long as its former life can have promised something, the most that this can be.
-//! - Q6. Nobody is left behind. A range sleeps only while the node of each other member supports the holder's by the very promise under which
-//!   that member has agreed to sleep, or not at all. So a node that is gone keeps no range awake, and its return wakes those that it
+//! - Q6. Nobody is left behind. A leader sleeps only while the node of each other member supports its own by the very promise under which
+//!   that member is pledged, or not at all. So a node that is gone keeps no range awake, and its return wakes those that it
 //!   shares.
 //!
-//! HAZARD: a node whose disk is suspected, or whose consensus loop stands still, asks for no support: its ranges would sleep on, and
+//! HAZARD: a node whose disk is suspected, or whose consensus loop stands still, asks for no support: its ranges would keep their leader, and
 //! could not be written.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +37,7 @@ use futures::future::BoxFuture;
 use crate::clock::Timestamp;
 use crate::env::Env;
 use crate::ids::NodeId;
+use crate::range::descriptor::RangeDescriptor;
 use crate::rpc::{
     Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest, SupportAnswer, SupportRequest,
 };
@@ -69,7 +72,7 @@ pub(crate) struct Supports {
     /// The nodes that have replicas of ranges here.
     neighbours: BTreeSet<NodeId>,
     given: BTreeMap<NodeId, Given>,
-    had: BTreeMap<NodeId, Promise>,
+    had: Had,
     /// What the core has not heard of.
     ended: Vec<Ended>,
 }
@@ -77,7 +80,7 @@ pub(crate) struct Supports {
 impl Supports {
     /// These nodes have replicas of ranges here.
     pub(crate) fn set_neighbours(&mut self, neighbours: BTreeSet<NodeId>) {
-        self.had.retain(|node, _| neighbours.contains(node));
+        self.had.0.retain(|node, _| neighbours.contains(node));
         self.neighbours = neighbours;
     }
 
@@ -124,9 +127,20 @@ impl Supports {
         std::mem::take(&mut self.ended)
     }
 
+    /// What others have promised this node.
+    pub(crate) fn had(&self) -> &Had {
+        &self.had
+    }
+}
+
+/// What other nodes have promised this one.
+#[derive(Clone, Default)]
+pub(crate) struct Had(BTreeMap<NodeId, Promise>);
+
+impl Had {
     /// Another node has promised this. Answers may come out of their order: what lasts longer was said later.
     fn take(&mut self, node: NodeId, promise: Promise) {
-        let had = self.had.entry(node).or_default();
+        let had = self.0.entry(node).or_default();
         if promise.until > had.until {
             *had = promise;
         }
@@ -134,30 +148,32 @@ impl Supports {
 
     /// True iff another node supports this one.
     pub(crate) fn has(&self, node: NodeId, now: Timestamp) -> bool {
-        self.had.get(&node).is_some_and(|had| now < had.until)
+        self.0.get(&node).is_some_and(|had| now < had.until)
     }
 
-    /// True iff another node supports this one by another promise than those on which a range's sleep rests: it was not there when the
-    /// range fell asleep, or has been gone since. By Q6.
-    pub(crate) fn is_news(&self, node: NodeId, agreed: &[(NodeId, u64)], now: Timestamp) -> bool {
-        let had = self.had.get(&node).filter(|had| now < had.until);
-        had.is_some_and(|had| !agreed.contains(&(node, had.number)))
+    /// True iff another node supports this one by another promise than those by which a range's replicas are pledged: it was not there when they
+    /// were called, or has been gone since. By Q6.
+    pub(crate) fn is_news(&self, node: NodeId, pledged: &[(NodeId, u64)], now: Timestamp) -> bool {
+        let had = self.0.get(&node).filter(|had| now < had.until);
+        had.is_some_and(|had| !pledged.contains(&(node, had.number)))
     }
 
-    /// Until when a lease lasts by Q1 that rests on these nodes and numbers, of `voters` in all. `own`: what this node promises itself.
+    /// Until when the lease of a range lasts by Q1 that rests on these nodes and numbers. `own`: what this node promises itself.
     pub(crate) fn lasts(
         &self,
-        agreed: &[(NodeId, u64)],
-        voters: usize,
+        pledged: &[(NodeId, u64)],
+        range: &RangeDescriptor,
         own: Timestamp,
     ) -> Timestamp {
+        // Who does not vote elects nobody, and so keeps nobody from being elected.
+        let votes = |(node, _): &&(NodeId, u64)| range.voters().any(|voter| voter.node() == *node);
         let until = |(node, number): &(NodeId, u64)| {
-            let had = self.had.get(node).filter(|had| had.number == *number);
+            let had = self.0.get(node).filter(|had| had.number == *number);
             had.map_or(Timestamp::ZERO, |had| had.until.min(own))
         };
-        let mut times: Vec<Timestamp> = agreed.iter().map(until).chain([own]).collect();
+        let mut times: Vec<_> = pledged.iter().filter(votes).map(until).chain([own]).collect();
         times.sort_unstable_by(|one, other| other.cmp(one));
-        times.get(voters / 2).copied().unwrap_or_default()
+        times.get(range.voters().count() / 2).copied().unwrap_or_default()
     }
 }
 
@@ -206,7 +222,7 @@ pub(crate) fn ask(
                 answer.and_then(|answer| answer.body)
             {
                 let until = Timestamp::from_raw(until);
-                shared.supports().take(node, Promise { number, until });
+                shared.supports().had.take(node, Promise { number, until });
             }
         })
     };
@@ -238,12 +254,20 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::ReplicaId;
+    use crate::range::descriptor::Replica;
 
     const N1: NodeId = NodeId(1);
     const N2: NodeId = NodeId(2);
 
     fn at(ms: u64) -> Timestamp {
         Timestamp::from_wall_ms(1_800_000_000_000 + ms)
+    }
+
+    /// A range with voters on so many nodes, from the first one on.
+    fn of(voters: u64) -> RangeDescriptor {
+        let replicas = (1..=voters).map(|id| Replica::voter(ReplicaId(id), NodeId(id))).collect();
+        RangeDescriptor { replicas, ..RangeDescriptor::default() }
     }
 
     #[test]
@@ -268,32 +292,32 @@ mod tests {
 
     #[test]
     fn a_lease_lasts_as_long_as_a_majority_has_promised_without_a_break() {
-        let mut supports = Supports::default();
-        supports.take(N1, Promise { number: 1, until: at(20) });
-        supports.take(N2, Promise { number: 2, until: at(25) });
-        let agreed = [(N1, 1), (N2, 2)];
+        let mut had = Had::default();
+        had.take(N1, Promise { number: 1, until: at(20) });
+        had.take(N2, Promise { number: 2, until: at(25) });
+        let pledged = [(N1, 1), (N2, 2)];
         let own = at(30);
-        assert_eq!(supports.lasts(&agreed, 3, own), at(25), "two of three");
-        assert_eq!(supports.lasts(&agreed, 5, own), at(20), "three of five");
-        assert_eq!(supports.lasts(&agreed[..1], 5, own), Timestamp::ZERO);
-        assert_eq!(supports.lasts(&[], 1, own), own);
-        assert_eq!(supports.lasts(&agreed[..1], 2, own), at(20), "both of two");
-        supports.take(N2, Promise { number: 4, until: at(40) });
-        assert_eq!(supports.lasts(&agreed, 3, own), at(20), "there was a break");
-        supports.take(N2, Promise { number: 2, until: at(26) });
-        assert_eq!(supports.lasts(&agreed, 3, own), at(20), "an answer that comes late");
+        assert_eq!(had.lasts(&pledged, &of(3), own), at(25), "two of three");
+        assert_eq!(had.lasts(&pledged, &of(5), own), at(20), "three of five");
+        assert_eq!(had.lasts(&pledged[..1], &of(5), own), Timestamp::ZERO);
+        assert_eq!(had.lasts(&[], &of(1), own), own);
+        assert_eq!(had.lasts(&pledged[..1], &of(2), own), at(20), "both of two");
+        had.take(N2, Promise { number: 4, until: at(40) });
+        assert_eq!(had.lasts(&pledged, &of(3), own), at(20), "there was a break");
+        had.take(N2, Promise { number: 2, until: at(26) });
+        assert_eq!(had.lasts(&pledged, &of(3), own), at(20), "an answer that comes late");
     }
 
     #[test]
     fn who_supports_otherwise_than_it_did_has_been_gone() {
-        let mut supports = Supports::default();
-        supports.take(N1, Promise { number: 1, until: at(20) });
-        supports.take(N1, Promise { number: 1, until: at(25) });
-        assert!(!supports.is_news(N1, &[(N1, 1)], at(24)), "it has been there all the time");
-        assert!(supports.is_news(N1, &[], at(24)), "it was not asked to sleep");
-        assert!(!supports.is_news(N1, &[], at(25)), "it is gone");
-        assert!(!supports.is_news(N2, &[(N1, 1)], at(24)), "it was never there");
-        supports.take(N1, Promise { number: 3, until: at(40) });
-        assert!(supports.is_news(N1, &[(N1, 1)], at(30)), "it is back");
+        let mut had = Had::default();
+        had.take(N1, Promise { number: 1, until: at(20) });
+        had.take(N1, Promise { number: 1, until: at(25) });
+        assert!(!had.is_news(N1, &[(N1, 1)], at(24)), "it has been there all the time");
+        assert!(had.is_news(N1, &[], at(24)), "it was not asked to sleep");
+        assert!(!had.is_news(N1, &[], at(25)), "it is gone");
+        assert!(!had.is_news(N2, &[(N1, 1)], at(24)), "it was never there");
+        had.take(N1, Promise { number: 3, until: at(40) });
+        assert!(had.is_news(N1, &[(N1, 1)], at(30)), "it is back");
     }
 }

@@ -23,6 +23,7 @@ use crate::range::command::{
     Batch, Command, CommandKind, LeaseChange, MAX_COMMAND_BYTES, Truncate,
 };
 use crate::range::lease::Lease;
+use crate::range::state::RangeState;
 use crate::range::tracker::Tracker;
 use crate::rpc::{
     LogEntry, MAX_MESSAGE_BYTES, RaftMessage, RefusalReason, RpcRequest, RpcResponse,
@@ -143,6 +144,24 @@ fn propose(store: &mut Store, kind: CommandKind) -> oneshot::Receiver<Fate> {
     let proposal = Proposal::of_store(FIRST_DATA_RANGE, command, waiter);
     store.core.step(Timestamp::ZERO, Input::Propose(Box::new(proposal))).unwrap();
     fate
+}
+
+/// Caught by a seed: a range was split while its lease could not be used for a moment. The directory was never told, and a gateway without
+/// replicas found nobody to ask for those keys.
+#[test]
+fn a_holder_speaks_for_its_range_while_it_may_not_serve() {
+    let (handle, id) = (store().0.handle(), FIRST_DATA_RANGE);
+    assert_eq!(handle.own_range(id), None);
+    let shown = handle.shared.published(id).expect("it is here");
+    let (node_id, incarnation) = (handle.holder.node.0, handle.holder.incarnation);
+    let lease =
+        Lease { sequence: 1, node_id, incarnation, expiration: u64::MAX, ..Lease::default() };
+    let range = (*shown.descriptor).clone();
+    let state = RangeState::initial(range.clone(), Some(lease), Timestamp::ZERO);
+    handle.shared.publish(&state, |_, _| {});
+    assert_eq!(handle.held_range(id), Some(range.clone()));
+    shown.tracker.revoke(1);
+    assert_eq!((handle.held_range(id), handle.own_range(id)), (None, Some(range)));
 }
 
 #[test]

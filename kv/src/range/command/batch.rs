@@ -33,6 +33,8 @@ impl From<WriteBatch> for Batch {
 impl Kind for Batch {
     type Body = Batch;
 
+    const IS_ROUTINE: bool = true;
+
     fn span(batch: &Batch) -> Option<(Bytes, Bytes)> {
         let first = batch.ops.iter().map(|op| &op.key).min()?.clone();
         let last = |op: &BatchOp| op.span_end().unwrap_or_else(|| op.key.clone());

@@ -62,6 +62,9 @@ trait Kind {
     /// The command makes Raft's configuration another one: its entry is of Raft's kind for that.
     const CHANGES_MEMBERS: bool = false;
 
+    /// A range in use has such commands all the time, and they neither read the lease's end nor change on whom it may rest.
+    const IS_ROUTINE: bool = false;
+
     /// The lowest and the highest of the user keys that it is about, if it is about keys.
     fn span(_body: &Self::Body) -> Option<(Bytes, Bytes)> {
         None
@@ -182,6 +185,11 @@ macro_rules! commands {
             /// True iff it names the lease that it replaces.
             pub fn replaces_lease(&self) -> bool {
                 match self { $(Self::$name(_) => <$kind as Kind>::REPLACES_LEASE,)+ }
+            }
+
+            /// True iff it may be proposed under a lease that lasts longer than the log says.
+            pub fn is_routine(&self) -> bool {
+                match self { $(Self::$name(_) => <$kind as Kind>::IS_ROUTINE,)+ }
             }
 
             /// True iff it changes who votes, or learns.

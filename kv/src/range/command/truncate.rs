@@ -15,6 +15,8 @@ pub struct Truncate {
 impl Kind for Truncate {
     type Body = Truncate;
 
+    const IS_ROUTINE: bool = true;
+
     fn apply(
         truncate: Truncate,
         _: &mut RangeState,

@@ -97,7 +97,7 @@ impl World {
     /// One round of planning who serves what.
     pub fn plan_leases(&self) -> Vec<LeaseMove> {
         let hosts: Vec<Host> = self.hosts.values().cloned().collect();
-        let most = self.policy.moves_among(hosts.len());
+        let most = self.policy.lease_moves_among(hosts.len(), self.ranges.len());
         plan_leases(&hosts, self.views(), &BTreeSet::new(), most)
     }
 

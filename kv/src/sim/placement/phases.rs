@@ -54,15 +54,22 @@ fn founded(nodes: u64, ranges: u64) -> World {
 }
 
 /// Lets a cluster of so many nodes and ranges live: nodes come, are lost, and leave, a region burns down and comes back empty,
-/// and some ranges get busy. `plan` is to give what [`World::plan`] does. As each phase needs the one before, all are run when the
-/// function returns.
+/// and some ranges get busy. Of these that happens whose name `is_wanted`, on what those before have left. `plan` is to give what
+/// [`World::plan`] does.
 ///
 /// # Panics
 /// When a range loses its majority by a move, or moves never end.
-pub fn phases(nodes: u64, ranges: u64, plan: &mut dyn FnMut(&World) -> Vec<Move>) -> Vec<Phase> {
+pub fn phases(
+    (nodes, ranges): (u64, u64),
+    is_wanted: &dyn Fn(&str) -> bool,
+    plan: &mut dyn FnMut(&World) -> Vec<Move>,
+) -> Vec<Phase> {
     let mut world = founded(nodes, ranges);
     let mut phases = Vec::new();
     let mut live = |name: &'static str, change: &dyn Fn(&mut World) -> u64| {
+        if !is_wanted(name) {
+            return;
+        }
         let unavoidable = change(&mut world);
         let settled = world.settle_by(plan);
         let leases = world.settle_leases();

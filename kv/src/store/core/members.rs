@@ -21,7 +21,7 @@ const LOOK_TICKS: u64 = 30;
 /// Ticks without a word of its leader after which a replica asks whether it was removed.
 const SILENT_TICKS: u64 = 30;
 
-/// Replicas that sleep and are asked about in one look: who was removed in its sleep hears nothing of it.
+/// Replicas that are pledged, and are asked about in one look: such a one does not miss its leader, and may have missed its removal.
 const SLEEPERS: usize = 16;
 
 /// Replicas that are on their way out at a time. Whoever asks about others asks again.
@@ -38,7 +38,7 @@ pub(super) struct Leaving {
     ordered: BTreeSet<RangeId>,
     /// Ranges that were merged away. Their logs wait for the engine.
     pub(super) merged: BTreeSet<RangeId>,
-    /// The last of those that sleep that was asked about.
+    /// The last of those that are pledged that was asked about.
     asked: Option<RangeId>,
 }
 
@@ -113,7 +113,7 @@ impl Core {
         let asked = self.leaving.asked.unwrap_or(RangeId(0));
         let after = self.replicas.range((Bound::Excluded(asked), Bound::Unbounded));
         let in_turn = after.chain(self.replicas.range(..=asked));
-        let sleepers = in_turn.filter(|(_, replica)| replica.bed.follows());
+        let sleepers = in_turn.filter(|(_, replica)| replica.pledges.follows());
         for (range, _) in sleepers.take(SLEEPERS) {
             self.shared.doubt(*range);
             self.leaving.asked = Some(*range);

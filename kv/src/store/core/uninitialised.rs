@@ -37,11 +37,10 @@
 use std::sync::Arc;
 
 use super::Core;
-use super::sleep::Heard;
-use crate::ids::{NodeId, RangeId, ReplicaId};
+use super::pledges::Heard;
+use crate::ids::{RangeId, ReplicaId};
 use crate::keys;
 use crate::log::{INITIAL_INDEX, LogError};
-use crate::mutant::Mutant;
 use crate::raft::wire::hands_over;
 use crate::raft::{Group, GroupStorage, Peers};
 use crate::rpc::RaftMessage;
@@ -76,18 +75,13 @@ impl Core {
         }
         replica.peers.hear(&message, self.ticks);
         let heard = Heard::of(&message);
-        self.wake_to_vote(range, &heard);
-        let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
-        if message.is_candidates()
-            && replica.bed.sleeps_apart_from(NodeId(message.from_node))
-            && !self.env.mutation(Mutant::SleepersForced)
-        {
-            // By Q2 of `store::support` it votes for nobody: nor for who was told to take over, of whom its leader may know nothing any more.
-            message.context.clear();
+        if !self.heeds(range, &heard) {
+            return Ok(());
         }
+        let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
         replica.group.receive(message);
         self.active.insert(range);
-        self.consider_rest(range, &heard);
+        self.consider_pledges(range, &heard);
         Ok(())
     }
 

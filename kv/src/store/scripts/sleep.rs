@@ -12,7 +12,7 @@ use crate::store::support::ask;
 impl World {
     /// Nodes whose cores say so ask the others for their support, unless nobody asks in this script.
     pub(super) fn ask_for_support(&mut self) {
-        for node in self.nodes.values() {
+        for (id, node) in &self.nodes {
             let shared = node.handle.shared();
             let is_due = shared.support_due.notified().now_or_never().is_some();
             if !is_due || !self.has_supports {
@@ -21,8 +21,10 @@ impl World {
             let (incarnation, duration) =
                 (node.handle.holder.incarnation, self.config.support_duration);
             for question in ask(&node.handle.env, &shared, incarnation, duration) {
-                // Whoever is cut off does not answer.
-                let _ = question.now_or_never();
+                // Whoever is cut off does not answer. Here a question has arrived once it is made.
+                if self.deaf != Some(*id) {
+                    let _ = question.now_or_never();
+                }
             }
         }
     }

@@ -23,8 +23,9 @@ use proto::{Frame, Header, Hello, Opened};
 /// ranges count their sizes. Seven since the meta range has the nodes written down. Eight since links are plain connections.
 /// Nine since nodes say where they are and how their ranges are, and ranges sleep and are compared. Ten since ranges merge.
 /// Eleven since replicas may follow for good: others would refuse such members, and their ranges' merges. Twelve since nodes are written
-/// down with the room on their disks: replicas of the meta range would differ.
-pub(in crate::real) const VERSION: u32 = 12;
+/// down with the room on their disks: replicas of the meta range would differ. Thirteen since leases of ranges in use rest on pledges,
+/// and a former leader says until when it has relied on them.
+pub(in crate::real) const VERSION: u32 = 13;
 /// Whoever dials a link begins with this. HTTP/2 begins otherwise, and so does TLS.
 pub(super) const GREETING: [u8; 8] = *b"meridian";
 /// Bytes in a frame of more than one message.

@@ -1,0 +1,101 @@
+//! Leases in the log: acquired, extended, and followed by the leadership. The rules are I1 to I4 of [`super`].
+
+use std::sync::atomic::Ordering;
+
+use super::{Core, still_waiting};
+use crate::clock::Timestamp;
+use crate::ids::{NodeId, RangeId, ReplicaId};
+use crate::raft::ELECTION_TICKS;
+use crate::range::command::{Command, CommandKind, LeaseChange};
+use crate::range::lease::Lease;
+use crate::store::proposal::{Proposal, Waiter};
+use crate::store::shared::Published;
+
+impl Core {
+    /// Acquires or extends the lease of a range that is led here, or hands the leadership to whoever has it.
+    pub(super) fn keep_lease(&mut self, range: RangeId, now: Timestamp, state: &Published) {
+        let holder = self.holder;
+        let duration = self.config.lease_duration;
+        let last = state.lease.as_ref().filter(|lease| !lease.is_held_by(holder));
+        let promised_before =
+            last.map_or(Timestamp::ZERO, |last| self.promised_before(Some(NodeId(last.node_id))));
+        let Some(replica) = self.replicas.get_mut(&range) else { return };
+        if still_waiting(&mut replica.lease_in_flight) {
+            return;
+        }
+        let id = replica.group.id();
+        let far = now.saturating_add(duration).saturating_add(self.env.clock.max_offset());
+        let others = state.descriptor.replicas.iter().map(|other| other.id());
+        let others: Vec<ReplicaId> =
+            others.filter(|other| *other != id && state.descriptor.may_lead(*other)).collect();
+        let mut now = now;
+        // No clock that was right has made such a lease, and nobody else has one that could show it.
+        if let Some(lease) = state
+            .lease
+            .as_ref()
+            .filter(|lease| !lease.is_held_by(holder) && is_alone_with(state, lease, far))
+        {
+            tracing::warn!(%range, "the clock was ahead in an earlier life: timestamps go on from there");
+            self.env.clock.forward(lease.expiration_ts());
+            now = self.env.clock.now();
+        }
+        let expiration = now.saturating_add(duration).raw();
+        let end = replica.lease_end(state, holder).max(promised_before);
+        let next = match &state.lease {
+            Some(lease) if lease.is_held_by(holder) && now < end => {
+                if state.tracker.is_revoked(lease.sequence) {
+                    // It is being handed over, or nobody knows whether it was: then it ends.
+                    return;
+                }
+                let due = end.saturating_sub(self.config.lease_renewal);
+                // What it has rested on is made a plain lease at once: Q4 of `store::support`.
+                if now < due && state.is_plain() {
+                    replica.quiet_until = due;
+                    return;
+                }
+                Lease { expiration: expiration.max(end.raw()), ..lease.clone() }
+            }
+            Some(lease) if now < end => {
+                let transfer = self.config.tick * ELECTION_TICKS as u32;
+                if lease.node_id != holder.node.0 && now.saturating_add(transfer) < end {
+                    replica.group.transfer_to(ReplicaId(lease.replica_id));
+                    self.active.insert(range);
+                }
+                return;
+            }
+            // By M2 of `range::members` whoever is to go takes no lease, nor does who is to end: unless nobody has taken it for long.
+            _ if !state.descriptor.may_lead(id)
+                || self.shared.draining.load(Ordering::SeqCst)
+                    && !others.is_empty()
+                    && now < end.saturating_add(duration * 2) =>
+            {
+                replica.pledges.end_call(self.ticks);
+                // In each term another one first: who is asked may be about to end as well.
+                let turn = replica.group.term() as usize % others.len().max(1);
+                let in_turn = others.iter().cycle().skip(turn).take(others.len());
+                in_turn.for_each(|other| replica.group.transfer_to(*other));
+                self.active.insert(range);
+                return;
+            }
+            old => Lease {
+                sequence: old.as_ref().map_or(0, |lease| lease.sequence) + 1,
+                replica_id: id.0,
+                node_id: holder.node.0,
+                incarnation: holder.incarnation,
+                start: now.raw(),
+                expiration,
+            },
+        };
+        let previous = state.lease.clone();
+        let change = LeaseChange { previous, next, ..LeaseChange::default() };
+        let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
+        let (waiter, fate) = Waiter::new(None);
+        replica.lease_in_flight = Some(fate);
+        self.propose(now, Proposal::of_store(range, command, waiter));
+    }
+}
+
+/// True iff the range has one replica, and its lease reaches beyond `far`.
+fn is_alone_with(state: &Published, lease: &Lease, far: Timestamp) -> bool {
+    state.descriptor.replicas.len() == 1 && lease.expiration_ts() > far
+}

@@ -1,0 +1,68 @@
+//! Looking after ranges without going through all of them: a store may have a hundred thousand, of which few change.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::ids::RangeId;
+use crate::store::shared::{Published, Shared};
+
+/// One look in so many is at all ranges: whether a lease may be used changes by time alone.
+const LOOKS_BETWEEN_ALL: u32 = 60;
+
+/// What somebody has seen who looks after the ranges of a store again and again.
+#[derive(Default)]
+pub(crate) struct Looks {
+    /// The table's last change then.
+    seen: u64,
+    /// Since the last look at all.
+    count: u32,
+    again: BTreeSet<RangeId>,
+}
+
+impl Looks {
+    /// The ranges that are to be looked at now: those that are otherwise than the last time, and those that were left.
+    pub(crate) fn take(&mut self, shared: &Shared) -> Vec<Arc<Published>> {
+        self.count = (self.count + 1) % LOOKS_BETWEEN_ALL;
+        let since = if self.count == 0 { 0 } else { self.seen };
+        let table = shared.table();
+        self.seen = table.last_change();
+        let mut ranges = std::mem::take(&mut self.again);
+        ranges.extend(table.changed_since(since));
+        ranges.into_iter().filter_map(|range| table.get(range).cloned()).collect()
+    }
+
+    /// There may be something left to do for these ranges: the next look has them in any case.
+    pub(crate) fn look_again(&mut self, ranges: impl IntoIterator<Item = RangeId>) {
+        self.again.extend(ranges);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::range::descriptor::RangeDescriptor;
+    use crate::range::state::RangeState;
+
+    #[test]
+    fn a_look_has_what_has_changed_or_was_left_and_now_and_then_all() {
+        let (shared, mut looks) = (Shared::default(), Looks::default());
+        let publish = |range_id| {
+            let descriptor = RangeDescriptor { range_id, ..RangeDescriptor::default() };
+            shared.publish(&RangeState::initial(descriptor, None, Default::default()), |_, _| {});
+        };
+        let take = |looks: &mut Looks| -> Vec<u64> {
+            looks.take(&shared).iter().map(|shown| shown.descriptor.range_id).collect()
+        };
+        (5..=8).for_each(publish);
+        assert_eq!(take(&mut looks), [5, 6, 7, 8]);
+        assert_eq!(take(&mut looks), []);
+        [7, 6, 7].into_iter().for_each(publish);
+        shared.hide(RangeId(6));
+        looks.look_again([RangeId(5)]);
+        assert_eq!(take(&mut looks), [5, 7]);
+        shared.learn_rules(Vec::new());
+        assert_eq!(take(&mut looks), [5, 7, 8], "other rules may make any of them too large");
+        let whole = (0..LOOKS_BETWEEN_ALL).filter(|_| !take(&mut looks).is_empty());
+        assert_eq!(whole.count(), 1);
+    }
+}
