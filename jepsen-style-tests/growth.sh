@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A cluster's life under pgbench, in real processes: one node grows to three, its range of more than 128 MiB splits, it grows to five; one
-# is lost for good and replaced; another one is decommissioned. The clients try nothing again. They are at the first node, and so are the leases
-# of their tables: a block that is open when its lease holder dies may get 40001 (`jepsen-style-tests failover` is about those).
+# is lost for good and replaced, and then the one that has the leases; another one is decommissioned. The clients are at the first node, and try
+# nothing again. While the lease holder dies their transaction is one statement, which the server can run again: a block that is open then may get 40001.
 #
 # Needs a release build of meridian, psql and pgbench 15 or later.
 #     cargo build --release -p meridian && jepsen-style-tests/growth.sh
@@ -51,11 +51,19 @@ is_large() {
 are_split() { [ "$(ask 'SHOW RANGES FROM TABLE pgbench_accounts' | wc -l)" -ge "$1" ]; }
 
 acknowledged=0
-# Runs a step while pgbench does, and two seconds longer.
+cat >"$work/statement" <<'SQL'
+\set aid random(1, 1300000)
+\set delta random(-5000, 5000)
+WITH updated AS (UPDATE pgbench_accounts SET abalance = abalance + :delta WHERE aid = :aid RETURNING aid)
+INSERT INTO pgbench_history (aid, delta, mtime) SELECT aid, :delta, CURRENT_TIMESTAMP FROM updated;
+SQL
+# Runs a step while pgbench does, and two seconds longer. What follows its name and its command says what pgbench runs.
 step() {
+    local script=("${@:3}")
+    [ $# = 2 ] && script=(-b simple-update)
     rm -f "$work"/commits.*
     # It ends in good order, with its log written, at the alarm by which it counts its own time.
-    pgbench -n -b simple-update -c 4 -M prepared -T 600 --verbose-errors -l --log-prefix "$work/commits" >"$work/out" 2>&1 &
+    pgbench -n "${script[@]}" -c 4 -M prepared -T 600 --verbose-errors -l --log-prefix "$work/commits" >"$work/out" 2>&1 &
     pids[pgbench]=$!
     sleep 1
     "$2"
@@ -73,20 +81,28 @@ step() {
 
 to_three() { start 2 && start 3 && await has_replicas 3 && await are_whole_without 0; }
 split() { ask 'ALTER RANGE default CONFIGURE ZONE DISCARD' && await are_split 2; }
+# The clients' tables are to be served by this node.
+prefer() {
+    for table in accounts history; do
+        ask "ALTER TABLE pgbench_$table CONFIGURE ZONE USING constraints = '{\"+zone=z$1\": 1}', lease_preferences = '[[+zone=z$1]]'"
+    done
+}
+serves_all() { for table in accounts history; do ask "SHOW RANGES FROM TABLE pgbench_$table" | awk -F'|' -v node="$1" '$5 != node { exit 1 }' || return; done; }
 to_five() {
     ask "ALTER TABLE pgbench_accounts SPLIT AT VALUES $(seq -f '(%.0f)' -s , 200000 200000 1200000)"
-    for table in accounts history; do
-        ask "ALTER TABLE pgbench_$table CONFIGURE ZONE USING constraints = '{\"+zone=z1\": 1}', lease_preferences = '[[+zone=z1]]'"
-    done
+    prefer 1
     start 4 && start 5 && await has_replicas 4 && await has_replicas 5 && await are_whole_without 0
 }
-lose() {
-    await has_replicas 2
-    kill -9 "${pids[2]}"
-    wait "${pids[2]}" 2>/dev/null || true
-    rm -rf "$work/2"
-    start 6 && await are_whole_without 2 && await has_replicas 6
+# A node is lost, and another one comes in its place.
+replace() {
+    await has_replicas "$1"
+    kill -9 "${pids[$1]}"
+    wait "${pids[$1]}" 2>/dev/null || true
+    rm -rf "${work:?}/$1"
+    start "$2" && await are_whole_without "$1" && await has_replicas "$2"
 }
+lose() { replace 2 6; }
+lose_holder() { prefer 4 && await serves_all 4 && replace 4 7; }
 decommission() { "$meridian" node decommission 3 --insecure --rpc-addr "$first" 2>/dev/null && await are_whole_without 3; }
 
 start 1
@@ -99,6 +115,7 @@ step "one node to three: $mib MiB are installed" to_three
 step "the range of $mib MiB splits" split
 step "to five nodes" to_five
 step "a node is lost, and replaced" lose
+step "the lease holder is lost, and replaced" lose_holder -f "$work/statement"
 step "a node is decommissioned" decommission
 
 there=$(ask 'SELECT count(*) FROM pgbench_history')

@@ -42,7 +42,7 @@ use crate::store::{SharedRef, StoreHandle};
 
 /// Pause before asking again when nobody could answer; doubles up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Longest wait for one replica's answer to a lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Redirects followed without a pause.

@@ -18,13 +18,13 @@ use crate::sql_client::{Link, Param, SqlClient, Trouble};
 use crate::worker::OP_TIMEOUT;
 
 /// Clients that write.
-pub(super) const CLIENTS: u64 = 2;
+pub(super) const CLIENTS: u64 = 8;
 const ROWS: u64 = 1_000;
 const RACKS: u64 = 50;
 /// Longest pause between two statements of a client.
-const REST: Duration = Duration::from_millis(600);
+const REST: Duration = Duration::from_millis(1_200);
 /// One in so many turns of a client looks at the whole table.
-const CHECK_EVERY: u64 = 25;
+const CHECK_EVERY: u64 = 50;
 
 /// What a change may be told whatever the faults: a row refers to nothing; a job is in the way; the key is there already.
 pub(super) const REFUSALS: &[&str] = &["23503", "55006", "42710"];
@@ -88,7 +88,7 @@ async fn turn(link: &mut Link) -> Result<(), Trouble> {
         ),
         4 => {
             link.run("DELETE FROM rack WHERE id = $1", &[Param::Int(rack)]).await?;
-            tokio::time::sleep(REST / 2).await;
+            tokio::time::sleep(REST / 4).await;
             return link.run(RESTOCK, &[]).await.map(drop);
         }
         _ => return link.run(RESTOCK, &[]).await.map(drop),

@@ -117,6 +117,8 @@ struct Done {
     answers: Vec<(Waiter, Fate)>,
     /// Ranges that are no more.
     ended: Vec<taken::Ended>,
+    /// It has a new leader's first entry.
+    begins_term: bool,
 }
 
 impl Applier {
@@ -362,6 +364,7 @@ impl Applier {
             truncate: None,
             answers: Vec::new(),
             ended: Vec::new(),
+            begins_term: task.entries.iter().any(|(entry, _)| entry.data.is_empty()),
         };
         let mut created = Vec::new();
         for (entry, waiter) in task.entries {
@@ -429,8 +432,8 @@ impl Applier {
 
     /// Tells those who listen and those who wait. The engine has it.
     fn announce(&mut self, done: Done) {
-        // A right side stands for election, a joint configuration is left, the leadership follows the lease: at once.
-        let is_awaited = !done.reports.is_empty() || !done.events.is_empty();
+        // A right side stands for election, a joint configuration is left, the leadership follows the lease, a leader takes one: at once.
+        let is_awaited = !done.reports.is_empty() || !done.events.is_empty() || done.begins_term;
         if let Some(state) = self.states.get(&done.range)
             && self.env.mutation(Mutant::ServedBeforeTold)
         {

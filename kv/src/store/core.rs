@@ -665,6 +665,7 @@ impl Core {
                 let sequence = |state: &Published| state.lease.as_ref().map(|lease| lease.sequence);
                 let before = replica.state.as_ref().map(|state| sequence(state));
                 let changed_hands = before != Some(sequence(&applied.state));
+                let is_new_term = replica.state.as_ref().is_some_and(|old| old.applied_term < term);
                 let known = replica.state.as_ref().map(|state| state.descriptor.replicas.len());
                 let counts = known != Some(applied.state.descriptor.replicas.len());
                 let changes_members = applied.state.descriptor.is_joint();
@@ -681,8 +682,8 @@ impl Core {
                 replica.has_grown = true;
                 replica.pledges.is_heir = false;
                 self.active.insert(range);
-                // Whoever got the lease from this node is to lead at once.
-                if (changed_hands || changes_members) && replica.group.is_leader() {
+                // Whoever got the lease from this node is to lead at once, and whoever leads anew to get the lease.
+                if (changed_hands || changes_members || is_new_term) && replica.group.is_leader() {
                     self.look(range, self.env.clock.now(), false);
                 }
                 if counts {

@@ -132,7 +132,7 @@ impl StoreConfig {
             lease_duration: Duration::from_secs(2),
             lease_renewal: Duration::from_millis(1_250),
             support_duration: Duration::from_millis(1_750),
-            sleep_after: Duration::from_secs(3),
+            sleep_after: Duration::from_secs(1),
             closed_lag: Duration::from_secs(3),
             sync_interval: Duration::from_millis(500),
             log_entries_max: 4_096,

@@ -284,6 +284,7 @@ impl World {
                 snapshot_part_bytes: 64,
                 lease_duration: Duration::from_secs(4),
                 lease_renewal: Duration::from_secs(2),
+                sleep_after: Duration::from_secs(3),
                 ..StoreConfig::recommended()
             },
             mutant,

@@ -46,12 +46,13 @@ impl Core {
     /// Whoever has the lease of a range says that it is this now. What is here of ranges that this proves to be no more ends, by
     /// M8 of `range::merge`.
     pub(super) fn end_superseded(&mut self, now: &RangeDescriptor) {
+        let mut here = self.shared.overlapping(&now.start, &now.end, LEFTOVERS_MAX);
+        here.retain(|old| now.supersedes(old));
         // One that is being installed is not shown, and may yet take what is behind it.
-        if self.replicas.values().any(|replica| replica.is_installing) {
+        if here.is_empty() || self.replicas.values().any(|replica| replica.is_installing) {
             return;
         }
-        let here = self.shared.overlapping(&now.start, &now.end, LEFTOVERS_MAX);
-        for old in here.iter().filter(|old| now.supersedes(old)) {
+        for old in &here {
             let range = old.id();
             let left = self.shared.table().ending_at(&old.start).cloned();
             let left = left.iter().map(|left: &Arc<Published>| &*left.descriptor);

@@ -1,7 +1,7 @@
 //! Replicas that are pledged to their leader, and the lease that rests on them. The rules are those of [`crate::store::support`].
 //!
 //! ```text
-//!  leader    has the lease, and only batches for seconds ── calls, with all that it says ── a split, say ── extends the lease in the log,
+//!  leader    has the lease, and only batches for a while ── calls, with all that it says ── a split, say ── extends the lease in the log,
 //!                                                             │          ▲ rests on them                    says that the call is over
 //!  follower                                                   ▼          │ pledged, with all that it says            ▼ released
 //! ```
