@@ -6,6 +6,7 @@
 //! - H1. An index that queries use has what the table has.
 //! - H2. While the foreign key is said to be valid, no row refers to nothing.
 //! - H3. With all healed, the jobs that are left come to their ends: both can be had.
+//! - H4. Each row has a value of its own in a serial column that was added, and a weight whatever its type has become.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -29,28 +30,33 @@ const CHECK_EVERY: u64 = 50;
 /// What a change may be told whatever the faults: a row refers to nothing; a job is in the way; the key is there already.
 pub(super) const REFUSALS: &[&str] = &["23503", "55006", "42710"];
 
-pub(super) const CREATION: [&str; 4] = [
+pub(super) const CREATION: [&str; 5] = [
     "CREATE TABLE IF NOT EXISTS rack (id INT PRIMARY KEY)",
     RESTOCK,
     "CREATE TABLE IF NOT EXISTS crate (id INT PRIMARY KEY, rack INT NOT NULL, weight INT NOT NULL)",
-    "INSERT INTO crate SELECT g, g % 50, g FROM generate_series(0, 999) g ON CONFLICT DO NOTHING",
+    "CREATE INDEX IF NOT EXISTS crate_weight ON crate (weight)",
+    "INSERT INTO crate (id, rack, weight) SELECT g, g % 50, g FROM generate_series(0, 999) g ON CONFLICT DO NOTHING",
 ];
 const RESTOCK: &str = "INSERT INTO rack SELECT generate_series(0, 49) ON CONFLICT DO NOTHING";
 const INDEX: &str = "CREATE INDEX IF NOT EXISTS crate_heavy ON crate ((weight % 7))";
 const KEY: &str = "ALTER TABLE crate ADD CONSTRAINT crate_rack FOREIGN KEY (rack) REFERENCES rack";
 const NO_KEY: &str = "ALTER TABLE crate DROP CONSTRAINT IF EXISTS crate_rack";
 const BY_INDEX: &str = "SELECT id, weight::bigint FROM crate WHERE weight % 7 BETWEEN 0 AND 6";
+/// By an index that is built anew when its column gets another type.
+const BY_WEIGHT: &str = "SELECT id, weight::bigint FROM crate WHERE weight BETWEEN 0 AND 100000";
 
 /// What is done to the schema, in this order.
-pub(super) const CHANGES: [&str; 8] = [
+pub(super) const CHANGES: [&str; 9] = [
+    "ALTER TABLE crate ALTER COLUMN weight TYPE BIGINT",
+    "ALTER TABLE crate ALTER COLUMN weight TYPE INT",
     INDEX,
     KEY,
-    "ALTER TABLE crate ADD COLUMN IF NOT EXISTS label INT NOT NULL DEFAULT 3",
-    "ALTER TABLE crate ALTER COLUMN weight TYPE BIGINT",
+    "ALTER TABLE crate ADD COLUMN IF NOT EXISTS label SERIAL",
+    // With that index, in its statement's transaction.
+    "ALTER TABLE crate ALTER COLUMN weight TYPE SMALLINT",
     NO_KEY,
     "DROP INDEX IF EXISTS crate_heavy",
     "ALTER TABLE crate DROP COLUMN IF EXISTS label",
-    "ALTER TABLE crate ALTER COLUMN weight TYPE INT",
 ];
 
 /// Writes until `end`.
@@ -96,20 +102,34 @@ async fn turn(link: &mut Link) -> Result<(), Trouble> {
     link.run(text, &[Param::Int(value)]).await.map(drop)
 }
 
-/// H1 and H2.
+/// H1, H2 and H4.
 async fn check(link: &mut Link) -> Result<(), Trouble> {
     link.begin().await?;
     let table = link.run("SELECT id, weight::bigint FROM crate ORDER BY id", &[]).await?.rows;
-    let mut index = link.run(BY_INDEX, &[]).await?.rows;
+    let indexes = [link.run(BY_INDEX, &[]).await?.rows, link.run(BY_WEIGHT, &[]).await?.rows];
+    // Of a column that may not be there.
+    let labels = "SELECT l FROM (SELECT to_jsonb(c) -> 'label' AS l FROM crate c) labels WHERE l IS NOT NULL \
+                  GROUP BY l HAVING count(*) > 1 OR l = 'null'";
+    let labels = link
+        .run(&format!("SELECT count(*) FROM ({labels}) wrong HAVING count(*) > 0"), &[])
+        .await?
+        .rows;
     let orphans = "SELECT id FROM crate c WHERE NOT EXISTS (SELECT FROM rack r WHERE r.id = c.rack) \
                    AND EXISTS (SELECT FROM pg_constraint WHERE conname = 'crate_rack' AND convalidated)";
     let orphans = link.run(orphans, &[]).await?.rows;
     link.commit().await?;
-    index.sort();
-    if table != index {
-        let missing: Vec<_> = table.iter().filter(|row| !index.contains(row)).collect();
-        let beyond: Vec<_> = index.iter().filter(|row| !table.contains(row)).collect();
-        link.complain(format!("the index of crate lacks {missing:?} and has {beyond:?} too many"));
+    for mut index in indexes {
+        index.sort();
+        if table != index {
+            let missing: Vec<_> = table.iter().filter(|row| !index.contains(row)).collect();
+            let beyond: Vec<_> = index.iter().filter(|row| !table.contains(row)).collect();
+            link.complain(format!(
+                "an index of crate lacks {missing:?} and has {beyond:?} too many"
+            ));
+        }
+    }
+    if !labels.is_empty() {
+        link.complain(format!("{labels:?} labels of crates are NULL, or there twice"));
     }
     if !orphans.is_empty() {
         link.complain(format!("crates {orphans:?} are on no rack, and their foreign key is valid"));

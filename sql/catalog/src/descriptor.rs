@@ -3,6 +3,7 @@
 pub mod database;
 pub mod family;
 pub mod foreign_key;
+pub mod layout;
 pub mod rights;
 pub mod roles;
 pub mod routine;
@@ -15,6 +16,7 @@ use sql_values::types::{Datum, NamedCollation, SqlType, UserType};
 use database::{DatabaseId, TablePlace};
 use family::Family;
 use foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
+use layout::Layout;
 use rights::{Securable, TableRights};
 use roles::Roles;
 use routine::RoutineDescriptor;
@@ -107,6 +109,8 @@ pub struct TableDescriptor {
     pub indexes: Vec<IndexDescriptor>,
     /// Indexes that writers maintain while their entries are being made, and nobody reads (`build`).
     pub building: Vec<IndexDescriptor>,
+    /// How its rows lie.
+    pub layout: Layout,
     /// Checks.
     pub checks: Vec<CheckDescriptor>,
     /// What its rows refer to.
@@ -315,6 +319,7 @@ impl TableDescriptor {
             columns: Vec::new(),
             indexes: Vec::new(),
             building: Vec::new(),
+            layout: Layout::default(),
             checks: Vec::new(),
             foreign_keys: Vec::new(),
             references: Vec::new(),
@@ -344,6 +349,11 @@ impl TableDescriptor {
     /// The position of a column in `columns`.
     pub fn position(&self, id: ColumnId) -> Option<usize> {
         self.columns.iter().position(|column| column.id == id)
+    }
+
+    /// True iff a column that is generated keeps the value that a row has, if it has one: see [`layout::Becomes::Column`].
+    pub fn is_generated_once(&self, column: &ColumnDescriptor) -> bool {
+        self.layout.is_filling(column.id) && column.default.is_some()
     }
 
     /// The primary index. Virtual tables have none.

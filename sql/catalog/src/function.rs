@@ -18,6 +18,8 @@ use sql_values::memory::{Pool, SMALL_BYTES};
 use sql_values::types::{ARRAY_LEN_MAX, Datum, SqlType, TextFormat, TextStyle, Zone};
 
 use crate::CatalogView;
+use crate::descriptor::IndexId;
+use crate::descriptor::database::{DatabaseId, TablePlace};
 
 /// Bytes that a value has at most: PostgreSQL's bound of an allocation.
 pub const VALUE_LEN_MAX: usize = 0x3fff_ffff;
@@ -318,8 +320,21 @@ pub enum Question {
     Sleep(u64),
     /// The number of the transaction.
     Transaction,
+    /// How many bytes something has.
+    Size(Measured),
     /// The value of a function that a user wrote.
     Written(Box<WrittenCall>),
+}
+
+/// What is asked for its size.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Measured {
+    /// What is not there: its size is NULL.
+    Nothing,
+    /// These indexes of a table, together.
+    Indexes(TablePlace, Vec<IndexId>),
+    /// All tables of a database.
+    Database(DatabaseId),
 }
 
 /// A body that asks something.

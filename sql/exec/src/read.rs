@@ -185,13 +185,14 @@ async fn many(keys: &[Bytes], how: How, run: &mut Run<'_>) -> SqlResult<Vec<Opti
 /// `missing` has, by column, what rows have that were written without it.
 pub(crate) fn batch(
     rows: &mut Rows,
-    columns: &[ColumnId],
+    (table, columns): (&TableDescriptor, &[ColumnId]),
     types: &[SqlType],
     missing: &[Datum],
     run: &Run<'_>,
 ) -> SqlResult<Option<Batch>> {
     let mut builder = BatchBuilder::new(types, &run.shared.pool);
-    let wanted = Wanted::new(columns);
+    let stored = table.layout.all_stored(columns);
+    let wanted = Wanted::new(&stored);
     let mut taken = 0;
     for (_, stored) in rows.iter() {
         if builder.is_full() {

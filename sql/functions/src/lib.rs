@@ -77,6 +77,7 @@ mod timetz;
 mod transition;
 
 mod describe;
+mod relation_size;
 mod routine;
 mod trigger;
 

@@ -8,9 +8,9 @@ use super::{
     advisory, aggregate, arguments, arithmetic, array, binary, bit, cast, comparable, comparison,
     datetime, definition, describe, enumeration, extension, format, hash, image, integral, io,
     json, lsn, macaddr, money, names, network, notify, numeric, operators, ordered_set, overlap,
-    partition, past, privilege, range, regexp, regs, routine, sequence, session, similar, size,
-    snapshot, spread, statistics, system, template, text, timetz, transition, trigger,
-    trigonometry, unicode, window,
+    partition, past, privilege, range, regexp, regs, relation_size, routine, sequence, session,
+    similar, size, snapshot, spread, statistics, system, template, text, timetz, transition,
+    trigger, trigonometry, unicode, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
@@ -48,6 +48,7 @@ static FAMILIES: &[&[Function]] = &[
     range::FUNCTIONS,
     regexp::FUNCTIONS,
     regs::FUNCTIONS,
+    relation_size::FUNCTIONS,
     routine::FUNCTIONS,
     sequence::FUNCTIONS,
     similar::FUNCTIONS,

@@ -560,7 +560,7 @@ fn col_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.catalog.comment(oid(args, 0)?, column).map_or(Datum::Null, Datum::text))
 }
 
-/// Functions about session and catalog, by oid. Sizes are unknown (NULL): nobody measures them.
+/// Functions about session and catalog, by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(89, "version", &[], TEXT, version).stable(),
@@ -590,16 +590,11 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2093, "pg_conversion_is_visible", &[OID], BOOL, is_visible).stable(),
     scalar(2096, "pg_terminate_backend", &[INT4, INT8], BOOL, terminate_backend).volatile(),
     scalar(2171, "pg_cancel_backend", &[INT4], BOOL, cancel_backend).volatile(),
-    scalar(2286, "pg_total_relation_size", &[REGCLASS], INT8, always_null).volatile(),
-    scalar(2324, "pg_database_size", &[OID], INT8, always_null).volatile(),
-    scalar(2325, "pg_relation_size", &[REGCLASS], INT8, always_null).volatile(),
     scalar(2507, "pg_get_indexdef", &[OID, INT4, BOOL], TEXT, get_indexdef).stable(),
     scalar(2509, "pg_get_expr", &[TEXT, OID, BOOL], TEXT, get_expr).stable(),
     scalar(2561, "pg_blocking_pids", &[INT4], INT4_ARRAY, blocking_pids).volatile(),
     scalar(2854, "pg_my_temp_schema", &[], OID, my_temp_schema).stable(),
     scalar(2855, "pg_is_other_temp_schema", &[OID], BOOL, is_other_temp_schema).stable(),
-    scalar(2997, "pg_table_size", &[REGCLASS], INT8, always_null).volatile(),
-    scalar(2998, "pg_indexes_size", &[REGCLASS], INT8, always_null).volatile(),
     scalar(3294, "current_setting", &[TEXT, BOOL], TEXT, current_setting).stable(),
     scalar(3378, "pg_isolation_test_session_is_blocked", &[INT4, INT4_ARRAY], BOOL, is_blocked_by).volatile(),
     scalar(3403, "pg_statistics_obj_is_visible", &[OID], BOOL, is_visible).stable(),

@@ -1,6 +1,7 @@
 //! How descriptors are stored: a version byte, then protobuf. Tags are never reused.
 
 mod family;
+mod layout;
 mod rights;
 mod routine;
 mod trigger;
@@ -23,6 +24,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, UserType};
 
 use family::{Relatives, decode_family, encode_family};
+use layout::{StoredLayout, decode_layout, encode_layout};
 use rights::{
     OwnedTable, People, decode_roles, decode_table_rights, encode_roles, encode_table_rights,
 };
@@ -62,6 +64,8 @@ const VERSION_12: u8 = 12;
 const VERSION_13: u8 = 13;
 /// The same with an index that is hash-sharded.
 const VERSION_14: u8 = 14;
+/// The same of a table whose rows lie otherwise than its columns say.
+const VERSION_15: u8 = 15;
 
 #[derive(Clone, PartialEq, Message)]
 struct Table {
@@ -128,6 +132,9 @@ struct Table {
     /// Since version 13: it is a collation.
     #[prost(message, optional, tag = "91")]
     collation: Option<Collation>,
+    /// Since version 15.
+    #[prost(message, optional, tag = "100")]
+    layout: Option<StoredLayout>,
 }
 
 /// What a view is made of.
@@ -567,7 +574,9 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
     let roles = table.roles.as_ref().map(encode_roles);
     let mut types =
         table.columns.iter().map(|column| column.ty).chain(table.user_type().map(UserType::ty));
+    let layout = encode_layout(&table.layout);
     let version = match () {
+        () if layout.is_some() => VERSION_15,
         () if table.maintained().any(|index| index.buckets > 0) => VERSION_14,
         () if table.collation().is_some() || types.any(has_collation) => VERSION_13,
         () if roles.as_ref().is_some_and(People::has_databases) => VERSION_12,
@@ -603,6 +612,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         persistence: number_of(&PERSISTENCES, &table.persistence),
         made,
         family,
+        layout,
         routines: table.routines.iter().map(encode_routine).collect(),
         triggers: table.triggers.iter().map(encode_trigger).collect(),
         rights,
@@ -850,7 +860,7 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
 
 /// See [`encode_table`].
 pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(VERSION_14, bytes)?;
+    let table: Table = decode_up_to(VERSION_15, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
         let ty = with_collation(
@@ -911,6 +921,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         },
         view: table.view.map(decode_view).transpose()?,
         family: decode_family(table.family)?,
+        layout: decode_layout(table.layout)?,
         routines: table.routines.into_iter().map(decode_routine).collect::<SqlResult<_>>()?,
         triggers: table.triggers.into_iter().map(decode_trigger).collect::<SqlResult<_>>()?,
         persistence: numbered(&PERSISTENCES, table.persistence)?,

@@ -77,6 +77,9 @@ pub(crate) enum Task {
     /// The same of the foreign key with this oid.
     #[prost(uint32, tag = "22")]
     ForeignKey(u32),
+    /// Gives the rows the column of this number, which is being filled.
+    #[prost(uint32, tag = "23")]
+    Column(u32),
 }
 
 /// A check has no oid: one that has taken another's name is told from it by what it says.
@@ -86,6 +89,9 @@ pub(crate) struct NamedCheck {
     pub(crate) name: String,
     #[prost(string, tag = "2")]
     pub(crate) expr: String,
+    /// It stands for NOT NULL of the column of this name, which takes its place at the end.
+    #[prost(string, optional, tag = "3")]
+    pub(crate) not_null: Option<String>,
 }
 
 /// A job. Times are microseconds since 2000.
@@ -98,7 +104,7 @@ pub(crate) struct Job {
     #[prost(uint32, tag = "3")]
     pub(crate) table: u32,
     /// None: one that this build does not know, and leaves to others.
-    #[prost(oneof = "Task", tags = "20, 21, 22")]
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23")]
     pub(crate) task: Option<Task>,
     /// The constraint came with the job, and goes if that fails.
     #[prost(bool, tag = "4")]
@@ -113,6 +119,9 @@ pub(crate) struct Job {
     pub(crate) user: String,
     #[prost(string, optional, tag = "8")]
     pub(crate) search_path: Option<String>,
+    /// The time zone of its statement.
+    #[prost(string, optional, tag = "15")]
+    pub(crate) time_zone: Option<String>,
     #[prost(enumeration = "Status", tag = "9")]
     pub(crate) status: i32,
     /// A random number of the runner's (J2).

@@ -1,7 +1,7 @@
 //! ALTER TABLE: its actions one after the other, each upon what the one before left.
 
 use sql_catalog::descriptor::family::KeyOf;
-use sql_catalog::descriptor::{ObjectKind, TableDescriptor};
+use sql_catalog::descriptor::{CheckDescriptor, ObjectKind, TableDescriptor};
 use sql_exec::row::encode_datum;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
@@ -9,7 +9,7 @@ use sql_plan::{Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::column_type::are_kept;
+use super::column_type::{are_kept, is_widening};
 use super::create::add_column;
 use super::depend::{Part, Thing};
 use super::foreign_key::deferral_of;
@@ -18,6 +18,7 @@ use super::rows::contains_null;
 use super::{
     Done, Run, Table, column, no_constraint, not_supported_for, notice, quote, quoted, taken,
 };
+use crate::catalog::jobs::{NamedCheck, Task};
 use crate::work::Work;
 use crate::work::sinks::Collected;
 
@@ -130,7 +131,7 @@ impl Work<'_> {
             if let AlterAction::SetType { column: name, using, .. } = action {
                 let now = self.begin_change(old.id).await?;
                 let (from, to) = (column(&old, name)?.ty, column(&now, name)?.ty);
-                if using.is_some() || !are_kept(from, to) {
+                if using.is_some() || !are_kept(from, to) && !is_widening(from, to) {
                     self.check_keys_with(old.id, name).await?;
                 }
             }
@@ -332,7 +333,10 @@ impl Work<'_> {
                     let text = format!("column \"{name}\" is in a primary key");
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
                 }
-                if *not_null {
+                if *not_null && !column(&old, name)?.not_null {
+                    if self.is_for_a_job(&old).await? {
+                        return self.leave_not_null(&old, name).await;
+                    }
                     self.check_no_nulls(&old, name).await?;
                 }
                 if let Some(at) = table.position(id) {
@@ -341,6 +345,25 @@ impl Work<'_> {
                 self.put_table(&old, table)
             }
         }
+    }
+
+    /// SET NOT NULL of a table with many rows: a check stands for it, until a job has found that all rows satisfy that.
+    async fn leave_not_null(&mut self, old: &Table, name: &str) -> SqlResult<()> {
+        let check = CheckDescriptor {
+            name: self.free_name(old, &[name], "not_null", &[]).await?,
+            // Of a composite value IS NOT NULL asks each field.
+            expr: format!("{} IS DISTINCT FROM NULL", quote(name)),
+            columns: vec![column(old, name)?.id],
+            validated: false,
+            inherited: false,
+            no_inherit: false,
+        };
+        let (expr, not_null) = (check.expr.clone(), Some(name.to_owned()));
+        let task = Task::Check(NamedCheck { name: check.name.clone(), expr, not_null });
+        self.leave_job(old, name, task, true).await?;
+        let mut table = (**old).clone();
+        table.checks.push(check);
+        self.put_table(old, table)
     }
 
     /// RENAME COLUMN: expressions over it are kept as texts.
@@ -374,7 +397,7 @@ impl Work<'_> {
         if self.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
     }
 
-    /// ADD COLUMN. Rows that are there have the default of now; if every one has its own, it is written to each.
+    /// ADD COLUMN. Rows that are there have the default of now; if every one has its own, it is written to each, by a job if they are many.
     pub(super) async fn alter_add_column(
         &mut self,
         old: &Table,
@@ -404,12 +427,19 @@ impl Work<'_> {
             () if spec.default.is_some() || is_generated => self.constant_default(&table).await?,
             () => Some(Datum::Null),
         };
+        let has_nulls = constant.as_ref().is_none_or(Datum::is_null);
         if let Some(value) = constant {
             if let Some(column) = table.columns.last_mut().filter(|_| !value.is_null()) {
                 column.missing = Some(value);
                 let old = self.begin_change(old.id).await?;
                 self.put_table(&old, table)?;
             }
+        } else if constraints.is_empty()
+            && old.building.is_empty()
+            && self.is_for_a_job(old).await?
+        {
+            let old = self.begin_change(old.id).await?;
+            return self.fill_new(&old, spec.not_null || is_generated).await;
         } else {
             self.fill_column(old, &spec.name).await?;
         }
@@ -417,7 +447,9 @@ impl Work<'_> {
         self.open.alone = false;
         if spec.not_null || is_generated {
             let old = self.begin_change(old.id).await?;
-            self.check_no_nulls(&old, &spec.name).await?;
+            if has_nulls {
+                self.check_no_nulls(&old, &spec.name).await?;
+            }
             let mut table = (*old).clone();
             if let Some(column) = table.columns.iter_mut().find(|known| known.name == spec.name) {
                 column.not_null = true;

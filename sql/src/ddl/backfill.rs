@@ -18,17 +18,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
+use sql_catalog::descriptor::layout::Filling;
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
 use sql_exec::{OrSql, Row, row, store};
 use sql_plan::Plan;
 use sql_plan::{Expr, Node, node};
+use sql_planner::bind::as_generated;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnOptions};
 
-use super::Table;
 use super::alter::violated;
-use super::rows::duplicated;
-use crate::catalog::jobs::{Job, Progress, Task};
+use super::rows::{contains_null, duplicated};
+use super::{Table, column, fill};
+use crate::catalog::jobs::{Job, NamedCheck, Progress, Task};
 use crate::work::Work;
 use crate::work::sinks::Collected;
 
@@ -36,6 +38,7 @@ use crate::work::sinks::Collected;
 fn gone(job: &Job) -> SqlError {
     let text = match job.task {
         Some(Task::Index(_)) => "the index was dropped while it was being built",
+        Some(Task::Column(_)) => "the column was dropped while it was being filled",
         _ => "the constraint was dropped while it was being validated",
     };
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
@@ -79,26 +82,55 @@ impl Work<'_> {
         Ok(rows.0)
     }
 
-    /// Gives the next rows their entries in a job's index (U2).
-    pub(crate) async fn index_portion(&mut self, job: &Job, count: usize) -> SqlResult<Progress> {
+    /// Gives the next rows what a job is about: their entries in an index, or a column with the indexes over it (U2).
+    pub(crate) async fn write_portion(&mut self, job: &Job, count: usize) -> SqlResult<Progress> {
         // Beside the transaction: rows that come between these are none of its business.
         let (found, progress) =
             next_rows(&mut self.engine.db.begin(TxnOptions::default()), job, count).await?;
         let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
-        let index = table.building.iter().find(|index| job.task == Some(Task::Index(index.id.0)));
-        let index = index.ok_or_else(|| gone(job))?;
+        let filling = filling_of(job, &table);
+        let (indexes, columns) = match (building_of(job, &table), filling) {
+            (Some(at), _) => {
+                let key = table.building[at].key.iter().map(|(id, _)| *id);
+                (&table.building[at..=at], key.collect())
+            }
+            (None, Some(filling)) => (&table.building[..], vec![filling.column]),
+            (None, None) => return Err(gone(job)),
+        };
         let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
         let found = self.open.txn.get_many_for_update(&keys).await.or_sql()?;
         let rows = found.iter().flatten().map(|value| row::decode_row(&table, value));
-        let rows = self.with_computed(&table, index, rows.collect::<SqlResult<_>>()?).await?;
+        let rows = self.with_computed(&table, &columns, rows.collect::<SqlResult<_>>()?).await?;
+        if let Some(filling) = filling
+            && let Some(at) = table.position(filling.column)
+            && table.columns[at].not_null
+            && rows.iter().any(|row| row[at].is_null())
+        {
+            return Err(contains_null(&table, fill::name_of(&table, filling)));
+        }
+        for index in indexes {
+            self.put_entries(&table, index, &rows).await?;
+        }
+        Ok(progress)
+    }
+
+    /// Writes the entries of rows that are locked (U3).
+    async fn put_entries(
+        &mut self,
+        table: &Table,
+        index: &IndexDescriptor,
+        rows: &[Row],
+    ) -> SqlResult<()> {
+        // One that is to take another's place is over a hidden column.
+        let known = table.indexes.iter().find(|known| known.oid == index.oid).unwrap_or(index);
         let (mut entries, mut exclusive) = (BTreeMap::new(), Vec::new());
-        for row in &rows {
-            let entry = store::entry(&table, index, row)?;
+        for row in rows {
+            let entry = store::entry(table, index, row)?;
             if entry.exclusive {
                 exclusive.push(entry.key.clone());
             }
             if entries.insert(entry.key, (entry.value, row)).is_some() {
-                return Err(duplicated(&table, index, row));
+                return Err(duplicated(table, known, row));
             }
         }
         let txn = &mut self.open.txn;
@@ -107,26 +139,26 @@ impl Work<'_> {
             if let (Some(found), Some((value, row))) = (found, entries.get(key))
                 && found != *value
             {
-                return Err(duplicated(&table, index, row));
+                return Err(duplicated(table, known, row));
             }
         }
-        entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()?;
-        Ok(progress)
+        entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()
     }
 
-    /// Rows with the hidden columns that an index is over, written so: those of before lack them.
+    /// Rows with those of these columns that are hidden and generated, written so: those of before lack them.
     async fn with_computed(
         &mut self,
         table: &Table,
-        index: &IndexDescriptor,
+        columns: &[ColumnId],
         rows: Vec<Row>,
     ) -> SqlResult<Vec<Row>> {
         let mut exprs = self.values_of_rows(table, table)?;
         let mut computes = false;
-        for at in index.key.iter().filter_map(|(id, _)| table.position(*id)) {
+        for at in columns.iter().filter_map(|id| table.position(*id)) {
             let column = &table.columns[at];
             if let Some(text) = column.generated.as_ref().filter(|_| column.hidden) {
-                exprs[at] = self.generated_value(table, text, &column.name, column.ty).await?;
+                let value = self.generated_value(table, text, &column.name, column.ty).await?;
+                exprs[at] = as_generated(table, at, value);
                 computes = true;
             }
         }
@@ -162,7 +194,10 @@ impl Work<'_> {
                 let (input, predicate) = (values(&table, &rows), Expr::Not(Box::new(condition)));
                 if !self.rows_of(Node::Filter(node::Filter { input, predicate })).await?.is_empty()
                 {
-                    return Err(violated(&table, &table.checks[at]));
+                    return Err(match not_null_of(job) {
+                        Some(column) => contains_null(&table, column),
+                        None => violated(&table, &table.checks[at]),
+                    });
                 }
             }
         }
@@ -177,13 +212,23 @@ impl Work<'_> {
         }
     }
 
-    /// A job is through the rows: its index is there for queries, its constraint is valid.
+    /// A job is through the rows: its index or its column is there for queries, its constraint is valid.
     pub(crate) async fn complete_job(&mut self, job: &Job) -> SqlResult<()> {
         let old = self.change_for(job).await?.ok_or_else(|| gone(job))?;
+        if let Some(filling) = filling_of(job, &old) {
+            return self.complete_filling(&old, filling).await;
+        }
         let mut table = (*old).clone();
         match (building_of(job, &old), constraint_of(job, &old)) {
             (Some(at), _) => table.indexes.push(table.building.remove(at)),
-            (_, Some(Constraint::Check(at))) => table.checks[at].validated = true,
+            (_, Some(Constraint::Check(at))) => match not_null_of(job) {
+                Some(name) => {
+                    table.checks.remove(at);
+                    let at = old.position(column(&old, name)?.id).unwrap_or_default();
+                    table.columns[at].not_null = true;
+                }
+                None => table.checks[at].validated = true,
+            },
             (_, Some(Constraint::ForeignKey(at))) => table.foreign_keys[at].validated = true,
             (None, None) => return Err(gone(job)),
         }
@@ -196,6 +241,9 @@ impl Work<'_> {
             return Ok(());
         }
         let Some(old) = self.change_for(job).await? else { return Ok(()) };
+        if let Some(filling) = filling_of(job, &old) {
+            return self.revert_filling(&old, filling.column).await;
+        }
         match (building_of(job, &old), constraint_of(job, &old)) {
             (Some(at), _) => self.remove_index(&old, old.building[at].id).await,
             (_, Some(Constraint::Check(at))) => {
@@ -221,9 +269,22 @@ fn building_of(job: &Job, table: &TableDescriptor) -> Option<usize> {
     table.building.iter().position(|index| job.task == Some(Task::Index(index.id.0)))
 }
 
+fn filling_of<'t>(job: &Job, table: &'t TableDescriptor) -> Option<&'t Filling> {
+    let is_its = |filling: &&Filling| job.task == Some(Task::Column(filling.column.0.into()));
+    table.layout.filling.as_ref().filter(is_its)
+}
+
+/// The column for whose NOT NULL a job's check stands.
+fn not_null_of(job: &Job) -> Option<&str> {
+    match &job.task {
+        Some(Task::Check(NamedCheck { not_null, .. })) => not_null.as_deref(),
+        _ => None,
+    }
+}
+
 fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
     match job.task.as_ref()? {
-        Task::Index(_) => None,
+        Task::Index(_) | Task::Column(_) => None,
         Task::Check(named) => {
             let mut checks = table.checks.iter();
             checks

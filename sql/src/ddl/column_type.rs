@@ -10,6 +10,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::create::columns_in;
+use super::fill::may_be_converted;
 use super::generated::{check_identity_type, sequence_in};
 use super::index::check_ordered;
 use super::rows::check_none_is_built;
@@ -33,12 +34,18 @@ pub(super) fn are_kept(from: SqlType, to: SqlType) -> bool {
     is_alike && (from == to || is_text(from) && is_text(to) && fits)
 }
 
+/// From an integer to a wider one: keys are the same in both, and rows say which they have.
+pub(super) fn is_widening(from: SqlType, to: SqlType) -> bool {
+    use SqlType::{Int2, Int4, Int8};
+    matches!((from, to), (Int2, Int4 | Int8) | (Int4, Int8))
+}
+
 fn mismatch(text: String) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
 impl Work<'_> {
-    /// ALTER COLUMN … TYPE: every row is written anew, unless its value is the same in both types.
+    /// ALTER COLUMN … TYPE: every row is written anew, unless its value is the same in both types; by a job where that can be (`fill`).
     pub(super) async fn set_type(
         &mut self,
         old: &Table,
@@ -59,17 +66,7 @@ impl Work<'_> {
             let sequence = sequence_in(found.default.as_deref())?;
             self.change_sequence(sequence, &[SequenceOption::As(ty)]).await?;
         }
-        for view in links::views(&mut self.open.txn, old.place()).await? {
-            let open = &mut *self.open;
-            let view = open.catalog.table_by_id(&mut open.txn, view).await?;
-            let mut names = view.iter().flat_map(|view| &view.view).flat_map(|view| &view.names);
-            if names.any(|name| name.table == old.id && name.used.contains(&id)) {
-                let view = view.as_ref().map_or("", |view| view.name.as_str());
-                let text = "cannot alter type of a column used by a view or rule";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
-                    .detail(format!("rule _RETURN on view {view} depends on column \"{name}\"")));
-            }
-        }
+        self.check_type_unviewed(old, id).await?;
         self.check_type_unused(old, id).await?;
         let expression = sql_parse::parse_expression(using.unwrap_or(&quote(name)))?;
         let bind = |environment: &Environment<'_>| {
@@ -97,21 +94,35 @@ impl Work<'_> {
         if using.is_none() && are_kept(from, ty) {
             return self.put_table(old, table);
         }
-        check_none_is_built(old)?;
-        self.check_none_is_validated(old.id).await?;
-        table.columns[at].missing = None;
-        let mut values = self.values_of_rows(old, &table)?;
-        values[at] = value;
-        self.renew_expressions(&mut table, at, &mut values).await?;
-        self.rewrite(old, &table, values).await?;
-        self.put_table(old, table.clone())?;
-        self.check_expressions(&table).await.map_err(|error| match error.state {
-            SqlState::DATATYPE_MISMATCH => mismatch(format!(
-                "default for column \"{name}\" cannot be cast automatically to type {}",
-                ty.name()
-            )),
-            _ => error,
-        })?;
+        let is_computed_with = self.is_computed_with(old, id).await?;
+        // USING may say no more than what would be done without it.
+        let is_widened = is_widening(from, ty)
+            && !is_computed_with
+            && value == self.generated_value(old, &quote(name), name, ty).await?;
+        if is_widened {
+            table.layout.is_widened = true;
+            table.columns[at].missing = found.missing.clone().map(|value| ty.adopt(value));
+        } else {
+            check_none_is_built(old)?;
+            self.check_none_is_validated(old.id).await?;
+            table.columns[at].missing = None;
+            // By F2 of `fill`.
+            if !is_computed_with
+                && value.is_immutable()
+                && may_be_converted(old, found)
+                && self.is_for_a_job(old).await?
+            {
+                // What is wrong with the table as it will be is found now.
+                self.put_retyped(old, &table, name).await?;
+                let value = self.kept_expression(using.unwrap_or(&quote(name))).await?;
+                return self.fill_converted(old, &table.columns[at], value).await;
+            }
+            let mut values = self.values_of_rows(old, &table)?;
+            values[at] = value;
+            self.renew_expressions(&mut table, at, &mut values).await?;
+            self.rewrite(old, &table, values).await?;
+        }
+        self.put_retyped(old, &table, name).await?;
         let now = self.begin_change(old.id).await?;
         for check in now.checks.iter().filter(|check| check.validated) {
             if check.columns.contains(&id) {
@@ -121,6 +132,56 @@ impl Work<'_> {
         for index in now.indexes.iter().filter(|index| index.deferral != Deferral::Never) {
             if index.key.iter().any(|(column, _)| *column == id) {
                 self.check_unique(&now, index).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts a table in which a column has another type. 42804 if its default does not fit that.
+    async fn put_retyped(
+        &mut self,
+        old: &Table,
+        new: &TableDescriptor,
+        name: &str,
+    ) -> SqlResult<()> {
+        self.put_table(old, new.clone())?;
+        let ty = column(new, name)?.ty.name();
+        self.check_expressions(new).await.map_err(|error| match error.state {
+            SqlState::DATATYPE_MISMATCH => mismatch(format!(
+                "default for column \"{name}\" cannot be cast automatically to type {ty}"
+            )),
+            _ => error,
+        })
+    }
+
+    /// True iff an index is over an expression of a column, or has a condition about it.
+    async fn is_computed_with(&mut self, table: &Table, id: ColumnId) -> SqlResult<bool> {
+        for column in table.columns.iter().filter(|column| column.hidden) {
+            let Some(text) = &column.generated else { continue };
+            let value = self.generated_value(table, text, &column.name, column.ty).await?;
+            if columns_in(&value, table).contains(&id) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// 0A000 if a view reads a column.
+    pub(super) async fn check_type_unviewed(
+        &mut self,
+        table: &Table,
+        id: ColumnId,
+    ) -> SqlResult<()> {
+        let name = column_name(table, id);
+        for view in links::views(&mut self.open.txn, table.place()).await? {
+            let open = &mut *self.open;
+            let view = open.catalog.table_by_id(&mut open.txn, view).await?;
+            let mut names = view.iter().flat_map(|view| &view.view).flat_map(|view| &view.names);
+            if names.any(|name| name.table == table.id && name.used.contains(&id)) {
+                let view = view.as_ref().map_or("", |view| view.name.as_str());
+                let text = "cannot alter type of a column used by a view or rule";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+                    .detail(format!("rule _RETURN on view {view} depends on column \"{name}\"")));
             }
         }
         Ok(())

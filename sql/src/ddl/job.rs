@@ -1,5 +1,6 @@
 //! Which changes leave a job behind (`catalog::jobs`), and PAUSE JOB, RESUME JOB, CANCEL JOB.
 
+use sql_catalog::descriptor::layout::{Becomes, Filling};
 use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_parse::{CancelJob, PauseJob, ResumeJob};
@@ -61,7 +62,7 @@ impl Run for CancelJob {
 
 /// The task of validating a check.
 pub(super) fn of_check(check: &CheckDescriptor) -> Task {
-    Task::Check(NamedCheck { name: check.name.clone(), expr: check.expr.clone() })
+    Task::Check(NamedCheck { name: check.name.clone(), expr: check.expr.clone(), not_null: None })
 }
 
 impl Work<'_> {
@@ -70,7 +71,7 @@ impl Work<'_> {
         Ok(self.open.alone && !table.is_temporary() && self.has_many_rows(table).await?)
     }
 
-    /// Leaves a job about the index or constraint of a name, which the statement waits for when it has been committed. If it `adds` that,
+    /// Leaves a job about the index, constraint or column of a name, which the statement waits for when it has been committed. If it `adds` that,
     /// a job that fails takes it away again.
     pub(super) async fn leave_job(
         &mut self,
@@ -81,8 +82,16 @@ impl Work<'_> {
     ) -> SqlResult<()> {
         let [schema, of, name] =
             [table.schema.as_str(), table.name.as_str(), name].map(quoted_identifier);
+        let is_new = |filling: &Filling| matches!(filling.becomes, Becomes::Column(_));
         let description = match task {
             Task::Index(_) => format!("CREATE INDEX {name} ON {schema}.{of}"),
+            Task::Column(_) if table.layout.filling.as_ref().is_some_and(is_new) => {
+                format!("ALTER TABLE {schema}.{of} ADD COLUMN {name}")
+            }
+            Task::Column(_) => format!("ALTER TABLE {schema}.{of} ALTER COLUMN {name} TYPE"),
+            Task::Check(NamedCheck { not_null: Some(_), .. }) => {
+                format!("ALTER TABLE {schema}.{of} ALTER COLUMN {name} SET NOT NULL")
+            }
             _ if adds => format!("ALTER TABLE {schema}.{of} ADD CONSTRAINT {name}"),
             _ => format!("ALTER TABLE {schema}.{of} VALIDATE CONSTRAINT {name}"),
         };
@@ -96,6 +105,7 @@ impl Work<'_> {
             role: self.acting.role,
             user: self.who.name(self.settings.present()).to_owned(),
             search_path: self.settings.get("search_path"),
+            time_zone: self.settings.get("TimeZone"),
             created: self.time,
             modified: self.time,
             ..Job::default()
@@ -104,15 +114,17 @@ impl Work<'_> {
         jobs::put(&mut self.open.txn, &job).or_sql()
     }
 
-    /// 55006 while a constraint of a table is being validated: what the job finds has to be about the table as it is.
+    /// 55006 while a constraint of a table is being validated, or a column filled: what the job finds has to be about the table as it is.
     pub(super) async fn check_none_is_validated(&mut self, table: TableId) -> SqlResult<()> {
         let all = jobs::of_table(&mut self.open.txn, table).await?;
         let Some(job) = all.iter().find(|job| !matches!(job.task, Some(Task::Index(_)))) else {
             return Ok(());
         };
-        let error =
-            SqlError::new(SqlState::OBJECT_IN_USE, "a constraint of the table is being validated");
-        Err(error
+        let text = match job.task {
+            Some(Task::Column(_)) => "a column of the table is being filled",
+            _ => "a constraint of the table is being validated",
+        };
+        Err(SqlError::new(SqlState::OBJECT_IN_USE, text)
             .detail(format!("Job {} is {}: {}.", job.id, job.status().name(), job.description))
             .hint("Wait for its end, or use CANCEL JOB."))
     }

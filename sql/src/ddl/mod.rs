@@ -3,9 +3,9 @@
 //!
 //! A change is part of its transaction: it is visible there at once, and gone if that is rolled back. What is dropped is
 //! deleted behind the commit, in the background (`catalog::debris`); a column that is added with a constant default
-//! touches no row; where a table has many rows, an index is built and a constraint is validated by a job while others write (`backfill`),
-//! if the change is a statement by itself. In a block that is done in the block's transaction. This, a default that differs from row
-//! to row, a new type and a new primary key are bounded by what a transaction may write: beyond, 54000.
+//! touches no row, nor does an integer that gets wider; where a table has many rows, an index is built, a constraint is validated and a column is
+//! filled by a job while others write (`backfill`, `fill`), if the change is a statement by itself. In a block that is done in the block's
+//! transaction. This and a new primary key are bounded by what a transaction may write: beyond, 54000.
 //!
 //! - D1. A table that this transaction did not create is changed only behind its closed gate (`catalog::lease`).
 //! - D2. Rows are read after the gate, so none that was written by the old descriptor is missed.
@@ -28,6 +28,7 @@ mod drop;
 mod drop_operator;
 mod enumeration;
 mod extension;
+mod fill;
 mod foreign_key;
 mod generated;
 mod grant;
@@ -143,6 +144,7 @@ impl Work<'_> {
 
     /// The next version of a table becomes what this transaction sees.
     fn put_table(&mut self, old: &TableDescriptor, new: TableDescriptor) -> SqlResult<()> {
+        fill::check_none_is_filled(old, &new)?;
         self.open.catalog.update(&mut self.open.txn, old, new)
     }
 

@@ -22,7 +22,7 @@ use crate::catalog::databases;
 use crate::catalog::jobs::{self, Job, JobKey, Progress, Status, Task};
 use crate::work::sinks::Collected;
 
-/// Rows of a step at the most. An index locks them for as long as the step takes.
+/// Rows of a step at the most. An index or a column locks them for as long as the step takes.
 const PORTION: usize = 500;
 /// Pause after a step that failed, and between two looks at a job that is another's.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -195,8 +195,10 @@ impl Runner {
             job.reverted();
             return record_alone(engine, &job).await.map(|()| None);
         };
-        let path = job.search_path.iter().map(|path| ("search_path".to_owned(), path.clone()));
-        let (name, settings) = (database.name.clone(), path.collect::<Vec<_>>());
+        let kept = [("search_path", &job.search_path), ("TimeZone", &job.time_zone)];
+        let kept =
+            kept.iter().filter_map(|(name, value)| Some((name.to_string(), (*value).clone()?)));
+        let (name, settings) = (database.name.clone(), kept.collect::<Vec<_>>());
         let session = Session::new(engine.within(database).await?, &job.user, &name, &settings)?;
         let mut session = session.of_role(Login::on_behalf_of(job.role));
         // It may hold a table's gate or lease, and so gives way to rows that stay locked.
@@ -262,8 +264,8 @@ impl Runner {
         } else if job.progress.is_through {
             work.complete_job(&job).await?;
             job.set_status(Status::Succeeded);
-        } else if let Some(Task::Index(_)) = job.task {
-            job.progress = work.index_portion(&job, self.portion).await?;
+        } else if let Some(Task::Index(_) | Task::Column(_)) = job.task {
+            job.progress = work.write_portion(&job, self.portion).await?;
         } else {
             // The job has been read, so the present is after the commit of its statement.
             let as_of = *job.progress.as_of.get_or_insert(engine.env.clock.now().raw());

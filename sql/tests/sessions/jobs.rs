@@ -15,7 +15,7 @@ use super::schema::{large, lock_row, pause};
 use super::{engine, ok, run, session};
 
 /// A node that can crash, and a statement that runs there.
-fn on_mortal_node(cluster: &Arc<LocalCluster>, text: &'static str) -> Arc<Mortal> {
+pub(super) fn on_mortal_node(cluster: &Arc<LocalCluster>, text: &'static str) -> Arc<Mortal> {
     let life = Arc::new(Mortal::default());
     let env = Env { tasks: life.clone(), ..cluster.env.clone() };
     let db = Db::new(env.clone(), cluster.clone(), Config::default());
@@ -24,19 +24,22 @@ fn on_mortal_node(cluster: &Arc<LocalCluster>, text: &'static str) -> Arc<Mortal
     life
 }
 
-fn begin(engine: &Arc<SqlEngine>, text: &'static str) -> JoinHandle<Result<Vec<String>, SqlError>> {
+pub(super) fn begin(
+    engine: &Arc<SqlEngine>,
+    text: &'static str,
+) -> JoinHandle<Result<Vec<String>, SqlError>> {
     let mut session = session(engine);
     tokio::spawn(async move { run(&mut session, text).await })
 }
 
 /// The id, the status and the rows done of the youngest job.
-async fn youngest(session: &mut Session) -> (String, String, u64) {
+pub(super) async fn youngest(session: &mut Session) -> (String, String, u64) {
     let lines = ok(session, "show jobs").await;
     let values: Vec<&str> = lines[0].split(',').collect();
     (values[0].to_owned(), values[5].to_owned(), values[7].parse().expect("a number"))
 }
 
-async fn comes_to(session: &mut Session, status: &str) {
+pub(super) async fn comes_to(session: &mut Session, status: &str) {
     for _ in 0..600 {
         if youngest(session).await.1 == status {
             return;
@@ -47,7 +50,7 @@ async fn comes_to(session: &mut Session, status: &str) {
 }
 
 /// A query reads the index that a job has built, and finds there what another finds in the table.
-async fn agrees(session: &mut Session, by_index: &str, by_table: &str) {
+pub(super) async fn agrees(session: &mut Session, by_index: &str, by_table: &str) {
     let plan = ok(session, &format!("explain select a from t where {by_index}")).await.join(" ");
     assert!(plan.contains("by_job"), "{plan}");
     let rows =
@@ -58,7 +61,7 @@ async fn agrees(session: &mut Session, by_index: &str, by_table: &str) {
 }
 
 /// Eight clients insert, change, move and delete rows, but for those that the tests lock, until they are told to stop. None of them fails.
-async fn write(engine: &Arc<SqlEngine>, stop: &Cell<bool>) {
+pub(super) async fn write(engine: &Arc<SqlEngine>, stop: &Cell<bool>) {
     let writer = |number: i32| async move {
         let mut session = session(engine);
         for turn in (0..).take_while(|_| !stop.get()) {

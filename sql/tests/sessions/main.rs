@@ -7,6 +7,8 @@ mod bulk;
 mod copy;
 mod cursors;
 mod enums;
+mod filling;
+mod indexed;
 mod jobs;
 mod locks;
 mod schema;

@@ -55,6 +55,7 @@ mod refresh;
 mod running;
 pub(crate) mod sender;
 mod session;
+mod size;
 mod spans;
 mod stage;
 mod state;

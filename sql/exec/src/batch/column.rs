@@ -134,9 +134,14 @@ impl ColumnBuilder {
         Ok(())
     }
 
-    /// As [`ColumnBuilder::push`].
+    /// As [`ColumnBuilder::push`], of a value as a row has it.
     pub(crate) fn push_value(&mut self, value: &Value<'_>) -> SqlResult<()> {
         match (&mut self.builder, value) {
+            // The column was narrower when the row was written.
+            (Builder::Int32(_), Value::Datum(narrow @ Datum::Int2(_)))
+            | (Builder::Int64(_), Value::Datum(narrow @ (Datum::Int2(_) | Datum::Int4(_)))) => {
+                return self.push(&self.ty.adopt(narrow.clone()));
+            }
             (_, Value::Datum(datum)) => return self.push(datum),
             (_, Value::Null) => self.push_null(),
             (Builder::Utf8(column), Value::Text(text)) => column.append_value(text),

@@ -8,13 +8,14 @@
 
 use std::time::Duration;
 
-use sql_catalog::function::{AskFn, Function, Question, WrittenCall};
+use sql_catalog::function::{AskFn, Function, Measured, Question, WrittenCall};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
 use super::{Evaluator, Stop, Value};
 use crate::context::Run;
+use crate::{OrSql, row};
 
 /// What a call is known by.
 pub(super) fn address(call: &Expr) -> usize {
@@ -64,6 +65,21 @@ impl Evaluator<'_> {
 }
 
 impl Run<'_> {
+    async fn size(&mut self, of: Measured) -> SqlResult<Datum> {
+        let spans = match of {
+            Measured::Nothing => return Ok(Datum::Null),
+            Measured::Indexes(table, ids) => {
+                ids.into_iter().map(|index| row::index_span(table, index)).collect()
+            }
+            Measured::Database(id) => vec![row::prefix_span(&row::database_prefix(id))],
+        };
+        let mut bytes = 0;
+        for span in spans {
+            bytes += self.txn.bytes_in(span).await.or_sql()?;
+        }
+        Ok(Datum::Int8(i64::try_from(bytes).unwrap_or(i64::MAX)))
+    }
+
     /// Has a question answered.
     pub(super) async fn ask(&mut self, question: Question) -> SqlResult<Datum> {
         match question {
@@ -75,6 +91,7 @@ impl Run<'_> {
             }
             // No two of a gateway begin at the same time.
             Question::Transaction => Ok(Datum::Int8(self.txn.meta().min_ts as i64)),
+            Question::Size(of) => Box::pin(self.size(of)).await,
             Question::Written(call) => {
                 let values = self.ctx.routines.call(self.txn, *call).await?;
                 Ok(values.into_iter().next().unwrap_or(Datum::Null))

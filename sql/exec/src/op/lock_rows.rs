@@ -98,7 +98,13 @@ impl LockRows {
                 let rows = read::points(keys, How::Locked(node.lock), run).await;
                 self.rows = rows.map_err(|error| of_table(error, &node.table.name))?;
             }
-            let batch = read::batch(&mut self.rows, &node.columns, &types, &self.missing, run)?;
+            let batch = read::batch(
+                &mut self.rows,
+                (&node.table, &node.columns),
+                &types,
+                &self.missing,
+                run,
+            )?;
             locked = match (&node.filter, batch) {
                 (Some(filter), Some(batch)) => run.select(filter, batch).await?,
                 (_, batch) => batch,

@@ -123,7 +123,7 @@ impl Scan {
             let missing = started.missing.get_or_insert_with(|| {
                 columns.iter().map(|column| store::missing(table, *column)).collect()
             });
-            let batch = read::batch(&mut started.rows, columns, &types, missing, run)?;
+            let batch = read::batch(&mut started.rows, (table, columns), &types, missing, run)?;
             let Some(batch) = batch else { continue };
             let batch = match filter {
                 Some(filter) => run.select(filter, batch).await?,

@@ -59,13 +59,13 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     let mut out = BytesMut::with_capacity(16 * row.len() + 1);
     out.put_u8(VALUE_VERSION);
     for (column, value) in table.columns.iter().zip(row) {
-        put_varint(&mut out, u64::from(column.id.0));
+        put_varint(&mut out, u64::from(table.layout.stored(column.id).0));
         put_datum(&mut out, value, DEPTH_MAX)?;
     }
     Ok(out.freeze())
 }
 
-/// The columns of a row that are asked for, in that order. None was not there yet when the row was written: it has
+/// The columns of a row that are asked for, by the numbers that it has them under, in that order. None was not there yet when the row was written: it has
 /// its default of that time, or NULL.
 pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option<Datum>>> {
     let mut out = vec![None; wanted.len()];
@@ -148,7 +148,8 @@ pub fn decode_wanted(
     wanted: &[ColumnId],
     bytes: &[u8],
 ) -> SqlResult<Vec<Datum>> {
-    let found = decode_columns(bytes, wanted)?.into_iter().zip(wanted);
+    let found = decode_columns(bytes, &table.layout.all_stored(wanted))?.into_iter().zip(wanted);
+    let ty = |id| table.position(id).map_or(SqlType::Unknown, |at| table.columns[at].ty);
     let adopted = |(value, id): (Option<Datum>, &ColumnId)| match value {
         // Rows know enums by places alone, and records without names.
         Some(
@@ -156,9 +157,9 @@ pub fn decode_wanted(
             | Datum::Array(_)
             | Datum::Record(_)
             | Datum::Range(_)),
-        ) => {
-            let column = table.position(*id).map(|position| &table.columns[position]);
-            column.map_or(SqlType::Unknown, |column| column.ty).adopt(value)
+        ) => ty(*id).adopt(value),
+        Some(value @ (Datum::Int2(_) | Datum::Int4(_))) if table.layout.is_widened => {
+            ty(*id).adopt(value)
         }
         Some(value) => value,
         None => missing(table, *id),

@@ -62,6 +62,7 @@ pub use inline::statements_of;
 pub use lock::first_lock;
 pub(crate) use shown::shown_view;
 pub(crate) use spell::spelled_out;
+pub use table::as_generated;
 pub use target::Writable;
 pub(crate) use target::writable;
 pub use trigger::{bind_trigger_condition, columns_of_condition};

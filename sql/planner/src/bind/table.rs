@@ -195,7 +195,8 @@ impl Binder<'_> {
         for (at, column) in table.columns.iter().enumerate() {
             if let Some(text) = &column.generated {
                 let expression = parse::parse_expression(text)?;
-                generated.push((at, self.value_over(&expression, table, &column.name, column.ty)?));
+                let value = self.value_over(&expression, table, &column.name, column.ty)?;
+                generated.push((at, as_generated(table, at, value)));
             }
         }
         let mut checks = Vec::new();
@@ -207,6 +208,15 @@ impl Binder<'_> {
         let fires = self.fires(table, deeds, true)?;
         let shows = self.shows(named, table, deeds);
         Ok(Rules { generated, checks, fires, shows, ..Rules::default() })
+    }
+}
+
+/// What the generated column at a place gets when a row is written, by the value of its expression.
+pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
+    let column = &table.columns[at];
+    match table.is_generated_once(column) {
+        true => Expr::Coalesce(vec![Expr::Slot(at, column.ty), value], column.ty),
+        false => value,
     }
 }
 

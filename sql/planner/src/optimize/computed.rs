@@ -29,8 +29,8 @@ fn computed(
     let mut found = Vec::new();
     for (slot, id) in columns.iter().enumerate() {
         let column = table.position(*id).map(|at| &table.columns[at]);
-        // Not all rows have it yet while its index is being built.
-        let is_due = table.building.iter().any(|index| index.key.iter().any(|(key, _)| key == id));
+        // Not all rows have it before an index over it is there.
+        let is_due = !table.indexes.iter().any(|index| index.key.iter().any(|(key, _)| key == id));
         if is_due || !column.is_some_and(|column| column.hidden && column.generated.is_some()) {
             continue;
         }

@@ -106,10 +106,10 @@ fn truth(value: bool) -> Expr {
     Expr::Const(Datum::Bool(value), SqlType::Bool)
 }
 
-/// Types whose equal values have equal keys, whatever their modifiers: not padded strings, and not floats with their
-/// two zeros.
+/// Types whose values are compared as their keys are, whatever their modifiers. Keys have neither the blanks at the end of a padded string
+/// nor the sign of a zero.
 fn spannable(ty: SqlType) -> bool {
-    !matches!(ty.form(), Form::Padded | Form::Float4 | Form::Float8 | Form::Record | Form::Array)
+    !matches!(ty.form(), Form::Record | Form::Array)
 }
 
 /// What is compared plainly, for equality or for order, is the column as an index has it. Of one in an order of ICU's that is its sort key; and

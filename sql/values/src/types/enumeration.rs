@@ -176,6 +176,10 @@ impl SqlType {
                     Err(_) => Datum::Packed(TypeId::Enum, place),
                 }
             }
+            // Of a column that was narrower when the row was written.
+            (SqlType::Int4, Datum::Int2(value)) => Datum::Int4(value.into()),
+            (SqlType::Int8, Datum::Int2(value)) => Datum::Int8(value.into()),
+            (SqlType::Int8, Datum::Int4(value)) => Datum::Int8(value.into()),
             (SqlType::Domain(domain), value) => domain.over.adopt(value),
             (SqlType::Composite(ty), Datum::Record(values))
                 if values.names().is_none() || values.len() != ty.fields.len() =>

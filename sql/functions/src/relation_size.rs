@@ -1,0 +1,88 @@
+//! How large relations and databases are: the bytes of their keys and values in one replica, before compression. The executor asks the
+//! transaction (`txn::db::Txn::bytes_in`).
+
+use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::{IndexDescriptor, TableKind};
+use sql_catalog::function::{AskFn, Measured, Question};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
+
+use super::signature::*;
+use super::system::relation;
+use super::{Body, EvalContext, Function, ParamType};
+
+const fn asks(oid: u32, name: &'static str, args: &'static [ParamType], body: AskFn) -> Function {
+    function(oid, name, args, INT8, Body::Asks(body)).volatile()
+}
+
+/// Some of what belongs to a relation: itself, its indexes, or both. A table's rows are its primary index, which so takes nothing of its own.
+fn parts(
+    ctx: &EvalContext<'_>,
+    args: &[Datum],
+    itself: bool,
+    indexes: bool,
+) -> SqlResult<Question> {
+    let Some((table, index)) = relation(ctx, oid(args, 0)?)? else {
+        return Ok(Question::Size(Measured::Nothing));
+    };
+    let counts = |(at, _): &(usize, &IndexDescriptor)| match index {
+        Some(index) => itself && *at == index && index > 0,
+        None if *at == 0 => itself,
+        None => indexes,
+    };
+    let stored = table.maintained().filter(|_| table.kind == TableKind::Stored).enumerate();
+    let ids = stored.filter(counts).map(|(_, index)| index.id);
+    Ok(Question::Size(Measured::Indexes(table.place(), ids.collect())))
+}
+
+fn of_relation(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+    parts(ctx, args, true, false)
+}
+
+fn of_indexes(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+    parts(ctx, args, false, true)
+}
+
+fn in_total(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+    parts(ctx, args, true, true)
+}
+
+/// PostgreSQL keeps maps beside a relation's rows; here they take nothing.
+fn of_fork(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+    match text(args, 1)? {
+        "main" => of_relation(ctx, args),
+        "fsm" | "vm" | "init" => parts(ctx, args, false, false),
+        _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")
+            .hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\".")),
+    }
+}
+
+fn database(ctx: &EvalContext<'_>, is_it: impl Fn(&Database) -> bool) -> Option<DatabaseId> {
+    ctx.catalog.databases().iter().find(|known| is_it(known)).map(|known| known.id)
+}
+
+fn of_database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+    let oid = oid(args, 0)?;
+    let found = database(ctx, |known| known.id.0 == oid);
+    Ok(Question::Size(found.map_or(Measured::Nothing, Measured::Database)))
+}
+
+fn of_database_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
+    let name = text(args, 0)?;
+    let found = database(ctx, |known| known.name == name).ok_or_else(|| {
+        SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
+    })?;
+    Ok(Question::Size(Measured::Database(found)))
+}
+
+/// By oid.
+#[rustfmt::skip]
+pub(super) static FUNCTIONS: &[Function] = &[
+    asks(2168, "pg_database_size", &[NAME], of_database_named),
+    asks(2286, "pg_total_relation_size", &[REGCLASS], in_total),
+    asks(2324, "pg_database_size", &[OID], of_database),
+    asks(2325, "pg_relation_size", &[REGCLASS], of_relation),
+    asks(2332, "pg_relation_size", &[REGCLASS, TEXT], of_fork),
+    asks(2997, "pg_table_size", &[REGCLASS], of_relation),
+    asks(2998, "pg_indexes_size", &[REGCLASS], of_indexes),
+];

@@ -1,0 +1,207 @@
+//! Columns that jobs fill beside writers, and integers that get wider without any row being written.
+
+use std::cell::Cell;
+
+use sql::session::{Session, resume_jobs};
+use txn::testing::LocalCluster;
+
+use super::jobs::{agrees, begin, comes_to, on_mortal_node, write, youngest};
+use super::schema::{large, lock_row, pause};
+use super::{engine, ok, run, session};
+
+async fn state(session: &mut Session, text: &str) -> &'static str {
+    run(session, text).await.expect_err(text).state.0
+}
+
+async fn first(session: &mut Session, text: &str) -> String {
+    ok(session, text).await.swap_remove(0)
+}
+
+/// Names, numbers and types of the table's columns, and what its indexes are.
+async fn shape(session: &mut Session) -> Vec<String> {
+    let text = "select attnum || attname || ' ' || format_type(atttypid, atttypmod) || ' ' || attnotnull from pg_attribute \
+                where attrelid = 't'::regclass and attnum > 0 and not attisdropped \
+                union all select indexrelid::int8 || pg_get_indexdef(indexrelid) from pg_index where indrelid = 't'::regclass order by 1";
+    ok(session, text).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_node_goes_on_where_a_filler_has_died() {
+    let cases = [
+        ("alter table t alter b type numeric", "pg_typeof(b) = 'numeric'::regtype and b >= 0"),
+        ("alter table t alter c type bytea using decode(md5(c), 'hex')", "length(c) = 16"),
+        ("alter table t add d bigserial", "d > 0"),
+        ("alter table t add d text not null default gen_random_uuid()", "length(d) = 36"),
+        ("alter table t add d int generated always as (b + a) stored", "d = a + b"),
+        ("alter table t add d int generated always as identity", "d > 0"),
+    ];
+    for (change, holds) in cases {
+        let cluster = LocalCluster::new();
+        let there = engine(&cluster);
+        resume_jobs(&there);
+        let mut one = session(&there);
+        large(&mut one).await;
+        ok(&mut one, "create index by_job on t (b); alter table t add unique (c)").await;
+        let (stop, before) = (Cell::new(false), shape(&mut one).await);
+        let watch = async {
+            let lock = lock_row(&cluster, &mut one, 1300).await;
+            let filler = on_mortal_node(&cluster, change);
+            pause(3_000).await;
+            filler.crash();
+            let (_, status, rows) = youngest(&mut one).await;
+            assert!(
+                status == "running" && (500..1400).contains(&rows),
+                "{change}: {status} {rows}"
+            );
+            assert_eq!(shape(&mut one).await, before, "{change}");
+            assert_eq!(first(&mut one, "select * from t where a = 1399").await, "1399,699,x1399");
+            for other in ["alter table t drop b", "drop index by_job", "create index on t (c, b)"] {
+                assert_eq!(state(&mut one, other).await, "55006", "{other}");
+            }
+            // Their texts are no bytes.
+            stop.set(change.contains("bytea"));
+            pause(1_000).await;
+            drop(lock);
+            comes_to(&mut one, "succeeded").await;
+            pause(2_000).await;
+            stop.set(true);
+        };
+        futures::join!(watch, write(&there, &stop));
+        let wrong = format!("select count(*) from t where ({holds}) is not true");
+        assert_eq!(first(&mut one, &wrong).await, "0", "{change}");
+        agrees(&mut one, "b between 0 and 9999", "b + 0 >= 0").await;
+        assert_eq!(
+            state(&mut one, "insert into t (a, c) select 0, c from t limit 1").await,
+            "23505"
+        );
+        let now = shape(&mut one).await;
+        let others =
+            now.iter().filter(|line| !before.contains(line) && !line.starts_with("SELECT"));
+        assert_eq!(others.count(), 1, "{change}: {now:?}");
+        if change.contains(" add d") && !change.contains("stored") {
+            assert_eq!(first(&mut one, "select count(distinct d) = count(*) from t").await, "t");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_row_keeps_the_default_that_it_has_got_first() {
+    let cluster = LocalCluster::new();
+    let here = engine(&cluster);
+    let mut one = session(&here);
+    large(&mut one).await;
+    let lock = lock_row(&cluster, &mut one, 1300).await;
+    let client = begin(&here, "alter table t add d serial");
+    pause(1_000).await;
+    ok(&mut one, "update t set b = 0 where a <= 3").await;
+    drop(lock);
+    client.await.unwrap().unwrap();
+    ok(&mut one, "update t set b = 1 where a <= 3; update t set d = 0 where a = 2").await;
+    assert_eq!(ok(&mut one, "select d from t where a <= 3").await, ["1", "0", "3", "SELECT 3"]);
+    let sequence = "select pg_get_serial_sequence('t', 'd')";
+    assert_eq!(first(&mut one, sequence).await, "public.t_d_seq");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_column_that_cannot_be_filled_leaves_nothing() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    large(&mut one).await;
+    ok(&mut one, "alter table t add unique (c), alter b set not null, add j json").await;
+    let before = shape(&mut one).await;
+    for (change, expected) in [
+        ("alter c type int using c::int", "22P02"),
+        ("alter c type varchar(4)", "22001"),
+        ("alter c type text using left(c, 4)", "23505"),
+        ("alter b type int using nullif(a, 1399)", "23502"),
+        ("add d int generated always as (1 / (a - 1399)) stored", "22012"),
+        ("add d smallint generated always as identity (start 32000)", "2200H"),
+        ("alter j set not null", "23502"),
+    ] {
+        assert_eq!(state(&mut one, &format!("alter table t {change}")).await, expected, "{change}");
+        assert_eq!(youngest(&mut one).await.1, "failed", "{change}");
+        assert_eq!(shape(&mut one).await, before, "{change}");
+        ok(&mut one, "insert into t values (0, 0, 'no number'); delete from t where a = 0").await;
+    }
+    let left = "select count(*) from pg_class where relkind = 'S'";
+    assert_eq!(first(&mut one, left).await, "0");
+    ok(&mut one, "update t set j = '1'").await;
+    ok(&mut one, "alter table t alter j set not null").await;
+    assert_eq!(youngest(&mut one).await.1, "succeeded");
+    assert_eq!(state(&mut one, "update t set j = null").await, "23502");
+    assert_eq!(
+        first(
+            &mut one,
+            "select count(*) from pg_constraint where contype = 'c' and conrelid = 't'::regclass"
+        )
+        .await,
+        "0"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_view_that_comes_meanwhile_keeps_its_columns_type() {
+    let cluster = LocalCluster::new();
+    let here = engine(&cluster);
+    let mut one = session(&here);
+    large(&mut one).await;
+    let lock = lock_row(&cluster, &mut one, 1300).await;
+    let client = begin(&here, "alter table t alter b type text");
+    pause(1_000).await;
+    ok(&mut one, "create view v as select b + 1 as n from t").await;
+    drop(lock);
+    assert_eq!(client.await.unwrap().unwrap_err().state.0, "0A000");
+    assert_eq!(first(&mut one, "select max(n) from v").await, "700");
+}
+
+/// Each time its values are under another number, and rows have those of the times before.
+#[tokio::test(start_paused = true)]
+async fn a_column_changes_its_type_again_and_again() {
+    let mut one = session(&engine(&LocalCluster::new()));
+    large(&mut one).await;
+    ok(&mut one, "create index by_job on t (b desc); comment on column t.b is 'kept'").await;
+    for change in [
+        "alter table t alter b type text",
+        "alter table t alter b type smallint using b::int + 1",
+        "alter table t alter b type bigint",
+        "begin; alter table t alter b type int using b - 1; commit",
+        "alter table t alter b type float8",
+    ] {
+        ok(&mut one, change).await;
+        ok(&mut one, "update t set c = c where a % 3 = 0").await;
+    }
+    assert_eq!(first(&mut one, "select count(*) from t where b = a % 700").await, "1400");
+    assert_eq!(first(&mut one, "select * from t where a = 701 for update").await, "701,1,x701");
+    assert_eq!(first(&mut one, "select col_description('t'::regclass, 2)").await, "kept");
+    agrees(&mut one, "b between 0 and 9999", "b + 0 >= 0").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn integers_get_wider_where_they_lie() {
+    let cluster = LocalCluster::new();
+    let mut one = session(&engine(&cluster));
+    large(&mut one).await;
+    ok(&mut one, "alter table t add d smallint default 7, add unique (a, b); create table u (a int references t)").await;
+    ok(&mut one, "insert into u values (5)").await;
+    // No row is written, or even read: nobody gets past this one.
+    let lock = lock_row(&cluster, &mut one, 1300).await;
+    ok(
+        &mut one,
+        "alter table t alter a type bigint, alter b type bigint using b::bigint, alter d type int",
+    )
+    .await;
+    drop(lock);
+    ok(
+        &mut one,
+        "insert into t values (1e12, 2e12, 'y', 70000); update t set a = a * 1e7 where a = 1399",
+    )
+    .await;
+    let far = "select a * 10000000, d * 10000 from t where a = 1398 and b = 698";
+    assert_eq!(first(&mut one, far).await, "13980000000,70000");
+    assert_eq!(
+        first(&mut one, "select count(*), max(a), max(d) from t").await,
+        "1401,1000000000000,70000"
+    );
+    assert_eq!(state(&mut one, "insert into t values (3)").await, "23505");
+    assert_eq!(state(&mut one, "delete from t where a = 5").await, "23503");
+    assert_eq!(first(&mut one, "select t.c from u join t using (a)").await, "x5");
+}
