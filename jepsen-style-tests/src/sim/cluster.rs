@@ -73,7 +73,7 @@ struct Life {
 
 /// A cluster of [`NODES`], and some spare ones.
 pub struct Cluster {
-    seed: u64,
+    pub(super) seed: u64,
     mutant: Option<Mutant>,
     /// The network between them.
     pub network: Arc<SimNetwork>,

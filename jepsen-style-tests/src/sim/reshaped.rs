@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::rng::SeedRng;
 use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::settings;
 use crate::sql_client::{Link, Param, SqlClient, Trouble};
 use crate::worker::OP_TIMEOUT;
 
@@ -30,13 +31,21 @@ const CHECK_EVERY: u64 = 50;
 /// What a change may be told whatever the faults: a row refers to nothing; a job is in the way; the key is there already.
 pub(super) const REFUSALS: &[&str] = &["23503", "55006", "42710"];
 
-pub(super) const CREATION: [&str; 5] = [
-    "CREATE TABLE IF NOT EXISTS rack (id INT PRIMARY KEY)",
-    RESTOCK,
-    "CREATE TABLE IF NOT EXISTS crate (id INT PRIMARY KEY, rack INT NOT NULL, weight INT NOT NULL)",
-    "CREATE INDEX IF NOT EXISTS crate_weight ON crate (weight)",
-    "INSERT INTO crate (id, rack, weight) SELECT g, g % 50, g FROM generate_series(0, 999) g ON CONFLICT DO NOTHING",
-];
+/// The tables of a seed. Where a batch has a few keys, each key of a change takes a round trip: a thousand rows would take minutes there.
+pub(super) fn creation(seed: u64) -> [String; 5] {
+    let rows = if settings::txn_config(seed).batch_requests < 100 { ROWS / 5 } else { ROWS };
+    [
+        "CREATE TABLE IF NOT EXISTS rack (id INT PRIMARY KEY)",
+        RESTOCK,
+        "CREATE TABLE IF NOT EXISTS crate (id INT PRIMARY KEY, rack INT NOT NULL, weight INT NOT NULL)",
+        "CREATE INDEX IF NOT EXISTS crate_weight ON crate (weight)",
+        &format!(
+            "INSERT INTO crate SELECT g, g % 50, g FROM generate_series(0, {rows} - 1) g ON CONFLICT DO NOTHING"
+        ),
+    ]
+    .map(str::to_owned)
+}
+
 const RESTOCK: &str = "INSERT INTO rack SELECT generate_series(0, 49) ON CONFLICT DO NOTHING";
 const INDEX: &str = "CREATE INDEX IF NOT EXISTS crate_heavy ON crate ((weight % 7))";
 const KEY: &str = "ALTER TABLE crate ADD CONSTRAINT crate_rack FOREIGN KEY (rack) REFERENCES rack";

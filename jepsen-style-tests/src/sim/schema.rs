@@ -33,9 +33,9 @@ pub(super) async fn load(
             .chain(&sweep::CREATION)
             .chain(&library::CREATION)
             .chain(&parcels::CREATION)
-            .chain(&reshaped::CREATION)
             .map(|text| (*text).to_owned()),
     );
+    creation.extend(reshaped::creation(cluster.seed));
     let mut statements: Vec<_> = creation.into_iter().map(|text| (text, Vec::new())).collect();
     statements.extend(rows.iter().map(|(key, value)| sql_client::first_row(*key, *value)));
     let mut link = sql_client::load(cluster.clone(), rng, statements).await?;
