@@ -18,7 +18,7 @@ HERE = os.path.dirname(os.path.abspath(__file__))
 OWN = """
     exists (select 1 from pg_type t where t.oid = any (array[p.prorettype] || p.proargtypes::oid[])
         and t.typname ~ '^(internal|cstring|.*_handler|event_trigger|trigger|gtsvector|pg_ddl_command)$')
-    or p.proname ~ '^(binary_upgrade|pg_(stat|replication|logical|wal|create|drop|ls|read|hba|ident_file)_|.*_(transfn|finalfn|accum|accum_inv|combine|subdiff|validator))'
+    or p.proname ~ '^(binary_upgrade|pg_(stat|replication|logical|wal|create|drop|ls|read|hba|ident_file)_|.*typmodin$|(multi)?range_send|.*_(transfn|finalfn|accum|accum_inv|combine|subdiff|validator))'
 """
 
 KINDS = {

@@ -25,6 +25,9 @@ pub(crate) struct Compare {
     /// Say calls of all functions, operators and casts instead of statements. Needs PostgreSQL.
     #[arg(long, requires = "postgres")]
     expressions: bool,
+    /// Compare nothing, and write a script with PostgreSQL's answers for each function, operator and cast to this file.
+    #[arg(long, requires = "expressions")]
+    record: Option<PathBuf>,
     /// An empty database of PostgreSQL with the collation C, as libpq understands it ("host=… dbname=…"). Without it the same server is
     /// asked twice, about tables with indexes and without.
     #[arg(long)]
@@ -63,8 +66,12 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let began = Instant::now();
-    let is_same = match compare.expressions {
-        true => {
+    let is_same = match (&compare.record, compare.expressions) {
+        (Some(file), _) => {
+            std::fs::write(file, runtime.block_on(expressions::script(&run))?)?;
+            true
+        }
+        (None, true) => {
             let outcome = runtime.block_on(expressions::run(&run, &mut |function, what| {
                 println!("{function}\n    {what}\n");
             }))?;
@@ -74,7 +81,7 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
             println!("{outcome}");
             outcome.differences.is_empty()
         }
-        false => {
+        (None, false) => {
             let outcome = runtime.block_on(compare::run(&run, &mut |difference| {
                 println!(
                     "statement {}: {}\n    {}\n",
@@ -92,7 +99,9 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
         }
     };
     let seconds = began.elapsed().as_secs_f64();
-    println!("{:.0} a second", compare.statements as f64 / seconds);
+    if compare.record.is_none() {
+        println!("{:.0} a second", compare.statements as f64 / seconds);
+    }
     drop(server);
     if compare.address.is_none() {
         std::fs::remove_dir_all(&directory)?;

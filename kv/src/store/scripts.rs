@@ -347,6 +347,13 @@ impl World {
         drop(self.nodes.remove(&id));
     }
 
+    fn heal(&mut self) {
+        self.cut.clear();
+        self.deaf = None;
+        let handles = self.nodes.iter().map(|(id, node)| (*id, node.handle.clone()));
+        *self.reachable.lock().unwrap() = handles.collect();
+    }
+
     fn watcher(&self, node: NodeId) -> Arc<dyn RangeObserver> {
         Arc::new(Watcher {
             node,
@@ -742,16 +749,8 @@ impl goldenscript::Runner for World {
                 }
             }
             // It is heard, and hears nothing.
-            "deafen" => {
-                let id = node(args.next_pos())?;
-                self.deaf = Some(id);
-            }
-            "heal" => {
-                self.cut.clear();
-                self.deaf = None;
-                let handles = self.nodes.iter().map(|(id, node)| (*id, node.handle.clone()));
-                *self.reachable.lock().unwrap() = handles.collect();
-            }
+            "deafen" => self.deaf = Some(node(args.next_pos())?),
+            "heal" => self.heal(),
             "late" => self.late = args.next_pos().ok_or("how late?")?.parse()?,
             // The node gives the lease to whoever would take it, or to one.
             "hand-over" => {

@@ -18,8 +18,6 @@ use sql_values::memory::{Pool, SMALL_BYTES};
 use sql_values::types::{ARRAY_LEN_MAX, Datum, SqlType, TextFormat, TextStyle, Zone};
 
 use crate::CatalogView;
-use crate::descriptor::IndexId;
-use crate::descriptor::database::{DatabaseId, TablePlace};
 
 /// Bytes that a value has at most: PostgreSQL's bound of an allocation.
 pub const VALUE_LEN_MAX: usize = 0x3fff_ffff;
@@ -331,10 +329,17 @@ pub enum Question {
 pub enum Measured {
     /// What is not there: its size is NULL.
     Nothing,
-    /// These indexes of a table, together.
-    Indexes(TablePlace, Vec<IndexId>),
-    /// All tables of a database.
-    Database(DatabaseId),
+    /// Some indexes of a table, together.
+    Indexes {
+        /// The id of the table's database.
+        database: u32,
+        /// Its own.
+        table: u32,
+        /// The numbers of the indexes.
+        indexes: Vec<u32>,
+    },
+    /// All tables of the database with this id.
+    Database(u32),
 }
 
 /// A body that asks something.

@@ -10,7 +10,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::describe::always_null;
 use super::signature::*;
-use super::system::{always_false, qualified, reg_name, relation};
+use super::system::{always_false, qualified, reg_name, relation, table_of_text};
 use super::{EvalContext, Function};
 
 /// UTF-8, and how many bytes a character of it has at most.
@@ -206,6 +206,11 @@ fn describe(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(text.map_or(Datum::Null, Datum::text))
 }
 
+/// No table has policies.
+fn row_security_of_name(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    table_of_text(ctx, text(args, 0)?).map(|_| Datum::Bool(false))
+}
+
 /// By oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -217,6 +222,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2319, "pg_encoding_max_length", &[INT4], INT4, encoding_length),
     scalar(2504, "pg_get_ruledef", &[OID, BOOL], TEXT, rule_definition).stable(),
     scalar(3298, "row_security_active", &[OID], BOOL, always_false).stable(),
+    scalar(3299, "row_security_active", &[TEXT], BOOL, row_security_of_name).stable(),
     scalar(3415, "pg_get_statisticsobjdef", &[OID], TEXT, always_null).stable(),
     scalar(3537, "pg_describe_object", &[OID, OID, INT4], TEXT, describe).stable(),
     scalar(3778, "pg_tablespace_location", &[OID], TEXT, tablespace_location).stable(),

@@ -109,7 +109,8 @@ fn satisfies_hash(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         return Ok(Datum::Bool(false));
     };
     let key = args.get(3..).unwrap_or_default();
-    Ok(Datum::Bool(modulus > 0 && partition_hash(key) % modulus == remainder))
+    let has_table = args.first().is_some_and(|table| !table.is_null());
+    Ok(Datum::Bool(has_table && modulus > 0 && partition_hash(key) % modulus == remainder))
 }
 
 /// By oid.

@@ -195,8 +195,9 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
 
 /// NULL where a schema, or what is named, does not exist.
 fn found(ctx: &EvalContext<'_>, ty: SqlType, args: &[Datum]) -> SqlResult<Datum> {
+    let is_none = [SqlState::INVALID_SCHEMA_NAME, SqlState::AMBIGUOUS_FUNCTION];
     match oid_of(ctx, ty, text(args, 0)?.trim()) {
-        Err(error) if error.state == SqlState::INVALID_SCHEMA_NAME => Ok(Datum::Null),
+        Err(error) if is_none.contains(&error.state) => Ok(Datum::Null),
         found => Ok(found?.map_or(Datum::Null, Datum::Oid)),
     }
 }

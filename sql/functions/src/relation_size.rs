@@ -1,7 +1,7 @@
 //! How large relations and databases are: the bytes of their keys and values in one replica, before compression. The executor asks the
 //! transaction (`txn::db::Txn::bytes_in`).
 
-use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{IndexDescriptor, TableKind};
 use sql_catalog::function::{AskFn, Measured, Question};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -31,8 +31,8 @@ fn parts(
         None => indexes,
     };
     let stored = table.maintained().filter(|_| table.kind == TableKind::Stored).enumerate();
-    let ids = stored.filter(counts).map(|(_, index)| index.id);
-    Ok(Question::Size(Measured::Indexes(table.place(), ids.collect())))
+    let indexes = stored.filter(counts).map(|(_, index)| index.id.0).collect();
+    Ok(Question::Size(Measured::Indexes { database: table.database.0, table: table.id.0, indexes }))
 }
 
 fn of_relation(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
@@ -57,8 +57,8 @@ fn of_fork(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     }
 }
 
-fn database(ctx: &EvalContext<'_>, is_it: impl Fn(&Database) -> bool) -> Option<DatabaseId> {
-    ctx.catalog.databases().iter().find(|known| is_it(known)).map(|known| known.id)
+fn database(ctx: &EvalContext<'_>, is_it: impl Fn(&Database) -> bool) -> Option<u32> {
+    ctx.catalog.databases().iter().find(|known| is_it(known)).map(|known| known.id.0)
 }
 
 fn of_database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {

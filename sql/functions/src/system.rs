@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::name_of_role;
+use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -369,8 +370,20 @@ fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(name.map_or(Datum::Null, |name| Datum::Bool(!name.contains('.'))))
 }
 
+/// One that a user wrote is, unless its schema is not searched or an earlier one has another of its name and arguments.
 fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(ctx.functions.function(oid(args, 0)?).map_or(Datum::Null, |_| Datum::Bool(true)))
+    let oid = oid(args, 0)?;
+    let Some((group, _)) = written_function(ctx, oid)? else {
+        return Ok(ctx.functions.function(oid).map_or(Datum::Null, |_| Datum::Bool(true)));
+    };
+    let takes = |routine: &RoutineDescriptor| -> Vec<u32> {
+        routine.inputs().map(|input| input.ty.oid()).collect()
+    };
+    let own = group.routine(oid).map(takes);
+    let searched = ctx.catalog.routines(None, group.routine_name())?;
+    let mut routines = searched.iter().flat_map(|group| &group.routines);
+    let first = routines.find(|routine| Some(takes(routine)) == own);
+    Ok(Datum::Bool(first.is_some_and(|first| first.oid == oid)))
 }
 
 /// Whether something is visible of which nobody can make more: all of it is in `pg_catalog`.
@@ -529,7 +542,10 @@ fn to_regclass(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn to_regproc(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(reg_oid(ctx, SqlType::RegProc, text(args, 0)?)?.map_or(Datum::Null, Datum::Oid))
+    match reg_oid(ctx, SqlType::RegProc, text(args, 0)?) {
+        Err(error) if error.state == SqlState::AMBIGUOUS_FUNCTION => Ok(Datum::Null),
+        found => Ok(found?.map_or(Datum::Null, Datum::Oid)),
+    }
 }
 
 fn to_regnamespace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -14,6 +14,7 @@
 //!   So is the bucket behind the last where PostgreSQL 15 rounds up what is within (16 does not).
 //! - E3. What is told is the smallest call that differs, with constants; calls of the same function count as one difference.
 
+mod record;
 mod registry;
 mod values;
 
@@ -22,6 +23,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
 use kv::env::Rng;
+pub use record::script;
 use registry::{Callable, How};
 
 use super::Run;

@@ -1,4 +1,4 @@
-//! Leases in the log: acquired, extended, and followed by the leadership. The rules are I1 to I4 of [`super`].
+//! Leases in the log: acquired, extended, and followed by the leadership. The rules are I1 to I4 of `store::core`.
 
 use std::sync::atomic::Ordering;
 

@@ -313,7 +313,7 @@ impl Core {
         }
     }
 
-    /// A message has come. False: it is not to reach the group, by Q2 of `store::support`. A pledge that it ends is over, by Q3.
+    /// A message has come. False: it is not to reach the group, which is pledged. It may end the pledge instead: Q2 and Q3 of `store::support`.
     pub(super) fn heeds(&mut self, range: RangeId, heard: &Heard) -> bool {
         let follows = |core: &Core| match core.replicas.get(&range)?.pledges.bond {
             Bond::Follows { leader, term, call, .. } => Some((leader, term, call)),

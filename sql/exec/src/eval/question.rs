@@ -8,6 +8,8 @@
 
 use std::time::Duration;
 
+use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::{IndexId, TableId};
 use sql_catalog::function::{AskFn, Function, Measured, Question, WrittenCall};
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
@@ -68,10 +70,11 @@ impl Run<'_> {
     async fn size(&mut self, of: Measured) -> SqlResult<Datum> {
         let spans = match of {
             Measured::Nothing => return Ok(Datum::Null),
-            Measured::Indexes(table, ids) => {
-                ids.into_iter().map(|index| row::index_span(table, index)).collect()
+            Measured::Indexes { database, table, indexes } => {
+                let place = DatabaseId(database).place(TableId(table));
+                indexes.into_iter().map(|index| row::index_span(place, IndexId(index))).collect()
             }
-            Measured::Database(id) => vec![row::prefix_span(&row::database_prefix(id))],
+            Measured::Database(id) => vec![row::prefix_span(&row::database_prefix(DatabaseId(id)))],
         };
         let mut bytes = 0;
         for span in spans {

@@ -1,0 +1,88 @@
+//! A script with PostgreSQL's answers for each function, operator and cast, which needs no PostgreSQL afterwards: `sql/testdata/logic/every_call.slt`.
+//!
+//! Each is called for the rows of the table of values, of which the first is all NULL and others are at the bounds of their types. One record has
+//! all that it gives, and another one each kind of error. What may differ by E2 of `compare::expressions` is left out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use anyhow::Context;
+
+use super::super::Run;
+use super::{Answer, Both, COLUMNS, Expression, Maker, registry, table, values};
+use crate::rng::SeedRng;
+
+/// Bytes of a value that a record has at most.
+const VALUE_MAX: usize = 200;
+
+const HEAD: &str = "\
+# Every function, operator and cast over values of its types, NULL and their bounds among them, with PostgreSQL 15's answers.
+# Made by `jepsen-style-tests compare --expressions --postgres … --record FILE`: not to be changed by hand.
+
+statement ok
+SET TimeZone = 'UTC'
+";
+
+/// The same call of columns, where the table has such.
+fn over_columns(call: Expression) -> Expression {
+    let Expression::Call(callable, arguments, gives) = call else { return call };
+    let column = |(at, argument): (usize, Expression)| {
+        let known = values::TYPES.iter().find(|(of, _)| *of == argument.gives());
+        known.map_or(argument, |(of, _)| Expression::Column(of, at % COLUMNS))
+    };
+    Expression::Call(callable, arguments.into_iter().enumerate().map(column).collect(), gives)
+}
+
+/// The records of one call.
+async fn records(both: &Both, call: &Expression) -> anyhow::Result<String> {
+    let (text, mut out) = (call.text(None), String::new());
+    let expected = both.expected(&text).await.with_context(|| format!("no answer to {text}"))?;
+    let (mut left_out, mut states) = (Vec::new(), BTreeSet::new());
+    for (row, expected) in expected.iter().enumerate() {
+        let point = format!("SELECT {text} FROM v WHERE id = {row}");
+        let given = both.given(&point).await;
+        let is_aside =
+            given.iter().any(|ours| !ours.is(expected) && ours.may_differ(expected, call));
+        match expected {
+            Answer::Value(value) if !is_aside && value.iter().all(|v| v.len() <= VALUE_MAX) => {
+                continue;
+            }
+            Answer::Error(state, _) if !is_aside && states.insert(state) => {
+                write!(out, "\nstatement error {state}\n{point}\n")?;
+            }
+            _ => {}
+        }
+        left_out.push(row.to_string());
+    }
+    let filter = match left_out.is_empty() {
+        true => String::new(),
+        false => format!(" WHERE k NOT IN ({})", left_out.join(", ")),
+    };
+    let query = format!("SELECT json_agg({text}::text ORDER BY id)::text FROM v{filter}");
+    if left_out.len() < expected.len() {
+        let answer = both.theirs.rows(&query).await?.concat().concat();
+        write!(out, "\nquery\n{query}\n----\n{answer}\n")?;
+    }
+    Ok(out)
+}
+
+/// The whole script.
+///
+/// # Errors
+/// When a server cannot be reached, or PostgreSQL refuses a record's query.
+pub async fn script(run: &Run) -> anyhow::Result<String> {
+    let both = Both::connect(run, 0).await?;
+    for side in [&both.ours, &both.theirs] {
+        side.must("SET TimeZone = 'UTC'").await?;
+    }
+    let known = registry::common(&both.ours, &both.theirs).await?;
+    let mut out = HEAD.to_owned();
+    table().iter().try_for_each(|statement| write!(out, "\nstatement ok\n{statement}\n"))?;
+    for callable in &known {
+        // By its name: another function that comes changes nothing of this one.
+        let rng = SeedRng::stream(run.seed, &format!("{callable:?}"), 0);
+        let maker = Maker { rng: &rng, known: &known, giving: &BTreeMap::new() };
+        out += &records(&both, &over_columns(maker.call(callable, 0))).await?;
+    }
+    Ok(out)
+}
