@@ -104,13 +104,6 @@ pub(super) async fn check(link: &mut Link, number: i32) -> Result<(), Trouble> {
         index.extend(link.run(&text, &[Param::Int(tag)]).await?.rows);
     }
     link.commit().await?;
-    index.sort();
-    if table != index {
-        let missing: Vec<_> = table.iter().filter(|row| !index.contains(row)).collect();
-        let beyond: Vec<_> = index.iter().filter(|row| !table.contains(row)).collect();
-        link.complain(format!(
-            "the index of item_{number} lacks {missing:?} and has {beyond:?} too many"
-        ));
-    }
+    link.compare_index(&format!("item_{number}"), &table, index);
     Ok(())
 }

@@ -127,16 +127,7 @@ async fn check(link: &mut Link) -> Result<(), Trouble> {
                    AND EXISTS (SELECT FROM pg_constraint WHERE conname = 'crate_rack' AND convalidated)";
     let orphans = link.run(orphans, &[]).await?.rows;
     link.commit().await?;
-    for mut index in indexes {
-        index.sort();
-        if table != index {
-            let missing: Vec<_> = table.iter().filter(|row| !index.contains(row)).collect();
-            let beyond: Vec<_> = index.iter().filter(|row| !table.contains(row)).collect();
-            link.complain(format!(
-                "an index of crate lacks {missing:?} and has {beyond:?} too many"
-            ));
-        }
-    }
+    indexes.into_iter().for_each(|index| link.compare_index("crate", &table, index));
     if !labels.is_empty() {
         link.complain(format!("{labels:?} labels of crates are NULL, or there twice"));
     }

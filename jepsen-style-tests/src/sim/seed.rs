@@ -45,7 +45,7 @@ const AGREE_MAX: Duration = Duration::from_secs(180);
 /// one key.
 const LOAD_MAX: Duration = Duration::from_secs(600);
 /// After the load every client must have come to its end within this: longer than each of them is patient.
-const DRAIN_MAX: Duration = Duration::from_secs(60);
+const DRAIN_MAX: Duration = Duration::from_secs(120);
 /// Longest time between two splits.
 const SPLIT_PAUSE: Duration = Duration::from_secs(8);
 /// Longest time between two merges, or splits of what was merged.

@@ -166,6 +166,23 @@ impl Link {
         self.servers.complain(format!("{} at {}: {what}", self.name, self.node));
     }
 
+    /// Complains unless an index of a table has given the rows that the table has, which are in their order.
+    pub fn compare_index(
+        &self,
+        of: &str,
+        table: &[Vec<Option<i64>>],
+        mut index: Vec<Vec<Option<i64>>>,
+    ) {
+        index.sort();
+        if table != index {
+            let missing: Vec<_> = table.iter().filter(|row| !index.contains(row)).collect();
+            let beyond: Vec<_> = index.iter().filter(|row| !table.contains(row)).collect();
+            self.complain(format!(
+                "an index of {of} lacks {missing:?} and has {beyond:?} too many"
+            ));
+        }
+    }
+
     /// Runs a statement, by any of the three protocols.
     pub async fn run(&mut self, text: &str, params: &[Param]) -> Result<Reply, Trouble> {
         if self.rng.percent(CANCEL_PERCENT) {

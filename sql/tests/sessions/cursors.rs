@@ -5,11 +5,7 @@ use sql::session::{Session, TxnStatus};
 use txn::testing::LocalCluster;
 
 use crate::told::Told;
-use crate::{engine, ok, run, session, text};
-
-async fn state(session: &mut Session, text: &str) -> &'static str {
-    run(session, text).await.expect_err(text).state.0
-}
+use crate::{engine, ok, run, session, state, text};
 
 async fn filled() -> Session {
     let engine = engine(&LocalCluster::new());

@@ -7,11 +7,7 @@ use txn::testing::LocalCluster;
 
 use super::jobs::{agrees, begin, comes_to, on_mortal_node, write, youngest};
 use super::schema::{large, lock_row, pause};
-use super::{engine, ok, run, session};
-
-async fn state(session: &mut Session, text: &str) -> &'static str {
-    run(session, text).await.expect_err(text).state.0
-}
+use super::{engine, ok, session, state};
 
 async fn first(session: &mut Session, text: &str) -> String {
     ok(session, text).await.swap_remove(0)

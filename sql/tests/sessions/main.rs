@@ -52,6 +52,11 @@ async fn ok(session: &mut Session, text: &str) -> Vec<String> {
     run(session, text).await.unwrap_or_else(|error| panic!("{text}: {error} {:?}", error.detail))
 }
 
+/// The SQLSTATE of a text that has to fail.
+async fn state(session: &mut Session, text: &str) -> &'static str {
+    run(session, text).await.expect_err(text).state.0
+}
+
 fn text(value: &str) -> Value {
     Value::Text(value.as_bytes().to_vec().into())
 }

@@ -21,6 +21,8 @@
 //! - I6. Of two transactions whose locks on a key exclude one another, one at most has its lock, as long as this node has the lease.
 //! - I7. Locks that their range knows, too, are here from when it serves under a lease until they are released
 //!   ([`replicated`]). They are more than fairness: nobody finds them anywhere else.
+//! - I8. At any key a request that has a place comes before those that have later ones. So the earliest of all waits for holders alone:
+//!   requests for several free keys do not make way for each other for ever.
 //!
 //! Bounds: so many keys, beyond which locks of locking reads are not remembered, or refused if they are to be replicated;
 //! those of an intent push out everything else that nobody waits for; waiters as many as there are requests; so many numbers
@@ -151,7 +153,7 @@ impl LockTable {
         f(&mut self.0.lock().expect("no panic under the lock table's lock"))
     }
 
-    /// May a request of `txn_id` lock the key now? `place` is the request's, if it has one.
+    /// May a request of `txn_id` lock the key now? `place` is the request's, if it has one, at whichever key (I8).
     pub fn admits(
         &self,
         key: &[u8],
@@ -159,8 +161,7 @@ impl LockTable {
         strength: LockStrength,
         place: Option<&Place>,
     ) -> bool {
-        let own = place.filter(|place| place.key == key && place.strength.is_some());
-        let own = own.map(|place| place.number);
+        let own = place.filter(|place| place.strength.is_some()).map(|place| place.number);
         self.with(|state| state.keys.get(key).is_none_or(|k| k.admits(txn_id, strength, own)))
     }
 

@@ -55,3 +55,29 @@ pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
     let moved = column_ids(&moved)?.into_iter().zip(column_ids(&moved_to)?).collect();
     Ok(Layout { moved, is_widened, filling })
 }
+
+#[cfg(test)]
+mod tests {
+    use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, TableKind};
+
+    use super::super::{Table, VERSION_14, decode_table, decode_up_to, encode_table};
+    use super::*;
+
+    /// A build that knows no layouts would read such rows wrongly, and write them without what is being filled.
+    #[test]
+    fn a_layout_comes_back_and_earlier_builds_refuse_it() {
+        let plain = TableDescriptor::new(TableId(16_384), "public", "t", TableKind::Stored);
+        assert!(decode_up_to::<Table>(VERSION_14, &encode_table(&plain)).is_ok());
+        let filled = |becomes| Some(Filling { column: ColumnId(4), becomes });
+        for layout in [
+            Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() },
+            Layout { is_widened: true, ..Layout::default() },
+            Layout { filling: filled(Becomes::Column("c".into())), ..Layout::default() },
+            Layout { filling: filled(Becomes::ValuesOf(ColumnId(2))), ..Layout::default() },
+        ] {
+            let stored = encode_table(&TableDescriptor { layout: layout.clone(), ..plain.clone() });
+            assert_eq!(decode_table(&stored).unwrap().layout, layout);
+            assert!(decode_up_to::<Table>(VERSION_14, &stored).is_err(), "{layout:?}");
+        }
+    }
+}
