@@ -28,6 +28,8 @@ pub(super) struct Seat {
     pub(super) stays: bool,
     /// The number of its group.
     pub(super) group: usize,
+    /// It is one of those that take replicas.
+    pub(super) is_taker: bool,
     /// What its replicas weigh.
     pub(super) weight: u64,
     /// Replicas that are on their way to it.
@@ -40,7 +42,7 @@ struct Group {
     place: Locality,
     /// Numbers of its tiers, the widest first; zero where it has none.
     tiers: [u32; TIERS_MAX],
-    /// Those that take replicas: weight, and number of the seat. The lightest first.
+    /// Those that take replicas: weight, and number of the seat. The lightest first. Empty until [`Fleet::settle`].
     takers: BTreeSet<(u64, usize)>,
 }
 
@@ -69,10 +71,29 @@ pub(super) struct Score {
     crowd: u64,
 }
 
+/// Which of the hosts a node is, in the order of nodes. Asked for each replica in each round.
+#[derive(Debug)]
+pub(super) struct SeatNumbers(Vec<(NodeId, usize)>);
+
+impl SeatNumbers {
+    pub(super) fn of(hosts: &[Host]) -> SeatNumbers {
+        let mut numbers: Vec<_> = hosts.iter().map(|host| host.node).zip(0..).collect();
+        numbers.sort_unstable();
+        SeatNumbers(numbers)
+    }
+
+    pub(super) fn find(&self, node: NodeId) -> Option<usize> {
+        // Nodes are numbered from one as they come, and stay written down: mostly nothing has to be searched.
+        let guessed = self.0.get(node.0.wrapping_sub(1) as usize).filter(|(own, _)| *own == node);
+        let searched = || self.0.get(self.0.binary_search_by_key(&node, |(own, _)| *own).ok()?);
+        guessed.or_else(searched).map(|(_, seat)| *seat)
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Fleet {
     seats: Vec<Seat>,
-    by_node: BTreeMap<NodeId, usize>,
+    by_node: SeatNumbers,
     groups: Vec<Group>,
     /// Beyond it a node is full.
     full: u64,
@@ -84,8 +105,7 @@ impl Fleet {
         let mut by_place: BTreeMap<&Locality, usize> = BTreeMap::new();
         let mut groups = Vec::new();
         let mut seats = Vec::with_capacity(hosts.len());
-        let mut by_node = BTreeMap::new();
-        for (at, host) in hosts.iter().enumerate() {
+        for host in hosts {
             let group = *by_place.entry(&host.locality).or_insert_with(|| {
                 let mut tiers = [0; TIERS_MAX];
                 for (number, tier) in tiers.iter_mut().zip(host.locality.tiers()) {
@@ -96,23 +116,24 @@ impl Fleet {
                 groups.push(Group { place, tiers, takers });
                 groups.len() - 1
             });
-            if host.is_up && host.stays && host.has_room {
-                groups[group].takers.insert((0, at));
-            }
             let (node, is_up, stays) = (host.node, host.is_up, host.stays);
-            seats.push(Seat { node, is_up, stays, group, weight: 0, takes: 0 });
-            by_node.insert(node, at);
+            let is_taker = is_up && stays && host.has_room;
+            seats.push(Seat { node, is_up, stays, group, is_taker, weight: 0, takes: 0 });
         }
-        Fleet { seats, by_node, groups, full: u64::MAX }
+        Fleet { seats, by_node: SeatNumbers::of(hosts), groups, full: u64::MAX }
     }
 
     /// The number of a node's seat, if it is known.
     pub(super) fn find(&self, node: NodeId) -> Option<usize> {
-        self.by_node.get(&node).copied()
+        self.by_node.find(node)
     }
 
     pub(super) fn seat(&self, seat: usize) -> &Seat {
         &self.seats[seat]
+    }
+
+    pub(super) fn seats(&self) -> &[Seat] {
+        &self.seats
     }
 
     fn change(&mut self, at: usize, change: impl FnOnce(&mut Seat)) {
@@ -133,12 +154,6 @@ impl Fleet {
         });
     }
 
-    /// True iff a node is one of those that take replicas.
-    pub(super) fn is_taker(&self, seat: usize) -> bool {
-        let Seat { group, weight, .. } = self.seats[seat];
-        self.groups[group].takers.contains(&(weight, seat))
-    }
-
     /// A node has one less.
     pub(super) fn remove(&mut self, seat: usize, weight: u64) {
         self.change(seat, |seat| seat.weight = seat.weight.saturating_sub(weight));
@@ -146,6 +161,9 @@ impl Fleet {
 
     /// To be called when everything that is there was added. Gives what nodes have on average.
     pub(super) fn settle(&mut self) -> u64 {
+        for (at, seat) in self.seats.iter().enumerate().filter(|(_, seat)| seat.is_taker) {
+            self.groups[seat.group].takers.insert((seat.weight, at));
+        }
         let takers = self.groups.iter().flat_map(|group| &group.takers);
         let count = takers.clone().count() as u64;
         let average = takers.map(|(weight, _)| weight).sum::<u64>() / count.max(1);
@@ -198,6 +216,19 @@ impl Fleet {
         Score { deficit: missing.sum(), crowd }
     }
 
+    /// True iff replicas lie no worse when the one on the seat `from` is on `to` instead.
+    pub(super) fn lie_as_well(&self, fit: &Fit, seats: &[usize], from: usize, to: usize) -> bool {
+        let (before, after) = (self.seats[from].group, self.seats[to].group);
+        if fit.shares.is_empty() {
+            let others = seats.iter().filter(|seat| **seat != from);
+            let near = |group| others.clone().map(move |seat| (group, self.seats[*seat].group));
+            let crowd = |group| near(group).map(|(a, b)| self.nearness(a, b)).sum::<u64>();
+            return crowd(after) <= crowd(before);
+        }
+        let then = seats.iter().map(|seat| if *seat == from { to } else { *seat });
+        self.score(fit, &then.collect::<Vec<_>>()) <= self.score(fit, seats)
+    }
+
     /// One in the field of each tier that two groups share.
     fn nearness(&self, one: usize, other: usize) -> u64 {
         let tiers = self.groups[one].tiers.iter().zip(&self.groups[other].tiers);
@@ -248,11 +279,5 @@ impl Fleet {
     pub(super) fn open_seat(&self, fit: &Fit, group: usize, members: &[usize]) -> Option<usize> {
         let seat = fit.allowed[group].then(|| self.lightest(&self.groups[group], members, true));
         seat.flatten().map(|(_, seat)| seat)
-    }
-
-    /// What the heaviest of those has that take replicas.
-    pub(super) fn heaviest(&self) -> u64 {
-        let heaviest = self.groups.iter().filter_map(|group| group.takers.last());
-        heaviest.map(|(weight, _)| *weight).max().unwrap_or(0)
     }
 }

@@ -16,8 +16,9 @@
 //! - L2. A range that was moved rests for a while (`service::placement`): what it is asked for has to be seen anew.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use super::fleet::SeatNumbers;
 use super::{Host, RangeView};
 use crate::ids::{NodeId, RangeId};
 use crate::range::descriptor::Replica;
@@ -61,7 +62,7 @@ struct Held<'r> {
 /// What nodes serve, with all that is planned.
 struct Serving<'h> {
     hosts: &'h [Host],
-    by_node: BTreeMap<NodeId, usize>,
+    by_node: SeatNumbers,
     /// Requests a second, and idle ranges.
     loads: Vec<[u64; 2]>,
     /// How much more of either a node may have than another.
@@ -75,7 +76,7 @@ pub fn plan_leases<'r>(
     resting: &BTreeSet<RangeId>,
     most: usize,
 ) -> Vec<LeaseMove> {
-    let by_node = hosts.iter().enumerate().map(|(at, host)| (host.node, at)).collect();
+    let by_node = SeatNumbers::of(hosts);
     let mut serving = Serving { hosts, by_node, loads: vec![[0; 2]; hosts.len()], slack: [0; 2] };
     let held: Vec<Held<'r>> = ranges.filter_map(|view| serving.count(view)).collect();
     serving.settle();
@@ -122,7 +123,7 @@ impl Held<'_> {
 impl Serving<'_> {
     /// Counts a range for its holder, if that is known and could give the lease away.
     fn count<'r>(&mut self, view: RangeView<'r>) -> Option<Held<'r>> {
-        let holder = *self.by_node.get(&view.figures.holder?)?;
+        let holder = self.by_node.find(view.figures.holder?)?;
         let (by, weight) = match view.figures.requests {
             0..BUSY => (1, 1),
             requests => (0, requests),
@@ -147,7 +148,7 @@ impl Serving<'_> {
     /// The others that could serve a range.
     fn others(&self, held: &Held<'_>) -> impl Iterator<Item = usize> {
         let voters = held.view.range.voters();
-        let seats = voters.filter_map(|member| self.by_node.get(&member.node()).copied());
+        let seats = voters.filter_map(|member| self.by_node.find(member.node()));
         seats.filter(move |seat| *seat != held.holder && self.hosts[*seat].serves())
     }
 

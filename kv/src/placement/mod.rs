@@ -32,6 +32,7 @@
 
 mod fleet;
 pub mod leases;
+mod level;
 pub mod locality;
 mod replicas;
 pub mod rules;
@@ -200,26 +201,36 @@ pub fn plan<'r>(
     policy: &Policy,
 ) -> Vec<Move> {
     let mut fleet = Fleet::new(hosts);
-    let mut resting = Vec::new();
+    let mut resting = Vec::with_capacity(ranges.size_hint().0);
+    // The seats of all of them, one range after the other; and their terms, which mostly are those of the range before.
+    let mut seats = Vec::with_capacity(resting.capacity() * policy.replicas);
+    let mut terms: Vec<&Arc<Terms>> = Vec::new();
     for view in ranges {
         let weight = replicas::weight(&view);
         if let Some(places) = moving.get(&view.range.id()) {
             fleet.count_move(view.range, weight, places);
             continue;
         }
-        let members = view.range.replicas.iter();
-        let seats: Vec<usize> = members.filter_map(|member| fleet.find(member.node())).collect();
-        seats.iter().for_each(|seat| fleet.add(*seat, weight, false));
-        resting.push((view, weight, seats));
+        let first = seats.len();
+        seats.extend(view.range.replicas.iter().filter_map(|member| fleet.find(member.node())));
+        seats[first..].iter().for_each(|seat| fleet.add(*seat, weight, false));
+        if seats.len() - first < view.range.replicas.len() {
+            seats.truncate(first);
+        }
+        if terms.last() != Some(&view.terms) {
+            terms.push(view.terms);
+        }
+        resting.push((view.range, terms.len() - 1, weight, first..seats.len()));
     }
     let average = fleet.settle();
-    let mut fits = Fits::default();
-    let case = |(view, weight, seats): (RangeView<'r>, u64, Vec<usize>)| {
-        let is_known = seats.len() == view.range.replicas.len();
-        let seats = if is_known { seats } else { Vec::new() };
-        Case { range: view.range, fit: fits.of(&fleet, view.terms), weight, seats }
-    };
-    let cases: Vec<Case<'r>> = resting.into_iter().map(case).collect();
+    let fits: Vec<Fit> = terms.iter().map(|terms| fleet.fit(terms)).collect();
+    let cases = resting.into_iter().map(|(range, terms, weight, own)| Case {
+        range,
+        fit: &fits[terms],
+        weight,
+        seats: &seats[own],
+    });
+    let cases: Vec<Case<'_>> = cases.collect();
     let mut needs: Vec<(Why, usize)> = cases
         .iter()
         .enumerate()
@@ -258,24 +269,6 @@ pub fn is_possible(hosts: &[Host], range: &RangeDescriptor, places: &[Place]) ->
         let host = hosts.iter().find(|host| host.node == node);
         host.is_some_and(|host| host.is_up && host.stays && (host.has_room || has_data()))
     })
-}
-
-/// What terms mean for the nodes of a round. Ranges come in the order of their keys, and so mostly on the same terms as the one
-/// before.
-#[derive(Default)]
-struct Fits<'r>(Option<(&'r Arc<Terms>, Arc<Fit>)>);
-
-impl<'r> Fits<'r> {
-    fn of(&mut self, fleet: &Fleet, terms: &'r Arc<Terms>) -> Arc<Fit> {
-        match &self.0 {
-            Some((last, fit)) if Arc::ptr_eq(last, terms) => fit.clone(),
-            _ => {
-                let fit = Arc::new(fleet.fit(terms));
-                self.0 = Some((terms, fit.clone()));
-                fit
-            }
-        }
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Where the replicas of one range are to be.
 
 use std::cmp::{Ordering, Reverse};
-use std::sync::Arc;
 
 use super::fleet::{Fit, Fleet};
 use super::{RangeView, Why};
@@ -10,17 +9,15 @@ use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use crate::range::members::Place;
 
 /// What a replica weighs beside its bytes: a log, and its part of everybody's work.
-const REPLICA_WEIGHT: u64 = 16 << 20;
-/// A node may have this part of the average more than another before anything moves for it.
-const SLACK: u64 = 20;
+pub(super) const REPLICA_WEIGHT: u64 = 16 << 20;
 
 /// A range with what is known of it in this round.
 pub(super) struct Case<'r> {
     pub(super) range: &'r RangeDescriptor,
-    pub(super) fit: Arc<Fit>,
+    pub(super) fit: &'r Fit,
     pub(super) weight: u64,
     /// The seats of its members; empty if one of them is on a node of which nothing is known yet.
-    pub(super) seats: Vec<usize>,
+    pub(super) seats: &'r [usize],
 }
 
 /// What one replica of a range weighs.
@@ -51,7 +48,7 @@ impl Case<'_> {
     }
 
     /// It has what is asked for, and nobody comes or goes.
-    fn is_settled(&self) -> bool {
+    pub(super) fn is_settled(&self) -> bool {
         self.seats.len() == self.fit.replicas
             && self.voters() == self.fit.voters
             && !self.range.is_joint()
@@ -95,10 +92,10 @@ impl Fleet {
         if follow < followers {
             return Some(Why::Grows);
         }
-        if case.seats.iter().any(|seat| !self.is_allowed(&case.fit, *seat)) {
+        if case.seats.iter().any(|seat| !self.is_allowed(case.fit, *seat)) {
             return Some(Why::Misplaced);
         }
-        let (score, ideal) = (self.score(&case.fit, &case.seats), case.fit.ideal);
+        let (score, ideal) = (self.score(case.fit, case.seats), case.fit.ideal);
         if case.seats.len() < case.fit.replicas {
             return None;
         }
@@ -119,18 +116,19 @@ impl Fleet {
         }
         let vote = case.members().filter(|(member, _)| will_vote(member));
         let now: Vec<usize> = vote.map(|(_, seat)| seat).collect();
-        let best = self.voting(case, &case.seats, case.fit.voters);
-        self.score(&case.fit, &best) < self.score(&case.fit, &now)
+        let best = self.voting(case, case.seats, case.fit.voters);
+        self.score(case.fit, &best) < self.score(case.fit, &now)
     }
 
     /// All its replicas are heard.
-    fn is_whole(&self, case: &Case<'_>) -> bool {
+    pub(super) fn is_whole(&self, case: &Case<'_>) -> bool {
         case.seats.iter().all(|seat| self.seat(*seat).is_up)
     }
 
     /// How many replicas of the range are to vote, and how many to follow. By D1 and D9.
     fn size(&self, case: &Case<'_>) -> (usize, usize) {
-        let is_taker = |seat: &&usize| self.is_taker(**seat) && self.is_allowed(&case.fit, **seat);
+        let is_taker =
+            |seat: &&usize| self.seat(**seat).is_taker && self.is_allowed(case.fit, **seat);
         let others = case.fit.takers - case.seats.iter().filter(is_taker).count();
         let possible = case.fit.replicas.min(case.seats.len() + others);
         let odd = possible.min(case.fit.voters);
@@ -145,12 +143,12 @@ impl Fleet {
     }
 
     /// Who is to vote of those on the chosen seats. By D9, and as few change as can be.
-    fn voting(&self, case: &Case<'_>, chosen: &[usize], count: usize) -> Vec<usize> {
+    pub(super) fn voting(&self, case: &Case<'_>, chosen: &[usize], count: usize) -> Vec<usize> {
         let votes =
             |seat: &usize| case.members().any(|(member, own)| own == *seat && will_vote(member));
         let price = |seats: &[usize]| {
             let silent = seats.iter().filter(|seat| !self.seat(**seat).is_up).count();
-            (silent, self.score(&case.fit, seats))
+            (silent, self.score(case.fit, seats))
         };
         let mut voting: Vec<usize> = Vec::with_capacity(count);
         while voting.len() < count {
@@ -167,7 +165,7 @@ impl Fleet {
 
     /// Where the replicas of a range are to be that needs something; `None` if it has to wait, or is there.
     pub(super) fn places(&self, case: &Case<'_>, why: Why) -> Option<Vec<Place>> {
-        let (fit, (voters, followers)) = (&*case.fit, self.size(case));
+        let (fit, (voters, followers)) = (case.fit, self.size(case));
         let size = voters + followers;
         let remains = |(member, seat): &(&Replica, usize)| {
             comes_or_stays(member) && self.seat(*seat).stays && self.is_allowed(fit, *seat)
@@ -188,7 +186,7 @@ impl Fleet {
         }
         let mut chosen: Vec<usize> = keep.iter().map(|(_, seat)| *seat).collect();
         while chosen.len() < size
-            && let Some(seat) = self.taker(fit, &chosen, &case.seats, true)
+            && let Some(seat) = self.taker(fit, &chosen, case.seats, true)
         {
             chosen.push(seat);
         }
@@ -215,7 +213,7 @@ impl Fleet {
     }
 
     /// Where a range's replica on a seat is, or is to come.
-    fn place(&self, case: &Case<'_>, seat: usize) -> Place {
+    pub(super) fn place(&self, case: &Case<'_>, seat: usize) -> Place {
         let member = case.members().find(|(_, own)| *own == seat);
         member
             .map_or_else(|| Place::first_of(self.seat(seat).node), |(member, _)| Place::of(member))
@@ -224,100 +222,18 @@ impl Fleet {
     /// Puts others in the place of some, one after the other, as long as that makes it better.
     fn improve(&self, case: &Case<'_>, chosen: &mut [usize]) {
         for _ in 0..chosen.len() {
-            let now = self.score(&case.fit, chosen);
+            let now = self.score(case.fit, chosen);
             let swap = |at: usize| {
                 let mut with = chosen.to_vec();
                 with.remove(at);
-                let seat =
-                    self.taker(&case.fit, &with, &[&case.seats[..], chosen].concat(), true)?;
+                let seat = self.taker(case.fit, &with, &[case.seats, chosen].concat(), true)?;
                 with.push(seat);
-                let (score, weight) = (self.score(&case.fit, &with), self.seat(chosen[at]).weight);
+                let (score, weight) = (self.score(case.fit, &with), self.seat(chosen[at]).weight);
                 (score < now).then_some((score, Reverse(weight), at, seat))
             };
             let Some((.., at, seat)) = (0..chosen.len()).filter_map(swap).min() else { return };
             chosen[at] = seat;
         }
-    }
-
-    /// Ranges of which one replica each is to be on a lighter node, and where they are to be then; those first that help most. By
-    /// D6. `average` is what a node has.
-    pub(super) fn level(
-        &mut self,
-        cases: &[Case<'_>],
-        average: u64,
-        most: usize,
-    ) -> Vec<(usize, Vec<Place>)> {
-        let slack = average / SLACK;
-        let mut openings = self.openings();
-        let is_level = |openings: &[(u64, usize)], heaviest: u64| {
-            openings.first().is_none_or(|(least, _)| heaviest <= least + slack + REPLICA_WEIGHT)
-        };
-        if most == 0 || is_level(&openings, self.heaviest()) {
-            return Vec::new();
-        }
-        let gains = cases.iter().enumerate().filter_map(|(number, case)| {
-            let (gain, ..) = self.lighter(case, &openings, slack)?;
-            Some((Reverse(gain), number))
-        });
-        let mut gains: Vec<_> = gains.collect();
-        gains.sort_unstable();
-        let mut moves = Vec::new();
-        // What was begun makes others worth less, or nothing.
-        for (_, number) in gains {
-            if moves.len() == most || is_level(&openings, self.heaviest()) {
-                break;
-            }
-            let case = &cases[number];
-            let Some((_, from, to)) = self.lighter(case, &openings, slack) else { continue };
-            let seats = case.seats.iter().map(|seat| if *seat == from { to } else { *seat });
-            let seats: Vec<usize> = seats.collect();
-            // Who comes need not have the vote of who goes.
-            let voting = self.voting(case, &seats, case.fit.voters);
-            let place =
-                |seat: &usize| Place { follows: !voting.contains(seat), ..self.place(case, *seat) };
-            let mut places: Vec<Place> = seats.iter().map(place).collect();
-            places.sort_unstable();
-            self.begin(case, &places);
-            moves.push((number, places));
-            openings = self.openings();
-        }
-        moves
-    }
-
-    /// By how much two nodes come nearer to each other if a replica of the range goes from one to the other, and which: if that
-    /// is worth it, and the replicas lie as well then.
-    fn lighter(
-        &self,
-        case: &Case<'_>,
-        openings: &[(u64, usize)],
-        slack: u64,
-    ) -> Option<(u64, usize, usize)> {
-        // Whoever has fewer replicas than are asked for waits for more nodes, where it is: spread over those that there are, it
-        // would only depend on more of them.
-        if !case.is_settled() || !self.is_whole(case) {
-            return None;
-        }
-        let mut best: Option<(u64, usize, usize)> = None;
-        let costs = case.weight + slack;
-        for (at, from) in case.seats.iter().enumerate() {
-            let has = self.seat(*from).weight;
-            for (least, group) in openings {
-                if has <= least + costs {
-                    break;
-                }
-                let Some(to) = self.open_seat(&case.fit, *group, &case.seats) else { continue };
-                let gain = has.saturating_sub(self.seat(to).weight);
-                if gain <= costs || best.is_some_and(|(most, ..)| most >= gain) {
-                    continue;
-                }
-                let mut seats = case.seats.clone();
-                seats[at] = to;
-                if self.score(&case.fit, &seats) <= self.score(&case.fit, &case.seats) {
-                    best = Some((gain, *from, to));
-                }
-            }
-        }
-        best
     }
 
     /// A range that moves counts where it goes.

@@ -43,6 +43,8 @@ pub struct World {
     pub moving: BTreeMap<RangeId, Vec<Place>>,
     /// What is asked of placement.
     pub policy: Policy,
+    /// The terms of all ranges for which none are said: they share them, as those of a cluster do.
+    usual: Arc<Terms>,
 }
 
 /// What it took until nothing was left to do.
@@ -70,7 +72,7 @@ impl World {
     /// There is a range with these members.
     pub fn range(&mut self, id: RangeId, replicas: Vec<Replica>) {
         let range = RangeDescriptor { range_id: id.0, replicas, ..RangeDescriptor::default() };
-        let known = Known { range, terms: Arc::default(), figures: Figures::default() };
+        let known = Known { range, terms: self.usual.clone(), figures: Figures::default() };
         self.ranges.insert(id, known);
     }
 

@@ -1,0 +1,92 @@
+//! Which replicas go from nodes that have much to nodes that have little. By D6 of [`crate::placement`].
+//!
+//! The heaviest node gives first, the first replica that a lighter one may take; and then who is the heaviest now. So of a million ranges
+//! few are looked at, unless nothing can be done for most nodes.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
+
+use super::fleet::Fleet;
+use super::replicas::{Case, REPLICA_WEIGHT};
+use crate::range::members::Place;
+
+/// A node may have this part of the average more than another before anything moves for it.
+const SLACK: u64 = 20;
+
+impl Fleet {
+    /// Ranges of which one replica each is to be on a lighter node, `most` of them at most, and where they are to be then. `average` is what a
+    /// node has.
+    pub(super) fn level(
+        &mut self,
+        cases: &[Case<'_>],
+        average: u64,
+        most: usize,
+    ) -> Vec<(usize, Vec<Place>)> {
+        let slack = average / SLACK;
+        let mut openings = self.openings();
+        let has_more = |weight: u64, openings: &[(u64, usize)]| {
+            openings.first().is_some_and(|(least, _)| weight > least + slack + REPLICA_WEIGHT)
+        };
+        let weights = self.seats().iter().enumerate().map(|(at, seat)| (seat.weight, Reverse(at)));
+        let mut givers: BinaryHeap<_> =
+            weights.filter(|(has, _)| has_more(*has, &openings)).collect();
+        if most == 0 || givers.is_empty() {
+            return Vec::new();
+        }
+        let mut held = vec![Vec::new(); self.seats().len()];
+        for (number, case) in cases.iter().enumerate().rev() {
+            case.seats.iter().for_each(|seat| held[*seat].push(number));
+        }
+        let (mut moves, mut moved) = (Vec::new(), BTreeSet::new());
+        while let Some((_, Reverse(from))) = givers.pop()
+            && moves.len() < most
+            && has_more(self.seat(from).weight, &openings)
+        {
+            // What nobody takes now, nobody takes later in this round: the light get heavier.
+            let found = std::iter::from_fn(|| held[from].pop()).find_map(|number| {
+                let to = self.lighter(&cases[number], from, &openings, slack)?;
+                moved.insert(number).then_some((number, to))
+            });
+            let Some((number, to)) = found else { continue };
+            let places = self.exchanged(&cases[number], from, to);
+            self.begin(&cases[number], &places);
+            moves.push((number, places));
+            openings = self.openings();
+            givers.push((self.seat(from).weight, Reverse(from)));
+        }
+        moves
+    }
+
+    /// The lightest node that may take the range's replica on the seat `from`: if that is worth it, and the replicas lie as well then.
+    fn lighter(
+        &self,
+        case: &Case<'_>,
+        from: usize,
+        openings: &[(u64, usize)],
+        slack: u64,
+    ) -> Option<usize> {
+        let below = self.seat(from).weight.saturating_sub(case.weight + slack);
+        let groups = openings.iter().take_while(|(least, _)| *least < below);
+        let seats = groups.filter_map(|(_, group)| self.open_seat(case.fit, *group, case.seats));
+        let fits = |to: &usize| {
+            self.seat(*to).weight < below && self.lie_as_well(case.fit, case.seats, from, *to)
+        };
+        let to = seats.filter(fits).min_by_key(|to| self.seat(*to).weight)?;
+        // Whoever has fewer replicas than are asked for waits for more nodes, where it is: spread over those that there are, it
+        // would only depend on more of them.
+        (case.is_settled() && self.is_whole(case)).then_some(to)
+    }
+
+    /// Where the replicas of a range are when one has gone from one seat to another.
+    fn exchanged(&self, case: &Case<'_>, from: usize, to: usize) -> Vec<Place> {
+        let seats = case.seats.iter().map(|seat| if *seat == from { to } else { *seat });
+        let seats: Vec<usize> = seats.collect();
+        // Who comes need not have the vote of who goes.
+        let voting = self.voting(case, &seats, case.fit.voters);
+        let place =
+            |seat: &usize| Place { follows: !voting.contains(seat), ..self.place(case, *seat) };
+        let mut places: Vec<Place> = seats.iter().map(place).collect();
+        places.sort_unstable();
+        places
+    }
+}
