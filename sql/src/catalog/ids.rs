@@ -3,9 +3,7 @@
 //! The cluster counts them in one key. A node takes a block of them at a time, in a transaction of its own, and gives them out one by one.
 //!
 //! - I1. No id is given twice. What a block has left when its node ends, and what is asked for and not used, is nobody's.
-//! - I2. Most changes of the schema do not touch the counter, and least of all those that are run again. What a transaction has read may be
-//!   remembered as a span in which the counter lies ([`txn::db::Config::max_read_spans`]): if it moved it in each attempt, it could never
-//!   commit.
+//! - I2. Most changes of the schema do not touch the counter, and least of all those that are run again.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};

@@ -363,8 +363,8 @@ async fn rows_of_before_have_the_default_of_then() {
     assert_eq!(ok(&mut one, "select count(distinct e) from t").await, ["1401", "SELECT 1"]);
 }
 
-/// All that a change has read is remembered as one span, and the counter of ids lies in it. Others read the catalog meanwhile, so that the
-/// change has to look whether all of it is still so: it may begin anew once for the ids that it takes, and not each time.
+/// What a change has read is remembered as coarsely as can be, and the counter of ids lies between its reads. Others read the catalog meanwhile,
+/// so that the change has to look whether all of it is still so: the ids that it has taken are not in its way.
 #[tokio::test(start_paused = true)]
 async fn a_change_commits_although_new_ids_lie_between_its_reads() {
     let cluster = LocalCluster::new();
@@ -372,17 +372,9 @@ async fn a_change_commits_although_new_ids_lie_between_its_reads() {
     let db = Db::new(cluster.env.clone(), cluster.clone(), config);
     let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
     let (mut one, mut two) = (session(&engine), session(&engine));
-    let mut failed = 0;
-    loop {
-        ok(&mut one, "begin").await;
-        ok(&mut one, "create table t (a int primary key, b int unique)").await;
-        ok(&mut two, "select count(*) from pg_class").await;
-        match run(&mut one, "commit").await {
-            Ok(_) => break,
-            Err(error) => assert_eq!((error.state.0, failed), ("40001", 0)),
-        }
-        failed += 1;
-    }
-    assert_eq!(failed, 1, "the first attempt has taken ids");
+    ok(&mut one, "begin").await;
+    ok(&mut one, "create table t (a int primary key, b int unique)").await;
+    ok(&mut two, "select count(*) from pg_class").await;
+    ok(&mut one, "commit").await;
     assert_eq!(ok(&mut one, "select * from t").await, ["SELECT 0"]);
 }

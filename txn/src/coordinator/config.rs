@@ -41,7 +41,7 @@ pub struct Config {
     pub erase_from: usize,
     /// Keys that a transaction may lock.
     pub max_locks: usize,
-    /// Read spans that are told apart.
+    /// Read spans that are told apart; beyond, near ones are taken for one.
     pub max_read_spans: usize,
     /// Bytes of the keys of the read spans that are told apart.
     pub max_read_span_bytes: usize,

@@ -182,8 +182,8 @@ impl Txn {
         if !by_rows {
             self.state.reads.insert(start, end);
         }
-        self.state.reads.condense(config.max_read_spans, config.max_read_span_bytes);
-        self.firm.condense(config.max_read_spans, config.max_read_span_bytes);
+        self.state.reads.condense_reads(config);
+        self.firm.condense_reads(config);
     }
 
     fn env_loses_updates(&self) -> bool {

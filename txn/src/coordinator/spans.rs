@@ -2,7 +2,11 @@
 //!
 //! - The set covers every span that was inserted. It may cover more: past its bounds neighbours are joined,
 //!   which makes a refresh fail more often but never less.
+//! - Those are joined first that are nearest, by how many bytes they begin alike. What lies between two rows of a table the transaction might
+//!   have read as well; between two tables lies what others write all the time, or it does itself on the side (the beats of a schema
+//!   change), and then none of its attempts would ever commit.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -11,6 +15,11 @@ use kv::keys::successor;
 
 use crate::api::Span;
 use crate::coordinator::config::Config;
+
+/// Keys that differ within so many bytes are of different kinds: the gap between them is wide.
+const KIND_BYTES: usize = 2;
+/// Wide gaps that stay open between what was read, whatever the bounds are.
+const WIDE_GAPS: usize = 64;
 
 /// Disjoint half-open spans, none adjacent to another.
 #[derive(Clone, Debug, Default)]
@@ -58,19 +67,39 @@ impl SpanSet {
         self.spans.insert(start, end);
     }
 
-    /// Joins neighbours until the set is within its bounds, or is one span.
-    pub(crate) fn condense(&mut self, max_spans: usize, max_bytes: usize) {
-        while self.spans.len() > 1 && (self.spans.len() > max_spans || self.key_bytes > max_bytes) {
-            let mut halved = BTreeMap::new();
-            let mut spans = std::mem::take(&mut self.spans).into_iter();
-            self.key_bytes = 0;
-            while let Some((start, end)) = spans.next() {
-                let end = spans.next().map_or(end, |(_, next_end)| next_end);
-                self.key_bytes += start.len() + end.len();
-                halved.insert(start, end);
-            }
-            self.spans = halved;
+    /// Keeps a set of reads within its bounds.
+    pub(crate) fn condense_reads(&mut self, config: &Config) {
+        self.condense(config.max_read_spans, config.max_read_span_bytes, WIDE_GAPS);
+    }
+
+    /// Beyond its bounds, joins neighbours until the set is within half of them, or is one span, or has no gaps but `wide` wide ones.
+    fn condense(&mut self, max_spans: usize, max_bytes: usize, wide: usize) {
+        if self.spans.len() <= max_spans && self.key_bytes <= max_bytes {
+            return;
         }
+        let spans: Vec<(Bytes, Bytes)> = std::mem::take(&mut self.spans).into_iter().collect();
+        let alike = |a: &Bytes, b: &Bytes| a.iter().zip(b).take_while(|(a, b)| a == b).count();
+        // By the span before which each is.
+        let gap = |at: usize| (Reverse(alike(&spans[at - 1].1, &spans[at].0)), at);
+        let mut gaps: Vec<_> = (1..spans.len()).map(gap).collect();
+        gaps.sort_unstable();
+        let (mut is_joined, mut left) = (vec![false; spans.len()], gaps.len());
+        for (Reverse(alike), at) in gaps {
+            let fits = left < max_spans.div_ceil(2) && self.key_bytes <= max_bytes / 2;
+            if fits || (alike < KIND_BYTES && left <= wide) {
+                break;
+            }
+            self.key_bytes -= spans[at - 1].1.len() + spans[at].0.len();
+            (is_joined[at], left) = (true, left - 1);
+        }
+        let mut joined: Vec<(Bytes, Bytes)> = Vec::with_capacity(left + 1);
+        for (span, is_joined) in spans.into_iter().zip(is_joined) {
+            match joined.last_mut().filter(|_| is_joined) {
+                Some(last) => last.1 = span.1,
+                None => joined.push(span),
+            }
+        }
+        self.spans = joined.into_iter().collect();
     }
 }
 
@@ -88,7 +117,7 @@ pub(crate) fn named_or_covered(
     for key in keys {
         cover.insert(key.clone(), successor(key));
     }
-    cover.condense(config.max_read_spans, config.max_record_bytes);
+    cover.condense(config.max_read_spans, config.max_record_bytes, 0);
     (Vec::new(), cover.iter().collect())
 }
 
@@ -101,7 +130,7 @@ impl SpanSet {
                 self.insert(first.clone(), successor(last));
             }
         }
-        self.condense(config.max_read_spans, config.max_record_bytes);
+        self.condense(config.max_read_spans, config.max_record_bytes, 0);
     }
 }
 
@@ -156,7 +185,7 @@ mod tests {
 
     #[test]
     fn what_was_laid_is_covered_whatever_the_names_are() {
-        let config = Config { batch_requests: 2, max_record_bytes: 6, ..Config::default() };
+        let config = Config { batch_requests: 2, max_record_bytes: 10, ..Config::default() };
         let mut laid = SpanSet::default();
         laid.cover(&["a", "b", "b\0", "q", "r"].map(Bytes::from), &config);
         let spans = |spans: Vec<Span>| -> Vec<String> {
@@ -168,17 +197,34 @@ mod tests {
             (named, spans(covered)),
             (vec![Bytes::from("c")], vec!["a-q\0".to_owned(), "r-r\0".into()])
         );
-        let many = ["c", "d", "e", "s", "t", "u", "v"].map(Bytes::from);
+        let many = ["c", "d", "e", "s", "t", "u", "v", "w", "x", "y", "z"].map(Bytes::from);
         let (named, covered) = named_or_covered(&many, &laid, &config);
-        assert_eq!((named, spans(covered)), (vec![], vec!["a-t\0".to_owned(), "u-v\0".into()]));
+        assert_eq!((named, spans(covered)), (vec![], vec!["a-z\0".to_owned()]));
     }
 
     #[test]
     fn condensing_covers_what_was_there() {
-        let mut spans = set(&[("a", "b"), ("c", "d"), ("e", "f"), ("g", "h"), ("i", "j")]);
-        spans.condense(3, usize::MAX);
-        assert_eq!(show(&spans), "a-d e-h i-j");
-        spans.condense(3, 2);
+        let mut spans = set(&[("a", "b"), ("c1", "c2"), ("c3", "c4"), ("c5", "c6"), ("i", "j")]);
+        spans.condense(5, usize::MAX, 0);
+        assert_eq!(spans.len(), 5);
+        spans.condense(4, usize::MAX, 0);
+        assert_eq!(show(&spans), "a-c6 i-j");
+        spans.condense(3, 2, 0);
         assert_eq!(show(&spans), "a-j");
+    }
+
+    /// Seed 6 through SQL: a schema change had read around its own beat, and no attempt that took longer than one beat committed.
+    #[test]
+    fn reads_are_not_joined_across_keys_of_other_kinds() {
+        let mut spans =
+            set(&[("2d1", "2d2"), ("2d5", "2d6"), ("2n1", "2n2"), ("3t1", "3t2"), ("3t5", "3t6")]);
+        spans.condense_reads(&Config { max_read_spans: 1, ..Config::default() });
+        assert_eq!(show(&spans), "2d1-2d6 2n1-2n2 3t1-3t6");
+        // Unless there are very many kinds.
+        for kind in 0..=u8::MAX {
+            spans.insert(Bytes::from(vec![kind, 1]), Bytes::from(vec![kind, 2]));
+        }
+        spans.condense_reads(&Config { max_read_spans: 1, ..Config::default() });
+        assert_eq!(spans.len(), WIDE_GAPS + 1);
     }
 }

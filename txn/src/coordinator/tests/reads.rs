@@ -120,7 +120,7 @@ async fn many_read_spans_are_condensed_but_still_covered() {
     let world = World::new(&[]);
     let db = world.db_with(Config { max_read_spans: 2, ..Config::default() });
     let mut txn = db.begin(TxnOptions::default());
-    for key in ["a", "c", "e", "g", "i"] {
+    for key in ["k/a", "k/c", "k/e", "k/g", "k/i"] {
         txn.get(b(key)).await.expect("fine");
     }
     world.take_log();
@@ -130,7 +130,7 @@ async fn many_read_spans_are_condensed_but_still_covered() {
     let refreshed: Vec<_> =
         log[1].1.requests.iter().map(|r| r.kind.clone().expect("a kind")).collect();
     assert!(refreshed.len() <= 2);
-    for key in ["a", "c", "e", "g", "i"] {
+    for key in ["k/a", "k/c", "k/e", "k/g", "k/i"] {
         let covers = |kind: &RequestKind| matches!(kind, RequestKind::Refresh(r) if r.span.start <= key && b(key) < r.span.end);
         assert!(refreshed.iter().any(covers), "{key}");
     }
