@@ -232,6 +232,11 @@ macro_rules! requests {
         }
 
         impl RequestKind {
+            /// What its kind is called.
+            pub fn name(&self) -> &'static str {
+                match self { $(Self::$kind(_) => stringify!($kind),)+ }
+            }
+
             /// Does something with the request, whatever its kind.
             pub fn visit<'r, V: Visitor $(+ Visit<'r, $message>)+>(&'r self, visitor: V) -> V::Out {
                 match self { $(Self::$kind(request) => Visit::<$message>::visit(visitor, request),)+ }

@@ -3,8 +3,9 @@
 use kv::clock::{ClockReading, Timestamp};
 use kv::env::RpcError;
 use kv::ids::NodeId;
-use kv::rpc::{MAX_MESSAGE_BYTES, RaftMessage, RpcRequest, RpcResponse};
+use kv::rpc::{MAX_MESSAGE_BYTES, RaftMessage, RequestBody, RpcRequest, RpcResponse};
 use prost::Message;
+use txn::api::BatchRequest;
 
 /// What a caller gets.
 pub(super) type CallResult = Result<RpcResponse, RpcError>;
@@ -72,7 +73,9 @@ impl Parcel {
                     m.range_id, m.kind, m.term, m.index
                 )
             }
-            Body::Request { call, request } => format!("request {call} {}", digest(request)),
+            Body::Request { call, request } => {
+                format!("request {call} {}{}", digest(request), gist(request).unwrap_or_default())
+            }
             Body::Answer { call, result: Ok(response) } => {
                 format!("answer {call} {}", digest(response))
             }
@@ -83,6 +86,16 @@ impl Parcel {
         };
         format!("{event} #{number} {from}>{to} @{ts} {body}")
     }
+}
+
+/// Of a batch: its range, what it begins with, and whose it is. Enough to see who waits, and who is silent.
+fn gist(request: &RpcRequest) -> Option<String> {
+    let Some(RequestBody::Range(request)) = &request.body else { return None };
+    let batch = BatchRequest::decode(request.payload.clone()).ok()?;
+    let (first, count) = (batch.requests.first()?.kind.as_ref()?.name(), batch.requests.len());
+    let id = batch.txn.iter().flat_map(|txn| txn.id.iter().take(4));
+    let by: String = id.map(|byte| format!("{byte:02x}")).collect();
+    Some(format!(" r{} {first} of {count} {by}", request.range_id).trim_end().to_owned())
 }
 
 /// Enough of the content to notice any difference: FNV-1a of the encoded message.
