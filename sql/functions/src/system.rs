@@ -356,10 +356,6 @@ pub(super) fn always_false(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum>
     Ok(Datum::Bool(false))
 }
 
-fn always_null(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::Null)
-}
-
 fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
     if SqlType::from_oid(oid).is_some() {
@@ -595,7 +591,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1642, "pg_get_userbyid", &[OID], NAME, get_userbyid).stable(),
     scalar(1643, "pg_get_indexdef", &[OID], TEXT, get_indexdef).stable(),
     scalar(1716, "pg_get_expr", &[TEXT, OID], TEXT, get_expr).stable(),
-    scalar(1993, "shobj_description", &[OID, NAME], TEXT, always_null).stable(),
+    scalar(1993, "shobj_description", &[OID, NAME], TEXT, obj_description).stable(),
     scalar(2026, "pg_backend_pid", &[], INT4, backend_pid).stable(),
     scalar(2077, "current_setting", &[TEXT], TEXT, current_setting).stable(),
     scalar(2079, "pg_table_is_visible", &[OID], BOOL, table_is_visible).stable(),

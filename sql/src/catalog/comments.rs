@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sql_catalog::descriptor::database::DatabaseId;
+use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
 use sql_exec::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
@@ -12,6 +12,11 @@ use super::{codec, keys};
 
 /// Comments that are read at a time.
 const MAX_COMMENTS: usize = 10 * MAX_TABLES;
+
+/// The catalog of databases. What is said of one is seen in all.
+pub(crate) const PG_DATABASE: u32 = 1_262;
+/// It is kept with a template, which has nothing else.
+pub(crate) const SHARED: DatabaseId = TEMPLATES[0].0;
 
 /// What a comment is about: an oid, and the number of a column, or zero.
 pub(crate) type Place = (u32, u16);
@@ -50,13 +55,15 @@ pub(crate) async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> Sql
     Ok(())
 }
 
-/// All comments.
+/// All comments of a database, and those on databases.
 pub(super) async fn read_all(
     txn: &mut Txn,
     database: DatabaseId,
 ) -> SqlResult<BTreeMap<Place, Comment>> {
-    let (start, end) = keys::comments(database);
-    let rows = txn.scan(start, end, MAX_COMMENTS).await.or_sql()?;
+    let mut rows = Vec::new();
+    for (start, end) in [SHARED, database].map(keys::comments) {
+        rows.extend(txn.scan(start, end, MAX_COMMENTS).await.or_sql()?);
+    }
     let comments = rows.iter().filter_map(|row| {
         let place = keys::commented_in(&row.key)?;
         let comment = codec::decode::<codec::CommentRecord>(&row.value);

@@ -500,6 +500,7 @@ impl TxnCatalog {
     /// Removes all that a database has, behind the commit. Nobody is in it (`presence`), so no gate has to be closed.
     pub(crate) fn drop_database(&mut self, txn: &mut Txn, database: &Database) -> SqlResult<()> {
         databases::forget(txn, &database.name)?;
+        comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
         self.leave(txn, keys::catalog_of(database.id).to_vec())?;
         self.leave(txn, row::database_prefix(database.id))
     }

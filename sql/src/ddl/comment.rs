@@ -8,7 +8,7 @@ use super::schema::no_schema;
 use super::trigger::no_trigger;
 use super::types::undefined_type;
 use super::{Done, Run, column, no_constraint};
-use crate::catalog::comments;
+use crate::catalog::comments::{self, PG_DATABASE};
 use crate::work::{Work, undefined};
 
 /// The catalogs that commented objects are in.
@@ -33,7 +33,8 @@ impl Run for Comment {
         if let Some((class, place)) = commented {
             let text = self.text.clone().filter(|text| !text.is_empty());
             let comment = text.map(|text| comments::Comment { class, text });
-            comments::put(&mut work.open.txn, work.engine.database, place, comment)?;
+            let with = if class == PG_DATABASE { comments::SHARED } else { work.engine.database };
+            comments::put(&mut work.open.txn, with, place, comment)?;
             work.open.catalog.forget_comments();
         }
         Ok((Self::NAME.into(), Vec::new()))
@@ -109,7 +110,8 @@ impl Work<'_> {
             }
             Commented::Database(name) => {
                 let database = self.database_named(name).await?;
-                return self.check_owns_database(&database).await.map(|()| None);
+                self.check_owns_database(&database).await?;
+                (PG_DATABASE, (database.id.0, 0))
             }
             Commented::Extension => return Ok(None),
         }))

@@ -17,6 +17,7 @@ use sql_values::types::{
 
 use txn::db::{LockStrength, ShownLock};
 
+use crate::catalog::comments::PG_DATABASE;
 use crate::catalog::keys;
 
 use super::{
@@ -128,16 +129,8 @@ impl SystemTables<'_> {
                     }
                 }
             }
-            "pg_description" => {
-                for (class, object, column, comment) in ctx.catalog.comments() {
-                    rows.add(&[
-                        ("objoid", Datum::Oid(object)),
-                        ("classoid", Datum::Oid(class)),
-                        ("objsubid", Datum::Int4(column.into())),
-                        ("description", text(comment)),
-                    ]);
-                }
-            }
+            "pg_description" => descriptions(rows, ctx, false),
+            "pg_shdescription" => descriptions(rows, ctx, true),
             "pg_operator" => self.operators(rows),
             "pg_opclass" => operator_classes::classes(rows),
             "pg_opfamily" => operator_classes::families(rows),
@@ -440,6 +433,20 @@ fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction) {
         ("proargtypes", Datum::Array(args.into())),
         ("prosrc", text(function.name)),
     ]);
+}
+
+/// Comments: those on databases, which are `shared`, or all others.
+fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
+    for (class, object, column, comment) in ctx.catalog.comments() {
+        if (class == PG_DATABASE) == shared {
+            rows.add(&[
+                ("objoid", Datum::Oid(object)),
+                ("classoid", Datum::Oid(class)),
+                ("objsubid", Datum::Int4(column.into())),
+                ("description", text(comment)),
+            ]);
+        }
+    }
 }
 
 fn database(rows: &mut Builder<'_>, database: &Database) {
