@@ -158,7 +158,7 @@ impl Listener {
                 // By G2.
                 Err(error) => tracing::debug!(%error, "the rules of placement are as they were"),
             }
-            self.env.clock.sleep(if known.is_some() { INTERVAL } else { HURRY }).await;
+            self.env.clock.pace(if known.is_some() { INTERVAL } else { HURRY }).await;
         }
     }
 

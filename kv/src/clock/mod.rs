@@ -281,6 +281,11 @@ impl Clock {
         self.0.source.sleep(duration)
     }
 
+    /// Completes after about `period`, with other loops if that can be: [`TimeSource::pace`].
+    pub fn pace(&self, period: Duration) -> BoxFuture<'static, ()> {
+        self.0.source.pace(period)
+    }
+
     /// `future`'s output, or `None` when `limit` of this node's time passes first.
     pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
         let future = std::pin::pin!(future);

@@ -16,4 +16,9 @@ pub trait TimeSource: Send + Sync {
     fn monotonic(&self) -> Duration;
     /// Completes after `duration` of this node's time.
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()>;
+    /// For loops that look at something now and then: completes after `period`, give or take half of it. A source may so let all of them
+    /// wake together: waking is most of what a node costs on which nothing happens.
+    fn pace(&self, period: Duration) -> BoxFuture<'static, ()> {
+        self.sleep(period)
+    }
 }

@@ -392,7 +392,7 @@ impl<P: Protocol> Service<P> {
                 self.store.shared().fail(Failure::new(FailureKind::Removed, what));
                 return;
             }
-            env.clock.sleep(REPORT_INTERVAL).await;
+            env.clock.pace(REPORT_INTERVAL).await;
         }
     }
 }

@@ -111,7 +111,7 @@ impl<P: Protocol> Service<P> {
         let mut rested: BTreeMap<RangeId, Duration> = BTreeMap::new();
         let mut last = Last::default();
         loop {
-            env.clock.sleep(INTERVAL).await;
+            env.clock.pace(INTERVAL).await;
             if self.store.held_range(META_RANGE).is_none() {
                 self.census.forget();
                 moving.hosts().clear();

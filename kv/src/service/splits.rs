@@ -48,7 +48,7 @@ impl<P: Protocol> Service<P> {
         let mut busy: BTreeMap<RangeId, Vec<Vec<(Bytes, Bytes)>>> = BTreeMap::new();
         let (shared, mut looks) = (self.store.shared(), Looks::default());
         loop {
-            env.clock.sleep(interval).await;
+            env.clock.pace(interval).await;
             if config.range_requests_max > 0 {
                 let samples = self.store.busy_ranges(requests_max);
                 busy.retain(|range, _| samples.iter().any(|(busy, _)| busy == range));

@@ -112,7 +112,7 @@ impl Seat {
     pub(crate) async fn run(self: Arc<Self>, env: Env, shared: SharedRef, tick: Duration) {
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         let mut next_tick = env.clock.monotonic() + tick;
-        let mut timer = env.clock.sleep(tick);
+        let mut timer = env.clock.pace(tick);
         loop {
             let notice = pin!(shared.wake.notified());
             let has_rung = matches!(select(notice, &mut timer).await, Either::Right(_));
@@ -123,7 +123,7 @@ impl Seat {
             if is_tick {
                 // A stall counts as one tick: a node that slept must listen before it campaigns.
                 next_tick = now + tick;
-                timer = env.clock.sleep(tick);
+                timer = env.clock.pace(tick);
             }
             match driver.go_on(is_tick).await {
                 Ok(true) => {}

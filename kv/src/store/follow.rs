@@ -81,7 +81,7 @@ pub(crate) async fn follow_loop(env: Env, handle: StoreHandle, config: StoreConf
     let shared = handle.shared();
     let mut seen: BTreeMap<RangeId, Seen> = BTreeMap::new();
     while shared.failure.get().is_none() {
-        env.clock.sleep(config.follow_interval).await;
+        env.clock.pace(config.follow_interval).await;
         let demand = shared.take_demand();
         seen.retain(|range, _| demand.0.contains_key(range));
         for (range, favourite) in demand.0 {

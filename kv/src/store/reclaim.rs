@@ -27,7 +27,7 @@ const STEPS_MAX: usize = 100_000;
 /// Asks for space, for as long as the store runs.
 pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
     while shared.failure.get().is_none() {
-        env.clock.sleep(LOOK).await;
+        env.clock.pace(LOOK).await;
         let removed = shared.removed.load(Ordering::Relaxed);
         let held = shared.table().bytes();
         if removed < REMOVED_MIN.max(held / 8) {

@@ -72,7 +72,7 @@ pub(crate) async fn room_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedR
             }
             shared.room.store(room as i32, Ordering::Relaxed);
         }
-        env.clock.sleep(LOOK).await;
+        env.clock.pace(LOOK).await;
     }
 }
 

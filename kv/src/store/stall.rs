@@ -126,7 +126,7 @@ impl Looks {
 pub(crate) async fn watch_loop(env: Env, shared: SharedRef) {
     let mut looks = Looks::default();
     while shared.failure.get().is_none() {
-        env.clock.sleep(LOOK).await;
+        env.clock.pace(LOOK).await;
         let (work, count) = looks.look(&shared.disk);
         let suspected = count >= SUSPECTED_LOOKS;
         if suspected && !shared.disk.is_suspected() {

@@ -182,7 +182,7 @@ impl<F: SessionFactory> Process<F> {
             if let Some(failure) = node.store().failure() {
                 return failure;
             }
-            node.env().clock.sleep(FAILURE_POLL).await;
+            node.env().clock.pace(FAILURE_POLL).await;
         }
     }
 

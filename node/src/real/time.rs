@@ -1,9 +1,13 @@
 //! The operating system's clocks.
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::BoxFuture;
 use kv::clock::TimeSource;
+
+/// From here on the periods of all loops of the process are counted.
+static FIRST_BEAT: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Wall clock, monotonic clock and tokio's timers.
 pub struct RealTime {
@@ -36,5 +40,29 @@ impl TimeSource for RealTime {
 
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
         Box::pin(tokio::time::sleep(duration))
+    }
+
+    fn pace(&self, period: Duration) -> BoxFuture<'static, ()> {
+        let due = *FIRST_BEAT + next_beat(FIRST_BEAT.elapsed(), period);
+        Box::pin(tokio::time::sleep_until(due.into()))
+    }
+}
+
+/// The multiple of a period that is nearest to one period after `now`.
+fn next_beat(now: Duration, period: Duration) -> Duration {
+    let latest = now + period + period / 2;
+    latest - Duration::from_nanos_u128(latest.as_nanos() % period.as_nanos().max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loops_come_into_step_and_stay_there() {
+        let ms = Duration::from_millis;
+        let beats = [0, 3, 49, 50, 99, 101].map(|now| next_beat(ms(now), ms(100)));
+        assert_eq!(beats, [100, 100, 100, 200, 200, 200].map(ms));
+        assert_eq!(next_beat(ms(7), Duration::ZERO), ms(7));
     }
 }

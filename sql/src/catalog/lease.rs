@@ -285,7 +285,7 @@ impl Leases {
     async fn keep(self: Arc<Self>) {
         let mut swept = self.env.clock.monotonic();
         loop {
-            self.env.clock.sleep(LOOK).await;
+            self.env.clock.pace(LOOK).await;
             let now = self.env.clock.now();
             {
                 let mut state = self.state();

@@ -176,7 +176,7 @@ impl Presences {
     /// Waits until the next look is due. True if the keeper alone is left: then nobody can enter any more.
     async fn rest(&self, presence: &Arc<Presence>) -> bool {
         for _ in 0..TICKS {
-            self.leases.env().clock.sleep(TICK).await;
+            self.leases.env().clock.pace(TICK).await;
             let mut known = open(&self.known);
             if Arc::strong_count(presence) == 1 {
                 known.retain(|_, other| other.as_ptr() != Arc::as_ptr(presence));

@@ -42,7 +42,7 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
         // One reference for each job that is run.
         let running = Arc::new(());
         loop {
-            env.clock.sleep(PATROL).await;
+            env.clock.pace(PATROL).await;
             let Some(engine) = known.upgrade() else { return };
             // Without an answer there is the next time.
             let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;

@@ -115,7 +115,10 @@ impl Core {
             return;
         }
         let Outlook { had, now, own, soon, .. } = outlook;
-        let (mut woken, mut others) = (Vec::new(), Vec::new());
+        // By itself: the trackers of thousands of ranges are in no cache, and plain reads wait for them side by side.
+        let revoked = self.led.iter().filter(|(_, led)| led.tracker.is_revoked(led.sequence));
+        let woken: Vec<RangeId> = revoked.map(|(range, _)| *range).collect();
+        let mut others = Vec::new();
         let mut last: Option<(&Arc<Pact>, Timestamp, bool)> = None;
         for (range, led) in &self.led {
             let (lasts, is_back) = match last {
@@ -130,9 +133,8 @@ impl Core {
                 }
             };
             led.tracker.last_until(lasts);
-            if led.tracker.is_revoked(led.sequence) {
-                woken.push(*range);
-            } else if others.len() < WAKES_MAX && (is_back || led.lease_end() < *soon) {
+            let is_due = is_back || led.lease_end() < *soon;
+            if is_due && others.len() < WAKES_MAX && woken.binary_search(range).is_err() {
                 others.push(*range);
             }
         }

@@ -101,7 +101,7 @@ async fn keep_alive(
     let (mut before, mut silent) = (heard.load(Ordering::Relaxed), 0);
     let (mut said, mut quiet) = (outlet.queued(), 0);
     while silent < SILENT_LOOKS {
-        shared.clock().sleep(LOOK).await;
+        shared.clock().pace(LOOK).await;
         let now = heard.load(Ordering::Relaxed);
         silent = if now == before { silent + 1 } else { 0 };
         before = now;
