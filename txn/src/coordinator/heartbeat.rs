@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures::future::{Either, FutureExt, select};
 use kv::clock::Timestamp;
 use kv::env::Env;
+use kv::seam::SendError;
 use tokio::sync::Notify;
 
 use super::deadline::CommitDeadline;
@@ -157,6 +158,22 @@ impl Pulse {
         self.signs.learn(record, env);
     }
 
+    /// A beat beside those that are due. An error unless the anchor says that the transaction lives.
+    pub(crate) async fn beat_now(
+        &self,
+        sender: &Sender,
+        meta: &TxnMeta,
+        deadline: Duration,
+    ) -> Result<(), TxnError> {
+        let answer = beat_once(sender, meta, &self.signs, deadline).await;
+        let answer = answer.map_err(TxnError::from_send)?;
+        match &answer.error {
+            _ if self.is_aborted() => Err(aborted_error()),
+            Some(error) => Err(TxnError::from_server(error)),
+            None => Ok(()),
+        }
+    }
+
     /// `future`'s output, unless the transaction is aborted first: whoever waits for a lock must hear of it.
     pub(crate) async fn unless_aborted<T>(
         &self,
@@ -186,25 +203,36 @@ pub(crate) fn aborted_error() -> TxnError {
 async fn beat(sender: Sender, meta: TxnMeta, signs: &Signs) {
     let interval = sender.config.heartbeat_interval;
     loop {
-        let now = sender.env.clock.now().raw();
-        let batch = BatchRequest {
-            txn: Some(meta.clone()),
-            requests: vec![request(RequestKind::Heartbeat(Heartbeat { now }))],
-            ..BatchRequest::default()
-        };
-        let deadline = sender.deadline_in(interval);
-        let sent = sender.send_to_key(&meta.anchor, Arc::new(batch), true, deadline);
-        if let Ok(answer) = sent.await {
-            match status(&answer.response) {
-                Some(TxnStatus::Aborted) => return signs.set(&signs.aborted),
-                Some(TxnStatus::Committed) => return,
-                Some(TxnStatus::Pending | TxnStatus::Unrecorded | TxnStatus::Staging) | None => {}
-            }
-            let record = answer.response.responses.first().and_then(|r| r.record.as_ref());
-            record.into_iter().for_each(|record| signs.learn(record, &sender.env));
+        let answer = beat_once(&sender, &meta, signs, sender.deadline_in(interval)).await;
+        let said = answer.ok().as_ref().and_then(status);
+        if matches!(said, Some(TxnStatus::Aborted | TxnStatus::Committed)) {
+            return;
         }
         sender.env.clock.sleep(interval).await;
     }
+}
+
+/// Sends a beat, and takes note of what the anchor says.
+async fn beat_once(
+    sender: &Sender,
+    meta: &TxnMeta,
+    signs: &Signs,
+    deadline: Duration,
+) -> Result<BatchResponse, SendError> {
+    let now = sender.env.clock.now().raw();
+    let batch = BatchRequest {
+        txn: Some(meta.clone()),
+        requests: vec![request(RequestKind::Heartbeat(Heartbeat { now }))],
+        ..BatchRequest::default()
+    };
+    let answer = sender.send_to_key(&meta.anchor, Arc::new(batch), true, deadline).await?.response;
+    let record = answer.responses.first().and_then(|response| response.record.as_ref());
+    match status(&answer) {
+        Some(TxnStatus::Aborted) => signs.set(&signs.aborted),
+        Some(TxnStatus::Committed) => {}
+        _ => record.into_iter().for_each(|record| signs.learn(record, &sender.env)),
+    }
+    Ok(answer)
 }
 
 /// What a request to the anchor says of the transaction, if anything.

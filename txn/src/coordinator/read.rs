@@ -2,9 +2,12 @@
 //!
 //! - R1. A transaction sees what it has written itself, in a span too.
 //! - R2. A span is read range by range, and page by page, each from where the one before has ended: nothing is left out.
+//! - R3. The intents of a transaction that others have given up go, and it may not have heard of that yet. So whoever has laid intents
+//!   believes an answer only if it is known to have lived beyond it: by its last beat, or by one more.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -15,7 +18,7 @@ use kv::seam::SendError;
 
 use super::Txn;
 use super::error::TxnError;
-use super::heartbeat::Pulse;
+use super::heartbeat::{Pulse, aborted_error};
 use super::sender::{Backoff, request};
 use super::wait::{LockWait, RowLock};
 use crate::api::{ErrorKind, Get, Heartbeat, MAX_KEY_BYTES, RequestKind, Response, Scan, Span};
@@ -83,6 +86,9 @@ impl Txn {
         let observed = self.state.observed(self.sender.env.node_id);
         let here = self.sender.here()?;
         let sight = here.glance(&self.state.meta, observed, key, to_write)?;
+        if !self.has_its_intents() {
+            return None;
+        }
         self.reads_here &= sight.is_only_here;
         self.note_read((key.clone(), successor(key)), None, std::iter::empty());
         Some(sight.value)
@@ -145,6 +151,18 @@ impl Txn {
             None => found.get(key).cloned(),
         };
         Ok(KeysRead { values: keys.iter().map(value).collect(), own })
+    }
+
+    /// True iff nobody can have taken intents of the transaction away until now. By R3.
+    fn has_its_intents(&self) -> bool {
+        let lasts = |pulse: &Pulse| self.sender.env.clock.now() < pulse.lasts().get();
+        !self.flushed || self.pulse.as_ref().is_some_and(lasts)
+    }
+
+    /// Finds out whether the transaction still lives.
+    async fn show_life(&self, deadline: Duration) -> Result<(), TxnError> {
+        let pulse = self.pulse.as_ref().ok_or_else(aborted_error)?;
+        pulse.beat_now(&self.sender, &self.state.meta, deadline).await
     }
 
     /// True iff the transaction's record is to be there, and this range, which has its anchor, has not said that it is.
@@ -343,6 +361,9 @@ impl Txn {
                     && let Some(pulse) = &self.pulse
                 {
                     pulse.learn(&record, &self.sender.env);
+                }
+                if !self.has_its_intents() {
+                    Box::pin(self.show_life(deadline)).await?;
                 }
                 return Ok((responses, range));
             };
