@@ -22,7 +22,7 @@ use sql_exec::OrSql;
 use sql_exec::row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Mutant;
-use txn::db::{CommitDeadline, Db, Txn, TxnOptions};
+use txn::db::{CommitDeadline, Db, Isolation, Txn, TxnOptions};
 
 use super::comments::{self, Comment, Place};
 use super::gate::{self, ClosedGate, Patience};
@@ -38,6 +38,8 @@ pub const MAX_TABLES: usize = 50_000;
 
 /// How often a name is looked up whose table was changed meanwhile.
 const MAX_NAMESAKES: usize = 10;
+/// How often a transaction at READ COMMITTED asks for a lease.
+const LEASE_ATTEMPTS: u32 = 5;
 
 /// A name that is looked up: schema and table.
 pub type QualifiedName = (String, String);
@@ -206,17 +208,28 @@ impl TxnCatalog {
         Patience { limit: self.lock_timeout, holds }
     }
 
-    /// It has read nothing, and what it has written is nobody's descriptor: it may as well begin now.
+    /// It may as well begin now, or its statement may: it has read nothing that binds it to a time, and what it has written is nobody's
+    /// descriptor.
     fn may_begin_later(&self, txn: &Txn) -> bool {
-        !txn.has_read() && self.changing.is_empty() && self.gated.is_empty() && !self.is_past
+        let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
+        is_free && self.changing.is_empty() && self.gated.is_empty() && !self.is_past
     }
 
-    /// A lease for a transaction that begins after it.
+    /// A lease for a transaction that begins after it. Without one the next change of the table ends it with 40001, which nobody expects at
+    /// READ COMMITTED: there it takes more trouble.
     async fn new_lease(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
-        gate::pass(&self.leases, id, self.patience()).await?;
-        self.leases.acquire(self.place(id)).await;
-        txn.catch_up().await.or_sql()?;
-        Ok(self.leases.by_id(self.place(id), txn.read_ts()))
+        let insists = txn.isolation() == Isolation::ReadCommitted;
+        for _ in 0..if insists { LEASE_ATTEMPTS } else { 1 } {
+            gate::pass(&self.leases, id, self.patience()).await?;
+            self.leases.acquire(self.place(id)).await;
+            if !txn.try_catch_up().await.or_sql()? {
+                break;
+            }
+            if let Some(lease) = self.leases.by_id(self.place(id), txn.read_ts()) {
+                return Ok(Some(lease));
+            }
+        }
+        Ok(None)
     }
 
     /// What has the name, as far as others know. Read beside the transaction, which is bound to no time by it.
