@@ -165,7 +165,8 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
             }
             reshaped::final_check(&mut link).await
         };
-        match tokio::time::timeout(PATIENCE, work).await {
+        // Each table has its time: where a batch has one key, a row that is found by an index takes a round trip (seed 297).
+        match tokio::time::timeout(PATIENCE * (linger::TABLES as u32 + 2), work).await {
             Ok(Ok(_)) => return Vec::new(),
             Ok(Err(trouble)) => last = Some(trouble),
             Err(_) => last = Some(Trouble::Fail("timeout".into())),

@@ -39,7 +39,13 @@ pub(super) async fn load(
     let mut statements: Vec<_> = creation.into_iter().map(|text| (text, Vec::new())).collect();
     statements.extend(rows.iter().map(|(key, value)| sql_client::first_row(*key, *value)));
     let mut link = sql_client::load(cluster.clone(), rng, statements).await?;
-    let plan = link.explain(&sql_client::BY_INDEX.replace("$1", "1")).await?;
+    // A request to cancel one of those statements may come late, and hit these (seed 365).
+    let plan = loop {
+        match link.explain(&sql_client::BY_INDEX.replace("$1", "1")).await {
+            Err(_) if link.is_usable() => {}
+            plan => break plan?,
+        }
+    };
     if !plan.contains("account_branch") {
         return Err(format!("the index of account is not used, so that it proves nothing: {plan}"));
     }
