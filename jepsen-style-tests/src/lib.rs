@@ -45,8 +45,11 @@ pub mod judge;
 pub mod nemesis;
 pub mod report;
 
+pub mod availability;
+
 pub mod worker;
 
+mod preload;
 pub mod sql_client;
 
 pub mod compare;

@@ -16,6 +16,7 @@ use kv::ids::NodeId;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::availability::Availability;
 use crate::client::{Answer, ClientOp, Workload};
 use crate::generator::{Generator, GeneratorConfig};
 use crate::history::{History, Recorder};
@@ -77,6 +78,8 @@ pub struct Worker {
     pub generator: Rc<RefCell<Generator>>,
     /// Where it writes down what comes of them.
     pub recorder: Rc<RefCell<Recorder>>,
+    /// Where it says through which node something has succeeded.
+    pub availability: Rc<RefCell<Availability>>,
     /// Its own choices.
     pub rng: SeedRng,
     /// Its way to the database.
@@ -127,7 +130,9 @@ impl Worker {
             Err(Failure::Fail(why)) => recorder.fail(self.number, now, why),
             Err(Failure::Info(why)) => recorder.info(self.number, now, why),
         }
-        result.is_ok().then_some(at)
+        result.ok()?;
+        self.availability.borrow_mut().served(at, now);
+        Some(at)
     }
 
     /// A node that is up and not `other`: every other client stays at its own while that is there, so that a node that is silent does
@@ -194,6 +199,7 @@ pub struct Loads {
     pace: Pace,
     way: Box<MakeWay>,
     loads: Vec<Load>,
+    availability: Rc<RefCell<Availability>>,
 }
 
 struct Load {
@@ -221,7 +227,8 @@ impl Loads {
                 recorder: Rc::new(RefCell::new(recorder)),
             }
         };
-        Loads { seed, start, pace, way, loads: workloads.iter().map(load).collect() }
+        let loads = workloads.iter().map(load).collect();
+        Loads { seed, start, pace, way, loads, availability: Rc::default() }
     }
 
     /// Starts all clients; they work until `end`, since the start of the test.
@@ -237,6 +244,7 @@ impl Loads {
 
     /// Writes into every history what is done to the database.
     pub fn note_fault(&self, action: &Action) {
+        self.availability.borrow_mut().note(action, self.start.elapsed());
         for load in &self.loads {
             let now = self.start.elapsed();
             load.recorder.borrow_mut().nemesis(now, action.f(), action.fault().value());
@@ -249,6 +257,11 @@ impl Loads {
         counts.fold((0, 0), |sum, (ended, ok)| (sum.0 + ended, sum.1 + ok))
     }
 
+    /// Who has served during the faults that are over: [`Availability::lines`].
+    pub fn availability(&self) -> Vec<String> {
+        self.availability.borrow().lines()
+    }
+
     fn worker(&self, load: &Load, number: usize) -> Worker {
         let purpose = format!("client {}", load.workload.name());
         let rng = SeedRng::stream(self.seed, &format!("way {purpose}"), number as u64);
@@ -256,6 +269,7 @@ impl Loads {
             number,
             generator: load.generator.clone(),
             recorder: load.recorder.clone(),
+            availability: self.availability.clone(),
             rng: SeedRng::stream(self.seed, &purpose, number as u64),
             way: (self.way)(format!("{} {number}", load.workload.name()), rng),
             start: self.start,

@@ -41,6 +41,7 @@ pub(crate) fn run(check: &Check) -> anyhow::Result<Said> {
         model: check.model,
         parts: vec![Part::judged(check.workload, &history, &promise)],
         complaints: Vec::new(),
+        availability: Vec::new(),
         replay: format!("jepsen-style-tests check {file} --workload {workload} --model {model}"),
     };
     print!("{}", page.text());

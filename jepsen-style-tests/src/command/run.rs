@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use jepsen_style_tests::checker::transactions::Model;
 use jepsen_style_tests::client::{Through, Workload};
-use jepsen_style_tests::history::History;
 use jepsen_style_tests::judge::Promise;
+use jepsen_style_tests::live::Outcome;
 use jepsen_style_tests::nemesis::FaultKind;
 use jepsen_style_tests::report::{Page, Part};
-use jepsen_style_tests::sim::{SeedOptions, run_seed};
+use jepsen_style_tests::sim::{SeedOptions, SeedOutcome, run_seed};
 use jepsen_style_tests::{live, shapes};
 
 use super::Said;
@@ -41,6 +41,10 @@ pub(crate) struct Run {
     /// What breaks, with commas: kinds of faults, or all, or none.
     #[arg(long, default_value = "none")]
     nemesis: String,
+    /// Begins and ends the faults of the world `url`. It is called as `COMMAND start-pause 2` or `COMMAND stop-cut-one-way 1 3`, with the
+    /// numbers of the URL's hosts, and must succeed.
+    #[arg(long, value_name = "COMMAND", requires = "url")]
+    nemesis_command: Option<String>,
     /// How long: 500ms, 60s, 10m or 1h.
     #[arg(long, value_parser = parse_time, default_value = "60s")]
     time: Duration,
@@ -80,13 +84,6 @@ fn parse_time(text: &str) -> Result<Duration, String> {
     number.checked_mul(unit).map(Duration::from_millis).ok_or_else(|| "too long".into())
 }
 
-/// What a run gave, in whichever world.
-struct Outcome {
-    histories: Vec<(Workload, History)>,
-    complaints: Vec<String>,
-    locks_from: Duration,
-}
-
 impl Run {
     /// The kinds of faults that were asked for, of those that the world has.
     fn faults(&self, possible: &[FaultKind]) -> anyhow::Result<Vec<FaultKind>> {
@@ -113,29 +110,34 @@ impl Run {
             faults: Some(self.faults(&FaultKind::ALL)?),
             ..SeedOptions::default()
         });
-        let (histories, complaints) = (outcome.histories, outcome.complaints);
-        Ok(Outcome { histories, complaints, locks_from: outcome.locks_from })
+        let SeedOutcome { histories, complaints, locks_from, availability, .. } = outcome;
+        Ok(Outcome { histories, complaints, locks_from, availability })
     }
 
     fn on_real_servers(&self, output: &std::path::Path) -> anyhow::Result<Outcome> {
         let (world, possible) = match &self.url {
-            Some(url) if self.world == World::Url => (live::World::Url(url.clone()), &[][..]),
+            Some(url) if self.world == World::Url => {
+                if self.nemesis_command.is_none() && self.nemesis != "none" {
+                    bail!(
+                        "servers that are not ours are left alone, unless there is a --nemesis-command"
+                    );
+                }
+                let world = live::World::Url(url.clone(), self.nemesis_command.clone());
+                (world, FaultKind::ALL.to_vec())
+            }
             _ => {
                 let binary = self.meridian.clone().map_or_else(shapes::binary, Ok)?;
                 let stores = output.join("nodes");
                 if stores.exists() {
                     std::fs::remove_dir_all(&stores)?;
                 }
-                (live::World::Processes(binary, stores), &live::FAULTS[..])
+                (live::World::Processes(binary, stores), live::Processes::faults())
             }
         };
-        if possible.is_empty() && self.nemesis != "none" {
-            bail!("nothing can be done to servers that are not ours: --nemesis none");
-        }
         let options = live::Options {
             seed: self.seed,
             workloads: self.workloads.clone(),
-            faults: self.faults(possible)?,
+            faults: self.faults(&possible)?,
             duration: self.time,
             isolation: self.isolation.clone(),
             replace: self.replace,
@@ -144,7 +146,7 @@ impl Run {
         // Below this level clients rightly see what they would have to complain of.
         let strict = self.isolation == "serializable";
         let complaints = if strict { outcome.complaints } else { Vec::new() };
-        Ok(Outcome { histories: outcome.histories, complaints, locks_from: outcome.locks_from })
+        Ok(Outcome { complaints, ..outcome })
     }
 
     /// The command that does the same again.
@@ -163,6 +165,9 @@ impl Run {
             World::Processes => text += &format!(" --isolation \"{}\"", self.isolation),
             // A URL may have a password.
             World::Url => text += &format!(" --isolation \"{}\" --url URL", self.isolation),
+        }
+        if self.nemesis_command.is_some() {
+            text += " --nemesis-command COMMAND";
         }
         text
     }
@@ -194,6 +199,7 @@ pub(crate) fn run(run: &Run) -> anyhow::Result<Said> {
         model: run.model,
         parts: Part::judged_all(&outcome.histories, &promise),
         complaints: outcome.complaints,
+        availability: outcome.availability,
         replay: run.replay(world),
     };
     let report = output.join("report.html");

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
+
+use crate::preload::finish;
 
 /// Room for a store; the file takes only as much as is written.
 const SIZE: &str = "4G";
@@ -87,13 +89,4 @@ impl Drop for Disk {
 
 fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     finish(Command::new(program).args(arguments).stdin(Stdio::null()))
-}
-
-pub(super) fn finish(command: &mut Command) -> anyhow::Result<()> {
-    let shown = command.get_program().to_string_lossy().into_owned();
-    let output = command.output().with_context(|| shown.clone())?;
-    if !output.status.success() {
-        bail!("{shown}: {}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    Ok(())
 }

@@ -25,8 +25,7 @@ mod disk;
 mod ledger;
 
 use std::fmt;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
@@ -35,6 +34,7 @@ use kv::env::Rng;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
+use crate::preload;
 use crate::rng::SeedRng;
 use crate::shapes::server::Server;
 use crate::sql_client::{Trouble, judge};
@@ -199,7 +199,8 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Ou
     let place = disk.as_ref().map_or(run.directory.as_path(), Disk::path);
     let mut server = Server::own(run.binary.clone(), place.to_owned())?.with_nodes(run.nodes);
     if run.unsynced {
-        server = server.with_preload(unsynced(&run.directory)?);
+        let lies = preload::build(&run.directory, "unsynced", include_str!("unsynced.c"))?;
+        server = server.with_preload(lies);
     }
     let mut config = Config::new();
     config.user("root").dbname("defaultdb");
@@ -309,12 +310,4 @@ async fn create(client: &Client, writers: u64) -> anyhow::Result<()> {
          CREATE INDEX ON crash_rows (name)"
     );
     client.batch_execute(&text).await.context(text)
-}
-
-/// Builds what K4 takes.
-fn unsynced(directory: &Path) -> anyhow::Result<PathBuf> {
-    let (source, library) = (directory.join("unsynced.c"), directory.join("unsynced.so"));
-    std::fs::write(&source, include_str!("unsynced.c"))?;
-    disk::finish(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source))?;
-    Ok(library)
 }

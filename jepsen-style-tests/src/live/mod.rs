@@ -1,14 +1,14 @@
 //! Real servers: the same workloads, faults and checkers as in the simulated world, in real time.
 //!
 //! ```text
-//!  workers ─▶ sql_client ─▶ Servers ─┬▶ url: any servers of PostgreSQL's protocol, as they are
-//!                                    └▶ processes: three of our own, over links that can be cut
+//!  workers ─▶ sql_client ─▶ Servers ─┬▶ url: any servers of PostgreSQL's protocol, and a command of the user's for their faults
+//!                                    └▶ processes: three of our own, with links, clocks and disks that can fail
 //! ```
 //!
 //! Everything runs on one thread, but the servers: what a client does first is first in the history.
 //!
 //! - V1. A client's outcome is what the server said, by the same rules as in the simulated world (Q1 of `sql_client`).
-//! - V2. Of servers that are not ours, nothing is touched but the tables that the run has made.
+//! - V2. Of servers that are not ours, nothing is touched but the tables that the run has made, and what the user's command does.
 //! - V3. Whatever happens, the processes that a run has started end with it.
 
 #![expect(
@@ -17,8 +17,10 @@
     reason = "real servers have sockets, files and real time"
 )]
 
+mod commands;
 pub mod failover;
 mod links;
+mod machine;
 mod processes;
 mod servers;
 
@@ -28,6 +30,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Context;
+use futures::future::LocalBoxFuture;
 use tokio::task::LocalSet;
 use tokio::time::Instant;
 
@@ -39,7 +42,8 @@ use crate::rng::SeedRng;
 use crate::sql_client::{self, Servers, SqlClient};
 use crate::worker::{Loads, Pace, Way, drain};
 
-pub use processes::{FAULTS, Processes};
+use commands::Commands;
+pub use processes::Processes;
 pub use servers::Url;
 
 /// After the load every client must have come to its end within this.
@@ -56,8 +60,8 @@ const LEASES_SETTLE: Duration = Duration::from_secs(8);
 
 /// Where the servers are.
 pub enum World {
-    /// They are there already: a URL as PostgreSQL's clients take it, with one host or several.
-    Url(String),
+    /// They are there already: a URL as PostgreSQL's clients take it, with one host or several; and the command that begins and ends their faults.
+    Url(String, Option<String>),
     /// Three processes of this binary, with their stores in a directory.
     Processes(PathBuf, PathBuf),
 }
@@ -68,7 +72,7 @@ pub struct Options {
     pub seed: u64,
     /// What the clients do.
     pub workloads: Vec<Workload>,
-    /// What may break; nothing does on servers that are not ours.
+    /// What may break.
     pub faults: Vec<FaultKind>,
     /// The time of load and faults.
     pub duration: Duration,
@@ -86,6 +90,17 @@ pub struct Outcome {
     pub complaints: Vec<String>,
     /// From when on nothing takes a lock away, since the start of the histories.
     pub locks_from: Duration,
+    /// Who has served during which faults.
+    pub availability: Vec<String>,
+}
+
+/// Who carries faults out.
+trait Nemesis {
+    /// Begins or ends one.
+    fn carry_out<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>>;
+
+    /// Called now and then: to see to what has ended by itself.
+    fn look_after(&self) {}
 }
 
 /// Runs workloads on real servers. `tell` hears now and then how far it is.
@@ -96,10 +111,12 @@ pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Re
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(LocalSet::new().run_until(async {
         match world {
-            World::Url(url) => {
+            World::Url(url, command) => {
                 let url = Rc::new(Url::parse(&url, &options.isolation)?);
                 url.make_room(&options.workloads, options.replace).await?;
-                let mut outcome = load(url.clone(), None, options, tell).await;
+                let command = command.map(Commands);
+                let nemesis = command.as_ref().map(|command| command as &dyn Nemesis);
+                let mut outcome = load(url.clone(), nemesis, options, tell).await;
                 url.clean(&options.workloads).await;
                 if let Ok(outcome) = &mut outcome {
                     outcome.complaints.extend(url.complaints());
@@ -107,9 +124,10 @@ pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Re
                 outcome
             }
             World::Processes(binary, directory) => {
-                let processes = Processes::start(binary, directory, &options.isolation).await?;
-                let processes = Rc::new(processes);
-                let outcome = load(processes.clone(), Some(processes.clone()), options, tell).await;
+                let processes =
+                    Processes::start(binary, directory, &options.isolation, &options.faults);
+                let processes = Rc::new(processes.await?);
+                let outcome = load(processes.clone(), Some(&*processes), options, tell).await;
                 outcome.map(|mut outcome| {
                     outcome.complaints.extend(processes.complaints());
                     outcome
@@ -121,7 +139,7 @@ pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Re
 
 async fn load(
     servers: Rc<dyn Servers>,
-    processes: Option<Rc<Processes>>,
+    nemesis: Option<&dyn Nemesis>,
     options: &Options,
     tell: &dyn Fn(String),
 ) -> anyhow::Result<Outcome> {
@@ -152,7 +170,7 @@ async fn load(
     let tasks = loads.begin(options.duration);
     let limits = Limits::new(options.duration);
     let rng = SeedRng::stream(seed, "nemesis", 0);
-    let plan = match &processes {
+    let plan = match nemesis {
         Some(_) => FaultPlan::generate_of(&rng, &nodes, &limits, &options.faults),
         None => FaultPlan { steps: Vec::new() },
     };
@@ -166,8 +184,8 @@ async fn load(
     };
     let mut calm_from = Duration::ZERO;
     for step in plan.steps {
-        wait(start + step.at, processes.as_deref(), &watch).await;
-        let Some(processes) = &processes else { continue };
+        wait(start + step.at, nemesis, &watch).await;
+        let Some(nemesis) = nemesis else { continue };
         loads.note_fault(&step.action);
         tell(format!(
             "{} s: {} {}",
@@ -175,28 +193,24 @@ async fn load(
             step.action.f(),
             step.action.fault().value().edn()
         ));
-        match step.action {
-            Action::Inflict(fault) => processes.inflict(fault).await?,
-            Action::Heal(fault) => processes.heal(&fault).await?,
-        }
+        nemesis.carry_out(&step.action).await?;
         calm_from = start.elapsed();
     }
-    wait(start + options.duration, processes.as_deref(), &watch).await;
+    wait(start + options.duration, nemesis, &watch).await;
     let mut complaints: Vec<String> = drain(tasks, DRAIN_MAX).await.into_iter().collect();
     tell("reading everything once more".to_owned());
+    let availability = loads.availability();
     let (unanswered, histories) = loads.finish().await;
     complaints.extend(unanswered);
     let settle = if calm_from.is_zero() { Duration::ZERO } else { LEASES_SETTLE };
-    Ok(Outcome { histories, complaints, locks_from: calm_from + settle })
+    Ok(Outcome { histories, complaints, locks_from: calm_from + settle, availability })
 }
 
 /// Waits until a time, and meanwhile looks after the processes and says how far the run is.
-async fn wait(until: Instant, processes: Option<&Processes>, watch: &dyn Fn()) {
+async fn wait(until: Instant, nemesis: Option<&dyn Nemesis>, watch: &dyn Fn()) {
     while Instant::now() < until {
         tokio::time::sleep_until(until.min(Instant::now() + WATCH)).await;
-        if let Some(processes) = processes {
-            processes.look_after();
-        }
+        nemesis.inspect(|nemesis| nemesis.look_after());
         watch();
     }
 }

@@ -16,13 +16,15 @@ use node::real::setup::{StoreFile, StoreState};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_postgres::Config;
 
+use super::Nemesis;
 use super::links::{Links, Passage};
+use super::machine::{self, Machines};
 use super::servers::{COMPLAINTS_MAX, is_bearable};
-use crate::nemesis::{Fault, FaultKind};
+use crate::nemesis::{Action, Fault, FaultKind};
 use crate::sql_client::{Pipe, Servers};
 
-/// The faults that processes can have. Clocks and disks of their own they have not.
-pub const FAULTS: [FaultKind; 10] = [
+/// The faults that processes can have without [`Machines`].
+const FAULTS: [FaultKind; 10] = [
     FaultKind::Crash,
     FaultKind::CrashAll,
     FaultKind::Pause,
@@ -40,6 +42,8 @@ const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const START_MAX: Duration = Duration::from_secs(60);
 /// How long a process that is told to end may take.
 const END_MAX: Duration = Duration::from_secs(30);
+/// How long a process that has given up takes to end, once its disk answers.
+const LAST_BREATH: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
 /// What a link that is one time slower adds to each piece of a message.
 const SLOWNESS: Duration = Duration::from_micros(500);
@@ -57,13 +61,20 @@ pub struct Processes {
     binary: PathBuf,
     isolation: String,
     links: Links,
+    machines: Option<Machines>,
     seats: RefCell<BTreeMap<NodeId, Seat>>,
     in_force: RefCell<Vec<Fault>>,
     complaints: RefCell<Vec<String>>,
 }
 
 impl Processes {
-    /// Starts three nodes on new stores in a directory, creates their cluster, and takes its place between them.
+    /// The faults that processes can have.
+    pub fn faults() -> Vec<FaultKind> {
+        [&FAULTS[..], &machine::FAULTS].concat()
+    }
+
+    /// Starts three nodes on new stores in a directory, creates their cluster, and takes its place between them; and between them and their
+    /// system, if some of the faults that are to come take that.
     ///
     /// # Errors
     /// When there is no such binary, or the cluster does not come up.
@@ -71,7 +82,11 @@ impl Processes {
         binary: PathBuf,
         directory: PathBuf,
         isolation: &str,
+        faults: &[FaultKind],
     ) -> anyhow::Result<Self> {
+        std::fs::create_dir_all(&directory)?;
+        let has_machines = faults.iter().any(|kind| machine::FAULTS.contains(kind));
+        let machines = has_machines.then(|| Machines::new(&directory, &NODES)).transpose()?;
         let mut free = Vec::new();
         for _ in 0..2 * NODES.len() {
             free.push(TcpListener::bind("127.0.0.1:0").await?);
@@ -92,11 +107,11 @@ impl Processes {
             binary,
             isolation: isolation.to_owned(),
             links: Links::default(),
+            machines,
             seats: RefCell::new(seats),
             in_force: RefCell::default(),
             complaints: RefCell::default(),
         };
-        std::fs::create_dir_all(&directory)?;
         NODES.iter().try_for_each(|id| processes.restart(*id))?;
         processes.create().await?;
         processes.step_between().await?;
@@ -105,7 +120,7 @@ impl Processes {
 
     /// What is wrong and in no history.
     pub fn complaints(&self) -> Vec<String> {
-        self.look_after();
+        self.revive();
         self.complaints.take()
     }
 
@@ -182,6 +197,7 @@ impl Processes {
         command.args(["start", "--insecure", "--join", &join.join(",")]);
         command.args(["--sql-addr", &seat.sql.to_string(), "--rpc-addr", &seat.rpc.to_string()]);
         command.arg("--store").arg(&seat.store).stdin(Stdio::null()).stderr(log);
+        self.machines.iter().for_each(|machines| machines.house(id, &mut command));
         let process = command.spawn().with_context(|| self.binary.display().to_string())?;
         seat.process = Some(process);
         Ok(())
@@ -224,9 +240,15 @@ impl Processes {
         Ok(())
     }
 
+    /// True iff a node has a fault for which it may end by itself.
+    fn may_end(&self, id: NodeId) -> bool {
+        let ends = |fault: &Fault| fault.stops() || fault.kind() == FaultKind::DiskStall;
+        self.in_force.borrow().iter().any(|fault| ends(fault) && fault.struck().contains(&id))
+    }
+
     /// A process that has ended though nobody told it to is a complaint. It is started anew.
-    pub(super) fn look_after(&self) {
-        for id in NODES {
+    fn revive(&self) {
+        for id in NODES.into_iter().filter(|id| !self.may_end(*id)) {
             let mut ended = None;
             if let Some(seat) = self.seats.borrow_mut().get_mut(&id)
                 && let Some(process) = &mut seat.process
@@ -254,12 +276,12 @@ impl Processes {
             Fault::CrashAll => NODES.iter().try_for_each(|id| self.kill(*id))?,
             Fault::Pause(id) => self.signal(*id, "-STOP")?,
             Fault::Drain(id) => self.end(*id).await?,
-            // The rest is the links'.
+            // The rest is the links', or the machines'.
             _ => {}
         }
-        self.in_force.borrow_mut().push(fault);
+        self.in_force.borrow_mut().push(fault.clone());
         self.shape_links();
-        Ok(())
+        self.shape_machines(&fault)
     }
 
     /// Ends one.
@@ -267,15 +289,47 @@ impl Processes {
     /// # Errors
     /// When the operating system refuses.
     pub(super) async fn heal(&self, fault: &Fault) -> anyhow::Result<()> {
+        if let Fault::ClockBeyond { node, .. } = fault
+            && self.runs(*node)?
+        {
+            self.complain(format!("{node} did not stop, though its clock went beyond the offset"));
+        }
+        if fault.stops() {
+            fault.struck().iter().try_for_each(|id| self.kill(*id))?;
+        }
+        self.in_force.borrow_mut().retain(|other| other != fault);
+        self.shape_links();
+        self.shape_machines(fault)?;
         match fault {
-            Fault::Crash(id) | Fault::Drain(id) => self.restart(*id)?,
+            Fault::Crash(id) | Fault::Drain(id) | Fault::DiskFull(id) => self.restart(*id)?,
+            Fault::ClockBeyond { node, .. } => self.restart(*node)?,
+            Fault::DiskStall(id) => {
+                // A node that has given up ends as soon as its threads are let go.
+                tokio::time::sleep(LAST_BREATH).await;
+                if !self.runs(*id)? {
+                    self.kill(*id)?;
+                    self.restart(*id)?;
+                }
+            }
             Fault::CrashAll => NODES.iter().try_for_each(|id| self.restart(*id))?,
             Fault::Pause(id) => self.signal(*id, "-CONT")?,
             _ => {}
         }
-        self.in_force.borrow_mut().retain(|other| other != fault);
-        self.shape_links();
         Ok(())
+    }
+
+    fn runs(&self, id: NodeId) -> anyhow::Result<bool> {
+        let mut seats = self.seats.borrow_mut();
+        let process = seats.get_mut(&id).and_then(|seat| seat.process.as_mut());
+        Ok(process.map(Child::try_wait).transpose()?.is_some_and(|ended| ended.is_none()))
+    }
+
+    /// What holds of the machines that a fault has just begun or ended on, from all faults together.
+    fn shape_machines(&self, changed: &Fault) -> anyhow::Result<()> {
+        let Some(machines) = &self.machines else { return Ok(()) };
+        let in_force = self.in_force.borrow();
+        let drifts = matches!(changed, Fault::ClockRate { .. } | Fault::ClockBeyond { .. });
+        changed.struck().iter().try_for_each(|id| machines.set(*id, &in_force, drifts))
     }
 
     /// What holds of the links, from all faults together. A cut outweighs a delay.
@@ -302,6 +356,19 @@ impl Processes {
 
 fn log_of(store: &Path) -> PathBuf {
     store.with_extension("log")
+}
+
+impl Nemesis for Processes {
+    fn carry_out<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>> {
+        match action {
+            Action::Inflict(fault) => Box::pin(self.inflict(fault.clone())),
+            Action::Heal(fault) => Box::pin(self.heal(fault)),
+        }
+    }
+
+    fn look_after(&self) {
+        self.revive();
+    }
 }
 
 impl Servers for Processes {

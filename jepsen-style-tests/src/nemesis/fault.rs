@@ -261,6 +261,16 @@ impl Fault {
         }
     }
 
+    /// The nodes that it strikes; none where it is the same for all.
+    pub fn struck(&self) -> &[NodeId] {
+        match self {
+            Fault::ClockOffset { node, .. }
+            | Fault::ClockRate { node, .. }
+            | Fault::DiskShort(node) => std::slice::from_ref(node),
+            other => other.away(),
+        }
+    }
+
     /// The nodes to which the fault does something of its own.
     pub(super) fn involved(&self) -> Vec<NodeId> {
         match self {

@@ -53,6 +53,8 @@ pub struct Page<'a> {
     pub parts: Vec<Part<'a>>,
     /// What is wrong and in no history.
     pub complaints: Vec<String>,
+    /// Who has served during which faults.
+    pub availability: Vec<String>,
     /// The command that does the same again.
     pub replay: String,
 }
@@ -88,6 +90,7 @@ impl Page<'_> {
                 line(format!("  {why}"));
             }
         }
+        self.availability.iter().cloned().for_each(&mut line);
         self.complaints.iter().for_each(|complaint| line(format!("complaint: {complaint}")));
         line(format!("again: {}", self.replay));
         out
@@ -110,6 +113,7 @@ impl Page<'_> {
              <b class=\"fail\">failed</b>, <b class=\"info\">unknown</b>. Shaded: faults.</p>",
             plot::plots(&ended, self.parts.first().map(|part| part.history))
         ));
+        self.availability.iter().for_each(|line| add(format_args!("<p>{}</p>", escape(line))));
         for part in &self.parts {
             let (name, figures) = (escape(part.name), figures(part));
             add(format_args!("<h2>{name} {}</h2><p>{figures}</p>", badge(&part.verdict)));
@@ -264,11 +268,18 @@ mod tests {
             model: Model::Serializable,
             parts: vec![part],
             complaints: vec![],
+            availability: vec!["available during a pause".into()],
             replay: "run --seed 1".into(),
         };
         let html = page.html();
-        for part in ["a &lt;b&gt; &amp; c", "G2-item", "class=\"cycle\"", "pause 2", "run --seed 1"]
-        {
+        for part in [
+            "a &lt;b&gt; &amp; c",
+            "G2-item",
+            "class=\"cycle\"",
+            "pause 2",
+            "during a pause",
+            "run --seed 1",
+        ] {
             assert!(html.contains(part), "{part} is missing");
         }
         assert!(!html.contains("http") && !html.contains("<script") && !html.contains("NaN"));
@@ -288,7 +299,14 @@ mod tests {
         let part = Part { name: "set", history: &history, verdict, analysis: None };
         let (title, replay) = (String::new(), String::new());
         let model = Model::LinearizableKeys;
-        let page = Page { title, model, parts: vec![part], complaints: vec![], replay };
+        let page = Page {
+            title,
+            model,
+            parts: vec![part],
+            complaints: vec![],
+            availability: vec![],
+            replay,
+        };
         assert!(!page.html().contains("NaN"));
     }
 }

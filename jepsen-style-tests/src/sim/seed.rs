@@ -112,6 +112,8 @@ pub struct SeedOutcome {
     pub complaints: Vec<String>,
     /// From when on nothing takes a lock away, since the start of the histories.
     pub locks_from: Duration,
+    /// Who has served during which faults.
+    pub availability: Vec<String>,
     /// How often the code of the deliberate bug was come by.
     pub reached: u64,
 }
@@ -261,6 +263,7 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     violations.extend(historian.iter().flat_map(Historian::judge));
     violations.extend(follower.iter().flat_map(Follower::judge));
     let loads = Rc::into_inner(loads).expect("the nemesis has ended");
+    let availability = loads.availability();
     let (unanswered, histories) = loads.finish().await;
     violations.extend(unanswered);
     let mut promise = Promise { locks_from: calm_from + LEASES_SETTLE, ..Promise::default() };
@@ -311,8 +314,15 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let trace = std::mem::take(&mut *trace.lock().expect("no panic while the trace is held"));
     let locks_from = promise.locks_from;
     let reached = kv::mutant::take_reached();
-    let outcome =
-        SeedOutcome { report, trace, histories, complaints: violations, locks_from, reached };
+    let outcome = SeedOutcome {
+        report,
+        trace,
+        histories,
+        complaints: violations,
+        locks_from,
+        availability,
+        reached,
+    };
     (outcome, disks)
 }
 

@@ -44,6 +44,7 @@ async fn a_client_of_nodes_that_never_come_back_ends() {
     let generator = Generator::new(Workload::Register, config, SeedRng::stream(1, "generator", 0));
     let recorder = Rc::new(RefCell::new(Recorder::new(1)));
     let worker = Worker {
+        availability: Rc::default(),
         number: 0,
         generator: Rc::new(RefCell::new(generator)),
         recorder: recorder.clone(),
