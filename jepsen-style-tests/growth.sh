@@ -8,41 +8,8 @@
 # Prints the longest transaction of each step. Exits with 0 if that is below ten seconds, no transaction has failed, and exactly
 # those are there that were acknowledged. Takes five minutes.
 set -euo pipefail
-cd "$(dirname "$0")/.."
-meridian=${MERIDIAN:-${CARGO_TARGET_DIR:-target}/release/meridian}
-port=${PORT:-25460}
-export PGHOST=127.0.0.1 PGPORT=$((port + 1)) PGUSER=root PGDATABASE=defaultdb PGOPTIONS='-c client_min_messages=warning'
-first=127.0.0.1:$((port + 11))
+. "$(dirname "$0")/nodes.sh"
 
-work=$(mktemp -d)
-declare -A pids
-trap 'kill -9 "${pids[@]}" 2>/dev/null; wait 2>/dev/null; rm -rf "$work"' EXIT
-
-fail() {
-    echo "FAILED: $*"
-    tail -n 5 "$work"/*.log
-    exit 1
-}
-ask() { psql -qAtX -v ON_ERROR_STOP=1 -c "$1"; }
-# Waits until a command succeeds, for two minutes at most.
-await() {
-    for _ in $(seq 240); do
-        "$@" 2>/dev/null && return
-        sleep 0.5
-    done
-    fail "it never came to: $*"
-}
-is_known() { ask 'SHOW CLUSTER' | grep -q "^$1|"; }
-start() {
-    local join=(--join "$first")
-    [ "$1" = 1 ] && join=()
-    "$meridian" start --insecure --store "$work/$1" --sql-addr "127.0.0.1:$((port + $1))" --rpc-addr "127.0.0.1:$((port + 10 + $1))" \
-        --locality "zone=z$1" --dead-after 10s "${join[@]}" 2>"$work/$1.log" &
-    pids[$1]=$!
-    await is_known "$1"
-}
-# Every range has three replicas, and none on this node.
-are_whole_without() { ask 'SHOW RANGES' | awk -F'|' -v gone="$1" 'split($6, on, /[{,}]/) != 5 || index($6, gone) { exit 1 }'; }
 has_replicas() { ask 'SHOW CLUSTER' | awk -F'|' -v node="$1" '$1 == node && $4 > 0 { found = 1 } END { exit !found }'; }
 is_large() {
     mib=$(ask 'SHOW RANGES FROM TABLE pgbench_accounts' | awk -F'|' '{ print int($4 / 1048576) }')

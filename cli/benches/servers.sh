@@ -46,12 +46,17 @@ url() {
     esac
 }
 
-# Waits for a server and loads pgbench's tables, at scale 1.
-load() {
+# Waits until a server answers.
+await() {
     for _ in $(seq 400); do
         psql -qAt "$(url "$1")" -c 'SELECT 1' >/dev/null 2>&1 && break
         sleep 0.1
     done
+}
+
+# Waits for a server and loads pgbench's tables, at scale 1.
+load() {
+    await "$1"
     pgbench -i -s 1 -q "$(url "$1")" >/dev/null 2>&1
     rest
 }
@@ -74,6 +79,13 @@ cpu() {
 }
 
 median() { sort -n | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)] }'; }
+
+# Starts one node, and waits until it answers.
+start_one() {
+    "$meridian" start-single-node --insecure --store "$work/one" --sql-addr "127.0.0.1:$port" 2>"$work/one.log" &
+    pids+=($!)
+    await meridian
+}
 
 # Starts a cluster of three processes.
 start_three() {

@@ -6,51 +6,11 @@
 # Needs a release build of meridian, and PostgreSQL's server and psql (Debian: postgresql).
 #     cargo build --release -p meridian && cli/benches/shapes_side_by_side.sh [ROUNDS] [MOST]
 # Exits with 1 if a ratio is above MOST (5); statements below a fifth of a millisecond of difference do not count.
-# With POSTGRES_URL and MERIDIAN_URL (psql's connection strings) it uses servers that run already, in empty databases.
 set -euo pipefail
 rounds=${1:-5}
 most=${2:-5}
-cd "$(dirname "$0")/../.."
-meridian=${CARGO_TARGET_DIR:-target}/release/meridian
-pg_port=25434
-meridian_port=25435
-
-work=$(mktemp -d)
-# PostgreSQL does not run as root.
-as_postgres=()
-if [ "$(id -u)" = 0 ]; then
-    chmod 755 "$work"
-    as_postgres=(setpriv --reuid=postgres --regid=postgres --clear-groups)
-fi
-
-cleanup() {
-    kill "${meridian_pid:-}" 2>/dev/null || true
-    [ -d "$work/pg" ] && "${as_postgres[@]}" "$bin/pg_ctl" -D "$work/pg/data" -m fast stop >/dev/null 2>&1
-    rm -rf "$work"
-}
-trap 'cleanup || true' EXIT
-
-if [ -z "${POSTGRES_URL:-}" ]; then
-    bin=${PG_BINDIR:-$(pg_config --bindir 2>/dev/null || ls -d /usr/lib/postgresql/*/bin | tail -1)}
-    mkdir "$work/pg"
-    [ "$(id -u)" = 0 ] && chown postgres "$work/pg"
-    (
-        cd "$work/pg"
-        "${as_postgres[@]}" "$bin/initdb" -D "$work/pg/data" -U root --auth=trust >/dev/null
-        "${as_postgres[@]}" "$bin/pg_ctl" -D "$work/pg/data" -l "$work/pg/log" -w \
-            -o "-p $pg_port -c listen_addresses=127.0.0.1 -c unix_socket_directories=$work/pg" start >/dev/null
-    )
-    POSTGRES_URL="host=127.0.0.1 port=$pg_port user=root dbname=postgres"
-fi
-if [ -z "${MERIDIAN_URL:-}" ]; then
-    mkdir "$work/meridian"
-    "$meridian" start-single-node --insecure --store "$work/meridian" --sql-addr "127.0.0.1:$meridian_port" \
-        2>"$work/meridian.log" &
-    meridian_pid=$!
-    MERIDIAN_URL="host=127.0.0.1 port=$meridian_port user=root dbname=defaultdb"
-fi
-
-url() { if [ "$1" = postgres ]; then echo "$POSTGRES_URL"; else echo "$MERIDIAN_URL"; fi; }
+. "$(dirname "$0")/servers.sh"
+start_one
 
 # Microseconds that a statement takes, as psql sees them. With two statements, the second one's.
 run() {
@@ -67,10 +27,6 @@ joins() {
 }
 
 for server in postgres meridian; do
-    for _ in $(seq 200); do
-        psql -qAtX "$(url $server)" -c 'SELECT 1' >/dev/null 2>&1 && break
-        sleep 0.1
-    done
     psql -qX -v ON_ERROR_STOP=1 "$(url $server)" <<'SQL'
 CREATE TABLE point (id int PRIMARY KEY, k int, v text NOT NULL, n int);
 CREATE INDEX point_k ON point (k);
@@ -81,7 +37,7 @@ CREATE TABLE small (id int PRIMARY KEY, other int);
 INSERT INTO small SELECT g, g FROM generate_series(1, 1000) g;
 SQL
 done
-psql -qX "$POSTGRES_URL" -c 'ANALYZE' >/dev/null
+psql -qX "$(url postgres)" -c 'ANALYZE' >/dev/null
 
 cat >"$work/shapes" <<SQL
 max of the key|SELECT max(id) FROM point
@@ -105,8 +61,6 @@ UPDATE of 100,000 rows|UPDATE large SET n = n + 1
 DELETE of 100,000 rows|DELETE FROM large
 count after it|SELECT count(*) FROM large
 SQL
-
-median() { sort -n | awk '{ v[NR] = $1 } END { print v[int((NR + 1) / 2)] }'; }
 
 # All shapes once a round: those that write leave the table as the next round's find it.
 for round in $(seq "$rounds"); do

@@ -48,8 +48,7 @@ compare() {
 load postgres
 printf '%-12s %4s %12s %12s %8s %8s\n' 'a second' conn PostgreSQL Meridian ratio 'CPU us'
 
-"$meridian" start-single-node --insecure --store "$work/one" --sql-addr "127.0.0.1:$port" 2>"$work/one.log" &
-pids=($!)
+start_one
 load meridian
 echo "one node"
 compare 'select_1 1' 'point_read 1' 'point_read 8' 'update 1' 'update 16' 'update 64' 'tpcb 1' 'tpcb 16'
