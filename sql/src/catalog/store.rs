@@ -742,6 +742,24 @@ impl TxnCatalog {
         }
     }
 
+    /// 40001 if one of its tables has been changed meanwhile, by somebody who could not wait for this transaction. That cannot commit
+    /// any more; this is for what it comes upon beside it before, and takes for an error.
+    pub(crate) async fn check_current(&self) -> SqlResult<()> {
+        let used = self.used.iter().filter(|(id, _)| **id != ROLES && !self.changing.contains(id));
+        let (keys, tables): (Vec<_>, Vec<_>) =
+            used.map(|(id, used)| (keys::descriptor(self.database, *id), &used.table)).unzip();
+        let mut beside = self.leases.db().begin(TxnOptions::default());
+        for (table, now) in tables.into_iter().zip(beside.get_many(&keys).await.or_sql()?) {
+            let now = now.map(|bytes| codec::decode_table(&bytes)).transpose()?;
+            if now.is_none_or(|now| now.version != table.version) {
+                let text =
+                    format!("could not serialize access: \"{}\" has been changed", table.name);
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+            }
+        }
+        Ok(())
+    }
+
     /// The transaction is rolled back, and will not go on: no change waits for it any more.
     pub fn give_back(&mut self) {
         self.used.clear();

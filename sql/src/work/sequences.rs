@@ -316,8 +316,12 @@ impl<'a> StatementSequences<'a> {
                 Err(TxnError::Ambiguous) => return Err(from_txn(TxnError::Unavailable)),
                 done => {
                     let done = done.or_sql()?;
-                    if done.is_err() {
+                    if let Err(error) = &done {
                         self.check_no_index(request.id)?;
+                        // It may have gone with the column whose default asks for it (seed 449).
+                        if *error == missing(request.id) {
+                            Box::pin(self.catalog.check_current()).await?;
+                        }
                     }
                     return done;
                 }
