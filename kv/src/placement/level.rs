@@ -1,4 +1,4 @@
-//! Which replicas go from nodes that have much to nodes that have little. By D6 of [`crate::placement`].
+//! Which replicas go from nodes that have much to nodes that have little. By D6 of `kv::placement`.
 //!
 //! The heaviest node gives first, the first replica that a lighter one may take; and then who is the heaviest now. So of a million ranges
 //! few are looked at, unless nothing can be done for most nodes.
