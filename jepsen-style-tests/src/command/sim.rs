@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use jepsen_style_tests::client::Through;
@@ -11,6 +12,9 @@ use jepsen_style_tests::report::Summary;
 use jepsen_style_tests::sim::{Hunts, SeedOptions, SeedOutcome, run_seed};
 use kv::mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
+
+/// Real time after which a seed is taken to compute for ever: dozens of times what the slowest takes.
+const SEED_MAX: Duration = Duration::from_secs(600);
 
 #[derive(clap::Args)]
 pub(crate) struct Sim {
@@ -81,7 +85,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
                     }
                     let trace = sim.hashes || (sim.trace.is_some() && seed == last);
                     let begin = thread_cpu();
-                    let mut outcome = run_seed(&SeedOptions {
+                    let mut outcome = run_watched(&SeedOptions {
                         seed,
                         mutant: sim.mutant,
                         through: sim.through,
@@ -142,7 +146,7 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
                 loop {
                     let next = hunts.lock().expect("noting does not panic").next_seed();
                     let Some(options) = next else { return };
-                    let outcome = run_seed(&options);
+                    let outcome = run_watched(&options);
                     let mut hunts = hunts.lock().expect("noting does not panic");
                     if let Some(found) = hunts.note(options.mutant, &outcome) {
                         eprintln!("{found}");
@@ -154,6 +158,24 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
     let hunts = hunts.into_inner().expect("noting does not panic");
     println!("{hunts}");
     hunts.unnoticed().is_empty()
+}
+
+/// Runs a seed. A world that goes round in circles while its time stands still meets none of its own timeouts, and nothing can stop its
+/// thread: then the process ends, and says which seed it was.
+fn run_watched(options: &SeedOptions) -> SeedOutcome {
+    let (_running, ended) = mpsc::channel::<()>();
+    let (seed, mutant) = (options.seed, options.mutant);
+    let through = options.through.unwrap_or(Through::of_seed(seed)).name();
+    std::thread::spawn(move || {
+        if ended.recv_timeout(SEED_MAX) == Err(RecvTimeoutError::Timeout) {
+            let mutant = mutant.map_or(String::new(), |mutant| format!(" with {}", mutant.name()));
+            println!(
+                "VIOLATED: seed {seed} through {through}{mutant} has not ended after {SEED_MAX:?}"
+            );
+            std::process::exit(1);
+        }
+    });
+    run_seed(options)
 }
 
 fn report(outcome: &SeedOutcome, sim: &Sim) {
