@@ -165,6 +165,9 @@ mutants! {
     MovesForgotten "moves-forgotten" Nowhere 0;
     /// A lease holder does not know what became of a request, and it is sent to another (breaks I2 of `kv::router`).
     UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;
+    /// A lease holder that cannot be reached is not asked by way of another node (breaks D5 of `router::detour`). Seeds mend
+    /// links before anybody's patience is over: `sim::tests` of the harness has one that stays broken.
+    NoDetours "no-detours" Nowhere 0;
     /// A replica answers others before its log is synced (breaks I1 of `kv::raft`).
     AnswerBeforeSync "answer-before-sync" Sql 60;
     /// A log is cut beyond what the engine is durable with (breaks I4 of `kv::log`).
@@ -243,6 +246,12 @@ mutants! {
     /// Who recovers a transaction does not keep its missing writes from being laid (breaks Q1 of `command::query_writes`). It takes a
     /// write that comes five seconds behind its record, which `coordinator::tests::stage` sends.
     RecoverWithoutReads "recover-without-reads" Nowhere 0;
+    /// A commit that nobody waits for any more is left as it is (breaks C3 of `coordinator::cleanup`). Among faults five seconds of
+    /// waiting are nothing wrong: `sim::tests` of the harness has a cluster without any.
+    InterruptedCommitLeft "interrupted-commit-left" Nowhere 0;
+    /// A transaction reads on although its intents may have been taken away (breaks R3 of `coordinator::read`). One seed of 500 saw it:
+    /// `txn/testdata/transactions/reads_of_the_aborted` does.
+    AbortedReadsOn "aborted-reads-on" Nowhere 0;
     /// Two ranges become one before all replicas have the right one's keys (breaks M2 of `range::merge`).
     MergeWithoutAll "merge-without-all" Keys 60;
     /// Who finishes a merge for another node does not heed what that has served (breaks M5 of `range::merge`). It takes a node that dies

@@ -11,10 +11,14 @@
 //! [`LOOKUP_TIMEOUT`] and then the next replica is asked. A batch may wait at its lease holder for what is in its way; that
 //! the holder is gone meanwhile is noticed by the transport, which then says so for all attempts at once.
 //!
+//! A lease holder that only this node cannot reach is asked by a [`detour`].
+//!
 //! The directory itself is asked on any node of the meta range: a stale answer costs a redirect, no more.
 //!
 //! A batch for the own node is neither encoded nor sent: it is evaluated within the caller's task, under the node's scope
 //! ([`crate::env::TaskScope::enter`]).
+
+mod detour;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
@@ -35,7 +39,8 @@ use crate::range::members::Place;
 use crate::range::nodes::{NodeDescriptor, Standing};
 use crate::rpc::{
     AllocateIds, DirectoryLookup, GiveLease, MoveReplicas, NodesAnswer, NodesRequest, RangeRequest,
-    RangeStatus, Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest, SplitRequest,
+    RangeStatus, Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest, RpcResponse,
+    SplitRequest,
 };
 use crate::seam::{Protocol, RangeService, Routing, SendError, Terms};
 use crate::store::{SharedRef, StoreHandle};
@@ -78,6 +83,8 @@ struct Inner<P: Protocol> {
 struct State {
     directory: Directory,
     lease_holders: BTreeMap<RangeId, NodeId>,
+    /// Since when nothing could be sent to these nodes, by the monotonic clock.
+    out_of_reach: BTreeMap<NodeId, Duration>,
 }
 
 /// Takes a node out of the cache of lease holders unless it has answered: see I4.
@@ -103,6 +110,37 @@ enum Ask<P: Protocol> {
     Batch(RangeId, Arc<P::Request>),
     /// One of kv's own requests.
     Own(RequestBody),
+}
+
+impl<P: Protocol> Ask<P> {
+    /// As it is sent.
+    fn request(&self) -> RpcRequest {
+        let body = match self {
+            Ask::Batch(range, request) => {
+                let payload = Bytes::from(request.encode_to_vec());
+                RequestBody::Range(RangeRequest { range_id: range.0, payload })
+            }
+            Ask::Own(body) => body.clone(),
+        };
+        RpcRequest { body: Some(body) }
+    }
+
+    /// What a call with it has come to.
+    fn attempt_of(&self, result: Result<RpcResponse, RpcError>) -> Attempt<P> {
+        match (result.map(|response| response.body), self) {
+            (Ok(Some(ResponseBody::Refused(refusal))), _) => Attempt::Refused(refusal),
+            (Ok(Some(ResponseBody::Payload(payload))), Ask::Batch(..)) => {
+                match P::Response::decode(payload) {
+                    Ok(response) => Attempt::Answer(Answer::Batch(response)),
+                    Err(_) => Attempt::Unknown,
+                }
+            }
+            (Ok(Some(body)), Ask::Own(_)) => Attempt::Answer(Answer::Own(body)),
+            (Err(RpcError::NotSent), _) => Attempt::NotSent,
+            // Or an answer of a later version. Whatever it says, it may have been done.
+            (Err(RpcError::Unknown) | Ok(_), _) => Attempt::Unknown,
+        }
+    }
 }
 
 /// What a node answers.
@@ -413,33 +451,13 @@ impl<P: Protocol> Router<P> {
     async fn attempt(&self, node: NodeId, ask: &Ask<P>, deadline: Duration) -> Attempt<P> {
         let env = &self.0.env;
         let left = deadline.saturating_sub(env.clock.monotonic());
-        let body = match ask {
-            Ask::Batch(range, request) if node == env.node_id => {
-                return self.attempt_here(*range, request.clone(), left).await;
-            }
-            Ask::Batch(range, request) => {
-                let payload = Bytes::from(request.encode_to_vec());
-                RequestBody::Range(RangeRequest { range_id: range.0, payload })
-            }
-            Ask::Own(body) => body.clone(),
-        };
-        let call = env.transport.call(node, RpcRequest { body: Some(body) });
-        match env.clock.timeout(left, call).await {
-            Some(Ok(response)) => match (response.body, ask) {
-                (Some(ResponseBody::Refused(refusal)), _) => Attempt::Refused(refusal),
-                (Some(ResponseBody::Payload(payload)), Ask::Batch(..)) => {
-                    match P::Response::decode(payload) {
-                        Ok(response) => Attempt::Answer(Answer::Batch(response)),
-                        Err(_) => Attempt::Unknown,
-                    }
-                }
-                (Some(body), Ask::Own(_)) => Attempt::Answer(Answer::Own(body)),
-                // An answer of a later version. Whatever it says, it may have been done.
-                _ => Attempt::Unknown,
-            },
-            Some(Err(RpcError::NotSent)) => Attempt::NotSent,
-            Some(Err(RpcError::Unknown)) | None => Attempt::Unknown,
+        if let Ask::Batch(range, request) = ask
+            && node == env.node_id
+        {
+            return self.attempt_here(*range, request.clone(), left).await;
         }
+        let answer = env.clock.timeout(left, env.transport.call(node, ask.request())).await;
+        ask.attempt_of(answer.unwrap_or(Err(RpcError::Unknown)))
     }
 
     /// An attempt at the own node.
@@ -492,12 +510,14 @@ impl<P: Protocol> Router<P> {
         let mut pause = PAUSE_MIN;
         loop {
             self.ensure_running()?;
+            // Whoever is only guessed at is not worth a detour.
+            let ways = if next.is_some() { &nodes[..] } else { &[] };
             let node = next.take().unwrap_or_else(|| {
                 turn += 1;
                 nodes[(turn - 1) % nodes.len()]
             });
             let mut doubt = Doubt { router: self, range: range.id(), node, answered: false };
-            match self.attempt(node, ask, deadline).await {
+            match self.attempt_by_any_way(node, ways, ask, deadline).await {
                 Attempt::Answer(answer) => {
                     doubt.answered = true;
                     if !is_for_any {

@@ -181,7 +181,7 @@ pub struct RpcRequest {
     /// What is asked for. A request without a body comes from a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33"
     )]
     pub body: Option<RequestBody>,
 }
@@ -243,6 +243,9 @@ pub enum RequestBody {
     /// To a node with a replica of this range: how much of its log is applied, and durable then?
     #[prost(uint64, tag = "32")]
     MakeDurable(u64),
+    /// To any node: ask another one, which the sender cannot reach.
+    #[prost(message, tag = "33")]
+    Relay(Relay),
 }
 
 impl RpcRequest {
@@ -250,6 +253,17 @@ impl RpcRequest {
     pub fn is_bulk(&self) -> bool {
         matches!(self.body, Some(RequestBody::Snapshot(_)))
     }
+}
+
+/// A request that is to be passed on: see `router::detour`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Relay {
+    /// Whom it is for.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// An encoded [`RpcRequest`].
+    #[prost(bytes = "bytes", tag = "2")]
+    pub request: Bytes,
 }
 
 /// A node asks for support: leases of ranges that sleep rest on it.
@@ -587,7 +601,7 @@ pub struct NodesAnswer {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RpcResponse {
     /// What came of it. No body comes from a later version, and then nobody knows.
-    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32")]
+    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33")]
     pub body: Option<ResponseBody>,
 }
 
@@ -624,6 +638,9 @@ pub enum ResponseBody {
     /// The log is applied through this index, durably.
     #[prost(uint64, tag = "32")]
     Durable(u64),
+    /// The encoded [`RpcResponse`] of the node to which a request was passed on.
+    #[prost(bytes = "bytes", tag = "33")]
+    Relayed(Bytes),
 }
 
 /// A range as its lease holder has it.

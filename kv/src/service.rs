@@ -211,6 +211,7 @@ impl<P: Protocol> Service<P> {
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
             }
             Some(RequestBody::Nodes(request)) => self.nodes(request).await.map(ResponseBody::Nodes),
+            Some(RequestBody::Relay(relay)) => self.router.relay(relay).await,
             None => Err(invalid("a request of an unknown kind")),
         }
     }

@@ -81,7 +81,7 @@ pub(super) struct Link {
     pub(super) cut: bool,
     /// A cut that nobody is told of: nothing is refused, nothing is closed.
     pub(super) black_hole: bool,
-    /// The other end was silent for too long: calls are refused until it is heard. When it is called next after this
+    /// The other end was silent for too long: calls are refused until it answers. When it is called next after this
     /// time, it is dialled, too.
     pub(super) silent_until: Option<Instant>,
     /// The other end's Raft messages were refused for its clock, and it was told so. Next after this time, as when it

@@ -382,8 +382,9 @@ impl SimNetwork {
                 self.drop_parcel(&mut state, &parcel, "unregistered");
             } else {
                 state.stats.delivered += 1;
-                // A refusal opens nothing: the next dial may come when it would have come without.
-                if !matches!(parcel.body, Body::Refused) {
+                // Only an answer shows that both ways are open, as a handshake does. A refusal opens nothing: the next dial may come
+                // when it would have come without.
+                if matches!(parcel.body, Body::Alive { .. } | Body::Answer { .. }) {
                     state.link(parcel.to, parcel.from).silent_until = None;
                 }
                 self.trace(|| parcel.line("deliver"));
