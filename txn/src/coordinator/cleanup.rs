@@ -1,23 +1,40 @@
-//! What remains to be done when the outcome of a transaction is settled: in the background, and best effort,
+//! What remains to be done when a transaction's gateway is done with it: in the background, and best effort,
 //! since others finish it when they run into what is left.
 //!
 //! - C1. Intents are removed as aborted only if no commit was ever sent, or the record is known to be aborted.
 //! - C2. A record is collected only after every intent of the transaction is resolved, and resolutions are
 //!   answered after they were applied.
+//! - C3. A commit that nobody waits for any more (its statement was cancelled, say) is decided at its record, at once: it is aborted there
+//!   unless it has arrived first, and cleaned up as the record says. Others do not have to wait until its gateway is taken for dead.
 
 use bytes::Bytes;
 use futures::future;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
 
+use super::heartbeat::status;
 use super::sender::{Patience, Piece, Sender, request};
 use super::spans::{SpanSet, named_or_covered};
 use crate::api::{
     BatchRequest, CollectTxn, EndTxn, Recover, RequestKind, Resolve, Span, TxnMeta, TxnRecord,
     TxnStatus,
 };
+
+/// What a gateway knows of the end of a transaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// The record says so.
+    Committed(Timestamp),
+    /// By a staged record and all its writes. That the record says so has to be written first.
+    Staged(Timestamp),
+    /// Nothing was or will be committed.
+    Aborted,
+    /// A commit has left, or the record may be staged (C3).
+    InDoubt,
+}
 
 /// A finished transaction's leavings.
 pub(crate) struct Remains {
@@ -26,12 +43,9 @@ pub(crate) struct Remains {
     pub(crate) keys: Vec<Bytes>,
     /// Over the keys of a transaction that was larger than its buffer.
     pub(crate) spans: SpanSet,
-    /// None: aborted, or nothing to commit.
-    pub(crate) commit_ts: Option<Timestamp>,
+    pub(crate) outcome: Outcome,
     /// There may be intents. Otherwise nothing but locks, and a record at most that only says that it is alive.
     pub(crate) intents: bool,
-    /// The record may be staged: if it has committed, that has to be written first.
-    pub(crate) is_staged: bool,
 }
 
 impl Remains {
@@ -42,9 +56,11 @@ impl Remains {
         let (min_ts, ignored) = (record.min_ts, record.ignored);
         let (read_ts, write_ts) = (min_ts, min_ts);
         let meta = TxnMeta { id, anchor, min_ts, read_ts, write_ts, ignored, ..TxnMeta::default() };
-        let commit_ts = (record.status == TxnStatus::Committed as i32)
-            .then_some(Timestamp::from_raw(record.commit_ts));
-        Remains { meta, keys: record.keys, spans, commit_ts, intents: true, is_staged: false }
+        let outcome = match record.status == TxnStatus::Committed as i32 {
+            true => Outcome::Committed(Timestamp::from_raw(record.commit_ts)),
+            false => Outcome::Aborted,
+        };
+        Remains { meta, keys: record.keys, spans, outcome, intents: true }
     }
 
     /// Starts the work as a task of the node. What is received says that it is done.
@@ -63,34 +79,41 @@ impl Remains {
     async fn clean(self, sender: &Sender) {
         let limit = sender.config.cleanup_timeout;
         let deadline = sender.deadline_in(limit);
-        if !self.intents && self.commit_ts.is_none() {
-            // Nothing is written for it, and nothing has to be collected. But the anchor remembers that it is over: a lock
-            // that nobody knows here is found to be nobody's there.
-            future::join(self.abort(sender, &[], deadline), self.resolve(sender)).await;
-            return;
-        }
-        let mut settled = true;
-        if let Some(ts) = self.commit_ts.filter(|_| self.is_staged)
-            && !sender.env.mutation(Mutant::ResolveBeforeRecord)
-            && !self.confirm(sender, ts, deadline).await
-        {
-            // Others do it, when they take the gateway for dead.
-            return;
-        }
-        if self.commit_ts.is_none() {
-            settled = match self.abort(sender, &self.keys, deadline).await {
-                // Others may have committed it, or may yet: they finish it. Its client was told that the outcome is unknown.
-                Some(TxnStatus::Committed) | None if self.is_staged => return,
-                Some(TxnStatus::Committed) => {
+        let (commit_ts, is_recorded) = match self.outcome {
+            Outcome::Committed(ts) => (Some(ts), true),
+            Outcome::Staged(ts) => {
+                let is_hasty = sender.env.mutation(Mutant::ResolveBeforeRecord);
+                if !is_hasty && !self.confirm(sender, ts, deadline).await {
+                    // Others do it, when they take the gateway for dead.
+                    return;
+                }
+                (Some(ts), true)
+            }
+            Outcome::Aborted if !self.intents => {
+                // A lock that nobody knows here is found to be nobody's at the anchor.
+                future::join(self.abort(sender, deadline), self.resolve(sender, None)).await;
+                return;
+            }
+            Outcome::Aborted => match self.abort(sender, deadline).await {
+                Some(Outcome::Committed(_)) => {
                     // C1 excludes it; if it is broken nevertheless, the record is right and not we.
                     tracing::error!("an abandoned transaction turned out to be committed");
                     return;
                 }
-                status => status.is_some(),
-            };
-        }
+                said => (None, said.is_some()),
+            },
+            Outcome::InDoubt if sender.env.mutation(Mutant::InterruptedCommitLeft) => return,
+            Outcome::InDoubt => match self.abort(sender, deadline).await {
+                // In one phase, which has left nothing.
+                Some(Outcome::Committed(_)) if !self.intents => return,
+                Some(Outcome::Committed(ts)) => (Some(ts), true),
+                Some(_) => (None, self.intents),
+                // It may commit yet: others find out.
+                None => return,
+            },
+        };
         let is_early = sender.env.mutation(Mutant::RecordGoneBeforeIntents);
-        if (is_early || self.resolve(sender).await) && settled {
+        if (is_early || self.resolve(sender, commit_ts).await) && is_recorded {
             let deadline = sender.deadline_in(limit);
             let collect =
                 CollectTxn { txn_id: self.meta.id.clone(), anchor: self.meta.anchor.clone() };
@@ -99,34 +122,26 @@ impl Remains {
             let _ = sender.send_to_key(&self.meta.anchor, Arc::new(batch), true, deadline).await;
         }
         if is_early {
-            self.resolve(sender).await;
+            self.resolve(sender, commit_ts).await;
         }
     }
 
     /// Writes that a staged transaction has committed (G3 of `stage`). True iff the record says so.
-    async fn confirm(
-        &self,
-        sender: &Sender,
-        staged_ts: Timestamp,
-        deadline: std::time::Duration,
-    ) -> bool {
+    async fn confirm(&self, sender: &Sender, staged_ts: Timestamp, deadline: Duration) -> bool {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.meta.clone();
         let staged_ts = staged_ts.raw();
         let recover =
             Recover { txn_id, anchor: anchor.clone(), min_ts, staged_ts, committed: true };
         let batch = Arc::new(untransacted(RequestKind::Recover(Box::new(recover))));
         let sent = sender.send_to_key(&anchor, batch, true, deadline).await;
-        let record = sent.ok().and_then(|answer| super::heartbeat::status(&answer.response));
+        let record = sent.ok().and_then(|answer| status(&answer.response));
         record == Some(TxnStatus::Committed)
     }
 
-    /// Writes that the transaction is aborted. None: not known to be written.
-    async fn abort(
-        &self,
-        sender: &Sender,
-        keys: &[Bytes],
-        deadline: std::time::Duration,
-    ) -> Option<TxnStatus> {
+    /// Aborts the transaction at its record, unless that says otherwise. What it says then; none if that is not known.
+    async fn abort(&self, sender: &Sender, deadline: Duration) -> Option<Outcome> {
+        // Without intents no record is written: the anchor remembers that it is over.
+        let keys = if self.intents { &self.keys[..] } else { &[] };
         let (keys, spans) = named_or_covered(keys, &self.spans, &sender.config);
         let end = EndTxn { keys, spans, ..EndTxn::default() };
         let batch = BatchRequest {
@@ -136,14 +151,21 @@ impl Remains {
         };
         let sent =
             sender.send_to_key(&self.meta.anchor, Arc::new(batch), true, deadline).await.ok()?;
-        super::heartbeat::status(&sent.response)
+        match status(&sent.response)? {
+            TxnStatus::Committed => {
+                let record = sent.response.responses.first()?.record.as_ref()?;
+                Some(Outcome::Committed(Timestamp::from_raw(record.commit_ts)))
+            }
+            TxnStatus::Aborted => Some(Outcome::Aborted),
+            _ => None,
+        }
     }
 
     /// Resolves everything; true iff all is known to be.
-    async fn resolve(&self, sender: &Sender) -> bool {
+    async fn resolve(&self, sender: &Sender, commit_ts: Option<Timestamp>) -> bool {
         let resolution = Resolve {
             txn_id: self.meta.id.clone(),
-            commit_ts: self.commit_ts.map_or(0, Timestamp::raw),
+            commit_ts: commit_ts.map_or(0, Timestamp::raw),
             ignored: match sender.env.mutation(Mutant::UndoneWritesCommitted) {
                 true => Vec::new(),
                 false => self.meta.ignored.clone(),
@@ -163,7 +185,7 @@ async fn resolve_all<P: Piece>(
     pieces: Vec<P>,
     of: impl Fn(&[P]) -> Resolve,
 ) -> bool {
-    let patience = Patience { each: sender.config.cleanup_timeout, end: std::time::Duration::MAX };
+    let patience = Patience { each: sender.config.cleanup_timeout, end: Duration::MAX };
     let mut pending = pieces;
     while !pending.is_empty() {
         let sent = sender.fan_out(pending, patience, |pieces| {

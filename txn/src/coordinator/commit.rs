@@ -5,7 +5,8 @@
 //! time where there are few ([`super::stage`]), or behind them, and then its writing is the commit (two phases).
 //!
 //! - M1. `phase` is `Committing` from before a commit leaves this node until its outcome is known, so that
-//!   whatever happens meanwhile (this future dropped, say) nobody here takes the transaction for aborted.
+//!   whatever happens meanwhile (this future dropped, say) nobody here takes the transaction for aborted before its record
+//!   says so (C3 of `cleanup`).
 //!   Not so beside a staged record (`stage`): until all answers are there nobody was told, and it may be aborted by its record.
 //! - M2. A commit leaves with `read_ts == write_ts` and every read valid there. (One-phase with nothing read:
 //!   the server chooses.)
@@ -34,7 +35,7 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::seam::SendError;
 
-use super::cleanup::Remains;
+use super::cleanup::{Outcome, Remains};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::heartbeat::{Pulse, aborted_error, status};
@@ -256,8 +257,8 @@ impl Txn {
         // No beat may follow the collection of the record.
         self.pulse = None;
         let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
-        let is_staged = staged.is_some();
-        let remains = Remains { meta, keys, spans, commit_ts: Some(ts), intents: true, is_staged };
+        let outcome = staged.map_or(Outcome::Committed(ts), Outcome::Staged);
+        let remains = Remains { meta, keys, spans, outcome, intents: true };
         drop(remains.spawn(&self.sender));
         Ok(ts)
     }

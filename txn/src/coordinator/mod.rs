@@ -34,7 +34,7 @@
 //! - G7. A write is in the buffer, or in an intent that is known to be laid, or undone and its number ignored by
 //!   everybody (`TxnMeta::ignored`, the record, the resolutions). Every key with an intent is in the buffer or in `laid`.
 //!
-//! Hazards: a `Txn` that is dropped is rolled back in the background, unless its commit was on its way. A
+//! Hazards: a `Txn` that is dropped is rolled back in the background, unless a commit that was on its way arrives first. A
 //! future of it that is dropped may leave locks behind, which its rollback releases.
 //!
 //! Not done: pipelined writes of small transactions; flushing the buffer for reads that are evaluated elsewhere.
@@ -87,7 +87,7 @@ use crate::coordinator::config::TxnOptions;
 use crate::mvcc::Order;
 use crate::rows::Rows;
 use buffer::WriteBuffer;
-use cleanup::Remains;
+use cleanup::{Outcome, Remains};
 use heartbeat::{Pulse, aborted_error};
 use running::Runs;
 use sender::Sender;
@@ -531,12 +531,9 @@ impl Txn {
         }
     }
 
-    /// Ends the transaction without a trace. What it holds is released in the background; [`Txn::released`] says when.
+    /// Ends the transaction without a trace, unless a commit that is on its way arrives first. What it holds is released in the background; [`Txn::released`] says when.
     pub fn rollback(&mut self) {
-        if matches!(self.phase, Phase::Open) {
-            self.abandon();
-        }
-        // A commit on its way cannot be called back: M1 of `commit`.
+        self.abandon();
         self.end_as(Phase::Ended);
     }
 
@@ -624,15 +621,18 @@ impl Txn {
         self.locks.keys().cloned().chain(written).collect()
     }
 
-    /// Releases what the transaction holds. Only while nothing is, or can become, committed.
+    /// Releases what the transaction holds, if it has not ended. Of a commit that has left, the record decides (C3 of `cleanup`).
     fn abandon(&mut self) {
         if self.pulse.take().is_none() {
             return;
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
         let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
-        let (intents, is_staged) = (self.flushed, self.staged.is_some());
-        let remains = Remains { meta, keys, spans, commit_ts: None, intents, is_staged };
+        let outcome = match self.staged.is_some() || matches!(self.phase, Phase::Committing) {
+            true => Outcome::InDoubt,
+            false => Outcome::Aborted,
+        };
+        let remains = Remains { meta, keys, spans, outcome, intents: self.flushed };
         self.releasing = Some(remains.spawn(&self.sender));
     }
 
@@ -656,8 +656,6 @@ fn bound(key: Bytes) -> Bytes {
 
 impl Drop for Txn {
     fn drop(&mut self) {
-        if matches!(self.phase, Phase::Open) {
-            self.abandon();
-        }
+        self.abandon();
     }
 }

@@ -156,7 +156,9 @@ impl Txn {
     /// True iff nobody can have taken intents of the transaction away until now. By R3.
     fn has_its_intents(&self) -> bool {
         let lasts = |pulse: &Pulse| self.sender.env.clock.now() < pulse.lasts().get();
-        !self.flushed || self.pulse.as_ref().is_some_and(lasts)
+        !self.flushed
+            || self.pulse.as_ref().is_some_and(lasts)
+            || self.mutation(Mutant::AbortedReadsOn)
     }
 
     /// Finds out whether the transaction still lives.

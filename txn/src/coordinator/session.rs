@@ -25,7 +25,7 @@ use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
 use kv::seam::SendError;
 
-use super::cleanup::Remains;
+use super::cleanup::{Outcome, Remains};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::heartbeat::{Pulse, aborted_error};
@@ -240,8 +240,7 @@ impl SessionLocks {
         keys.sort_unstable();
         keys.dedup();
         let (meta, spans) = (state.meta.clone(), SpanSet::default());
-        let remains =
-            Remains { meta, keys, spans, commit_ts: None, intents: false, is_staged: false };
+        let remains = Remains { meta, keys, spans, outcome: Outcome::Aborted, intents: false };
         Some(remains.spawn(&self.sender))
     }
 }

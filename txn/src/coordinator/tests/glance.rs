@@ -87,3 +87,19 @@ async fn what_nobody_else_wants_is_read_to_be_written_without_a_lock() {
     assert_eq!(begin().get_unlocked(&KEY), Ok(None), "somebody has it");
     assert_eq!(holder.get_unlocked(&KEY), Ok(None), "with its own lock there is a way already");
 }
+
+/// R3 of `coordinator::read`.
+#[tokio::test(start_paused = true)]
+async fn who_may_have_lost_its_intents_does_not_believe_a_glance() {
+    let cluster = LocalCluster::new();
+    let gateway = beside(&cluster);
+    let mut lost = gateway.begin(TxnOptions::default());
+    write(&mut lost, 1).await;
+    lost.write_through([]).await.expect("laid");
+    // It has no record yet: under the next lease it is taken for aborted, and a writer takes its intent away.
+    cluster.change_lease(&KEY);
+    let mut other = gateway.begin(TxnOptions::default());
+    other.get_for_update(KEY).await.expect("locked");
+    other.commit().await.expect("committed");
+    assert!(lost.get(KEY).await.expect_err("it has been given up").is_retry());
+}
