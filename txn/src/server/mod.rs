@@ -91,6 +91,10 @@ use crate::sync::Mutex;
 const MAX_REQUEST_BYTES: usize = MAX_COMMAND_BYTES;
 /// Longest wait for latches. They are held over one consensus round; longer means that the range is stuck.
 const MAX_LATCH_WAIT: Duration = Duration::from_secs(10);
+/// A batch that has been evaluated so often pauses before each further time: whatever keeps it from getting ahead, it does not keep a
+/// core busy until its time is over.
+const HASTY_EVALUATIONS: u32 = 1_000;
+const EVALUATION_PAUSE: Duration = Duration::from_millis(1);
 /// The sequence of the first lease that a range ever had. What a split makes inherits its lease, and its sequence.
 const FIRST_LEASE: u64 = 1;
 
@@ -401,7 +405,12 @@ impl Inner {
         plan: &Plan,
         attempt: &mut Attempt,
     ) -> Result<Result<Vec<Response>, BatchError>, Refusal> {
+        let mut evaluations = 0;
         loop {
+            match evaluations < HASTY_EVALUATIONS {
+                true => evaluations += 1,
+                false => self.env.clock.sleep(EVALUATION_PAUSE).await,
+            }
             let guards = self.latch(plan).await?;
             let stop = match self.evaluate(range, request, plan, attempt, guards).await? {
                 Ok((responses, proposal)) => {
