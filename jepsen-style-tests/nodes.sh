@@ -34,5 +34,5 @@ start() {
     pids[$1]=$!
     await is_known "$1"
 }
-# Every range has three replicas, and none on this node.
-are_whole_without() { ask 'SHOW RANGES' | awk -F'|' -v gone="$1" 'split($6, on, /[{,}]/) != 5 || index($6, gone) { exit 1 }'; }
+# Every range has three voters, and none on this node.
+are_whole_without() { ask 'SHOW RANGES' | awk -F'|' -v gone="$1" 'split($7, on, /[{,}]/) != 5 || index($6, gone) { exit 1 }'; }

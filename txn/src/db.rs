@@ -40,14 +40,18 @@ pub struct RangeInfo {
     pub lease_holder: u64,
     /// The nodes that have a replica.
     pub nodes: Vec<u64>,
+    /// Those of them that vote, and neither come nor go.
+    pub voters: Vec<u64>,
 }
 
 impl From<RangeStatus> for RangeInfo {
     fn from(RangeStatus { descriptor, bytes, lease_holder }: RangeStatus) -> Self {
         let mut nodes: Vec<u64> = descriptor.replicas.iter().map(|r| r.node_id).collect();
+        let mut voters: Vec<u64> = descriptor.voters().map(|r| r.node_id).collect();
         nodes.sort_unstable();
+        voters.sort_unstable();
         let (id, start, end) = (descriptor.range_id, descriptor.start, descriptor.end);
-        RangeInfo { id, start, end, bytes, lease_holder, nodes }
+        RangeInfo { id, start, end, bytes, lease_holder, nodes, voters }
     }
 }
 

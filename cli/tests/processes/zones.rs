@@ -8,7 +8,9 @@ fn lives(node: &Node, holder: &str, replicas: &str) {
         let shown = node.sql("SHOW RANGES FROM TABLE t");
         let ranges: Vec<Vec<&str>> = shown.lines().map(|line| line.split('\t').collect()).collect();
         let is_there = |range: &Vec<&str>| match range[..] {
-            [.., served_by, on] => on == replicas && (holder == "any" || served_by == holder),
+            [.., served_by, on, voters] => {
+                [on, voters] == [replicas; 2] && (holder == "any" || served_by == holder)
+            }
             _ => false,
         };
         (!ranges.is_empty() && ranges.iter().all(is_there)).then_some(())

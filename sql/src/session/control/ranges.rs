@@ -14,13 +14,14 @@ use super::{Run, Tag, number, output};
 use crate::catalog::store::descriptors_of;
 use crate::session::Session;
 
-const COLUMNS: [(&str, SqlType); 6] = [
+const COLUMNS: [(&str, SqlType); 7] = [
     ("start_key", SqlType::Text),
     ("end_key", SqlType::Text),
     ("range_id", SqlType::Int8),
     ("size", SqlType::Int8),
     ("lease_holder", SqlType::Int8),
     ("replicas", SqlType::Text),
+    ("voters", SqlType::Text),
 ];
 
 impl Run for ShowRanges {
@@ -48,14 +49,14 @@ impl Run for ShowRanges {
                 let is_within = zone.span.start[..] < *key && *key < zone.span.end[..];
                 if is_within { Datum::text(tables.boundary(key)) } else { Datum::Null }
             };
-            let nodes: Vec<String> = range.nodes.iter().map(u64::to_string).collect();
             sink.row(&[
                 text(&range.start),
                 text(&range.end),
                 number(range.id),
                 number(range.bytes),
                 number(range.lease_holder),
-                Datum::text(format!("{{{}}}", nodes.join(","))),
+                list(&range.nodes),
+                list(&range.voters),
             ])?;
         }
         Ok("SHOW".into())
@@ -64,6 +65,12 @@ impl Run for ShowRanges {
     fn columns(&self) -> Option<Vec<OutputColumn>> {
         Some(output(&COLUMNS))
     }
+}
+
+/// Nodes, written as an array is.
+fn list(nodes: &[u64]) -> Datum {
+    let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
+    Datum::text(format!("{{{}}}", nodes.join(",")))
 }
 
 /// Tables by what their keys begin with.
