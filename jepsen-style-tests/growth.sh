@@ -9,6 +9,7 @@
 # those are there that were acknowledged. Takes five minutes.
 set -euo pipefail
 . "$(dirname "$0")/nodes.sh"
+. jepsen-style-tests/steps.sh
 
 has_replicas() { ask 'SHOW CLUSTER' | awk -F'|' -v node="$1" '$1 == node && $4 > 0 { found = 1 } END { exit !found }'; }
 is_large() {
@@ -17,35 +18,12 @@ is_large() {
 }
 are_split() { [ "$(ask 'SHOW RANGES FROM TABLE pgbench_accounts' | wc -l)" -ge "$1" ]; }
 
-acknowledged=0
 cat >"$work/statement" <<'SQL'
 \set aid random(1, 1300000)
 \set delta random(-5000, 5000)
 WITH updated AS (UPDATE pgbench_accounts SET abalance = abalance + :delta WHERE aid = :aid RETURNING aid)
 INSERT INTO pgbench_history (aid, delta, mtime) SELECT aid, :delta, CURRENT_TIMESTAMP FROM updated;
 SQL
-# Runs a step while pgbench does, and two seconds longer. What follows its name and its command says what pgbench runs.
-step() {
-    local script=("${@:3}")
-    [ $# = 2 ] && script=(-b simple-update)
-    rm -f "$work"/commits.*
-    # It ends in good order, with its log written, at the alarm by which it counts its own time.
-    pgbench -n "${script[@]}" -c 4 -M prepared -T 600 --verbose-errors -l --log-prefix "$work/commits" >"$work/out" 2>&1 &
-    pids[pgbench]=$!
-    sleep 1
-    "$2"
-    sleep 2
-    kill -ALRM "${pids[pgbench]}"
-    wait "${pids[pgbench]}" || fail "$(cat "$work/out")"
-    local commits failed stall
-    read -r commits failed stall < <(awk '$3 == "failed" { failed++; next } { commits++; if ($3 > us) us = $3 }
-        END { printf "%d %d %.2f\n", commits, failed, us / 1e6 }' "$work"/commits.*)
-    printf '%-44s %8s %7s %8s\n' "$1" "$commits" "$failed" "$stall"
-    acknowledged=$((acknowledged + commits))
-    [ "$failed" = 0 ] || fail "$(grep -A1 ERROR "$work/out")"
-    [ "${stall%.*}" -lt 10 ] || fail "a client has waited for too long"
-}
-
 to_three() { start 2 && start 3 && await has_replicas 3 && await are_whole_without 0; }
 split() { ask 'ALTER RANGE default CONFIGURE ZONE DISCARD' && await are_split 2; }
 # The clients' tables are to be served by this node.
@@ -77,7 +55,7 @@ ask 'ALTER RANGE default CONFIGURE ZONE USING range_max_bytes = 1073741824'
 pgbench -i -I dtpG -s 13 -q >"$work/out" 2>&1 || fail "$(cat "$work/out")"
 # Rows count when their intents are resolved.
 await is_large
-printf '%-44s %8s %7s %8s\n' '' commits failed 'stall, s'
+heading
 step "one node to three: $mib MiB are installed" to_three
 step "the range of $mib MiB splits" split
 step "to five nodes" to_five
@@ -85,7 +63,4 @@ step "a node is lost, and replaced" lose
 step "the lease holder is lost, and replaced" lose_holder -f "$work/statement"
 step "a node is decommissioned" decommission
 
-there=$(ask 'SELECT count(*) FROM pgbench_history')
-echo "$acknowledged transactions acknowledged, $there there"
-[ "$there" = "$acknowledged" ] || fail "they differ"
-[ "$(ask 'SELECT (SELECT sum(abalance) FROM pgbench_accounts) = sum(delta) FROM pgbench_history')" = t ] || fail "the balances do not add up"
+audit
