@@ -8,7 +8,9 @@
 //! ```
 //!
 //! - E1. All four say the same, errors of a call included. Of calls in each other it is a server's own affair which are computed when an
-//!   argument is NULL, or wrong: where only one of the two has an error, they are set aside.
+//!   argument is NULL, or wrong: where only one of the two has an error, they are set aside. Some of PostgreSQL's
+//!   functions are such calls in disguise, written in SQL, and it has two answers itself: NULL for constants, an error for columns. Its
+//!   NULL is taken then, and the error set aside.
 //! - E2. An interval that is too large is an error here, where PostgreSQL 15 lets its parts overflow; and time zones have names of three
 //!   letters at least. Such errors are set aside, too.
 //!   So is the bucket behind the last where PostgreSQL 15 rounds up what is within (16 does not).
@@ -371,7 +373,15 @@ impl Both {
     /// Each way in which Meridian differs: how it was asked, for which row, what it said, and what PostgreSQL says.
     async fn differences(&self, expression: &Expression, row: usize) -> Option<Judged> {
         let over_table = expression.text(None);
-        let expected = self.expected(&over_table).await?;
+        let mut expected = self.expected(&over_table).await?;
+        let mut judged = Judged::default();
+        if matches!(expected[row], Answer::Error(..)) {
+            let of_constants = self.expected(&expression.text(Some(row))).await;
+            if let Some(null @ Answer::Value(None)) = of_constants.into_iter().flatten().next() {
+                expected[row] = null;
+                judged.aside += 1;
+            }
+        }
         let answered: Vec<usize> =
             (0..ROWS).filter(|row| matches!(expected[*row], Answer::Value(_))).collect();
         let rows: Vec<String> = answered.iter().map(usize::to_string).collect();
@@ -384,7 +394,6 @@ impl Both {
         let batch = format!("SELECT {over_table} FROM v{filter} ORDER BY id");
         let (constant, point, batch) =
             tokio::join!(self.given(&constant), self.given(&point), self.given(&batch));
-        let mut judged = Judged::default();
         let mut judge = |how, row: usize, given: Option<&Answer>| {
             judged.look(expression, (how, row), given, &expected[row]);
             judged.different.is_some()
