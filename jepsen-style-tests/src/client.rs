@@ -362,6 +362,19 @@ pub enum Answer {
 }
 
 impl ClientOp {
+    /// The same, done without a pause.
+    #[must_use]
+    pub fn at_once(mut self) -> ClientOp {
+        if let ClientOp::Txn { pause, .. }
+        | ClientOp::Transfer { pause, .. }
+        | ClientOp::Deposit { pause, .. }
+        | ClientOp::Withdraw { pause, .. } = &mut self
+        {
+            *pause = Duration::ZERO;
+        }
+        self
+    }
+
     /// The function's name in the history.
     pub fn f(&self) -> &'static str {
         match self {

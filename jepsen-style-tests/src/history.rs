@@ -159,6 +159,35 @@ pub struct Counts {
     pub info: u64,
 }
 
+impl Counts {
+    /// All that have ended.
+    pub fn total(self) -> u64 {
+        self.known() + self.info
+    }
+
+    /// Those whose outcome is known.
+    pub fn known(self) -> u64 {
+        self.ok + self.fail
+    }
+
+    fn note(&mut self, kind: Kind) {
+        match kind {
+            Kind::Ok => self.ok += 1,
+            Kind::Fail => self.fail += 1,
+            Kind::Info | Kind::Invoke => self.info += 1,
+        }
+    }
+}
+
+impl std::ops::Add for Counts {
+    type Output = Counts;
+
+    fn add(self, other: Counts) -> Counts {
+        let Counts { ok, fail, info } = other;
+        Counts { ok: self.ok + ok, fail: self.fail + fail, info: self.info + info }
+    }
+}
+
 /// What a process may do next (H3, H4).
 #[derive(Clone, Copy)]
 enum Life {
@@ -239,11 +268,7 @@ impl History {
     pub fn counts(&self) -> Counts {
         let mut counts = Counts::default();
         for call in self.calls() {
-            match call.outcome() {
-                Kind::Ok => counts.ok += 1,
-                Kind::Fail => counts.fail += 1,
-                Kind::Info | Kind::Invoke => counts.info += 1,
-            }
+            counts.note(call.outcome());
         }
         counts
     }
@@ -264,8 +289,7 @@ impl History {
 pub struct Recorder {
     ops: Vec<Op>,
     workers: Vec<Worker>,
-    ended: usize,
-    succeeded: usize,
+    counts: Counts,
 }
 
 #[derive(Clone, Debug)]
@@ -280,7 +304,7 @@ impl Recorder {
     pub fn new(concurrency: usize) -> Self {
         let workers =
             (0..concurrency as u64).map(|process| Worker { process, open: None }).collect();
-        Recorder { ops: Vec::new(), workers, ended: 0, succeeded: 0 }
+        Recorder { ops: Vec::new(), workers, counts: Counts::default() }
     }
 
     /// The worker's operation begins.
@@ -318,9 +342,9 @@ impl Recorder {
         self.push(Process::Nemesis, now, Kind::Info, f.into(), value, None);
     }
 
-    /// How many operations have ended, and how many of them succeeded.
-    pub fn progress(&self) -> (usize, usize) {
-        (self.ended, self.succeeded)
+    /// How the operations have ended so far.
+    pub fn counts(&self) -> Counts {
+        self.counts
     }
 
     /// How many entries there are.
@@ -354,8 +378,7 @@ impl Recorder {
         let (f, arguments) =
             self.workers[worker].open.take().expect("only an open operation completes (H3)");
         let process = Process::Client(self.workers[worker].process);
-        self.ended += 1;
-        self.succeeded += usize::from(kind == Kind::Ok);
+        self.counts.note(kind);
         self.push(process, now, kind, f, value.unwrap_or(arguments), error);
     }
 

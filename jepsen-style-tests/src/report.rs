@@ -16,6 +16,9 @@ use crate::history::Counts;
 
 pub use page::{Page, Part};
 
+/// Operations with a known outcome that a seed has at least.
+pub(crate) const OPERATIONS_MIN: u64 = 2_000;
+
 /// What one seed showed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeedReport {
@@ -43,8 +46,7 @@ impl SeedReport {
     /// Why the run is too thin to count as a seed: at least 60 simulated seconds, 2,000 operations with a known
     /// outcome, 5 faults of 3 kinds, and half of all operations ok. A failure of the harness, not of the database.
     pub fn shortfalls(&self) -> Vec<String> {
-        let Counts { ok, fail, .. } = self.counts;
-        let all = total(self.counts);
+        let (ok, known, all) = (self.counts.ok, self.counts.known(), self.counts.total());
         let mut found = Vec::new();
         let mut require = |holds: bool, what: String| {
             if !holds {
@@ -56,7 +58,7 @@ impl SeedReport {
             simulated >= Duration::from_secs(60),
             format!("only {} simulated", Tenths(simulated)),
         );
-        require(ok + fail >= 2_000, format!("only {} operations completed", Grouped(ok + fail)));
+        require(known >= OPERATIONS_MIN, format!("only {} operations completed", Grouped(known)));
         require(self.faults >= 5, format!("only {} faults", self.faults));
         require(self.kinds >= 3, format!("only {} kinds of faults", self.kinds));
         require(ok * 2 >= all, format!("only {} ok", Share(ok, all)));
@@ -106,9 +108,7 @@ impl Summary {
     pub fn add(&mut self, report: &SeedReport) {
         self.seeds += 1;
         self.simulated += report.simulated;
-        self.counts.ok += report.counts.ok;
-        self.counts.fail += report.counts.fail;
-        self.counts.info += report.counts.info;
+        self.counts = self.counts + report.counts;
         self.cpu += report.cpu;
         self.violations += report.verdict.violations().len() as u64;
         match report.verdict {
@@ -132,7 +132,10 @@ impl fmt::Display for Summary {
         let tenths = self.simulated.as_secs() / 360;
         write!(f, "{} seeds, {}.{} simulated hours, ", self.seeds, tenths / 10, tenths % 10)?;
         write!(f, "{}, {} violations, ", Outcomes(self.counts), self.violations)?;
-        write!(f, "{} operations per CPU-second", per_second(self.counts, self.cpu))?;
+        write!(f, "{} operations per CPU-second, ", per_second(self.counts, self.cpu))?;
+        let hours = self.simulated.as_nanos().checked_div(self.cpu.as_nanos());
+        let hours = hours.map_or("-".to_owned(), |hours| hours.to_string());
+        write!(f, "{hours} simulated hours per CPU-hour")?;
         let lists =
             [("VIOLATED", &self.violated), ("UNKNOWN", &self.unknown), ("TOO THIN", &self.short)];
         for (name, seeds) in lists {
@@ -146,13 +149,9 @@ impl fmt::Display for Summary {
     }
 }
 
-fn total(counts: Counts) -> u64 {
-    counts.ok + counts.fail + counts.info
-}
-
 /// A dash where no time was measured.
 fn per_second(counts: Counts, cpu: Duration) -> String {
-    let rate = u128::from(total(counts)) * 1_000_000_000;
+    let rate = u128::from(counts.total()) * 1_000_000_000;
     match rate.checked_div(cpu.as_nanos()) {
         Some(rate) => Grouped(u64::try_from(rate).unwrap_or(u64::MAX)).to_string(),
         None => "-".to_owned(),
@@ -164,7 +163,7 @@ struct Outcomes(Counts);
 impl fmt::Display for Outcomes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Counts { ok, fail, info } = self.0;
-        let all = total(self.0);
+        let all = self.0.total();
         write!(f, "{} operations (", Grouped(all))?;
         write!(f, "ok {}, ", Share(ok, all))?;
         write!(f, "failed {}, unknown {})", Share(fail, all), Share(info, all))
@@ -266,7 +265,8 @@ mod tests {
         assert_eq!(
             summary.to_string(),
             "500 seeds, 10.4 simulated hours, 1,200,000 operations \
-             (ok 83.3 %, failed 12.5 %, unknown 4.2 %), 0 violations, 1,600 operations per CPU-second"
+             (ok 83.3 %, failed 12.5 %, unknown 4.2 %), 0 violations, 1,600 operations per CPU-second, \
+             50 simulated hours per CPU-hour"
         );
         summary.add(&report(Verdict::Invalid(vec!["a".into(), "b".into()])));
         summary.add(&SeedReport { seed: 43, faults: 0, ..report(Verdict::Unknown("c".into())) });

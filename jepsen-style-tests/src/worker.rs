@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::availability::Availability;
 use crate::client::{Answer, ClientOp, Workload};
 use crate::generator::{Generator, GeneratorConfig};
-use crate::history::{History, Recorder};
+use crate::history::{Counts, History, Recorder};
 use crate::nemesis::Action;
 use crate::rng::SeedRng;
 
@@ -88,6 +88,8 @@ pub struct Worker {
     pub start: Instant,
     /// Longest pause between two operations.
     pub think: Duration,
+    /// It never pauses within an operation: when it gets nothing done, that is the database's doing.
+    pub is_witness: bool,
 }
 
 impl Worker {
@@ -95,6 +97,7 @@ impl Worker {
     pub async fn run(self, end: Duration) {
         while self.start.elapsed() < end {
             let op = self.generator.borrow_mut().next_op();
+            let op = if self.is_witness { op.at_once() } else { op };
             let done = self.invoke_elsewhere(&op, None).await;
             if let (Some(at), ClientOp::Write { key, .. } | ClientOp::Cas { key, .. }) = (done, op)
                 && self.rng.percent(READ_BACK_PERCENT)
@@ -144,8 +147,8 @@ impl Worker {
         if nodes.len() > 1 {
             nodes.retain(|node| Some(*node) != other);
         }
-        let stays = self.number.is_multiple_of(2) && Some(home) != other;
-        let mut next = stays.then_some(home);
+        let is_at_home = stays(self.number) && Some(home) != other;
+        let mut next = is_at_home.then_some(home);
         loop {
             let at = next.take().unwrap_or_else(|| *self.rng.pick(&nodes));
             if self.way.reach(at).await {
@@ -154,6 +157,11 @@ impl Worker {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
+}
+
+/// True iff the client with this number stays at its own node.
+fn stays(number: usize) -> bool {
+    number.is_multiple_of(2)
 }
 
 /// How many clients each workload gets, and their longest pause.
@@ -181,6 +189,8 @@ pub struct Pace {
     pub haste: u32,
     /// There are so many times more clients; zero is as one.
     pub crowd: usize,
+    /// Those who stay at their own nodes are witnesses ([`Worker::is_witness`]), and in no haste.
+    pub has_witnesses: bool,
 }
 
 impl Pace {
@@ -251,10 +261,9 @@ impl Loads {
         }
     }
 
-    /// Operations that have ended, and those of them that succeeded: for who watches.
-    pub fn counts(&self) -> (usize, usize) {
-        let counts = self.loads.iter().map(|load| load.recorder.borrow().progress());
-        counts.fold((0, 0), |sum, (ended, ok)| (sum.0 + ended, sum.1 + ok))
+    /// How the operations have ended so far.
+    pub fn counts(&self) -> Counts {
+        self.loads.iter().fold(Counts::default(), |sum, load| sum + load.recorder.borrow().counts())
     }
 
     /// Who has served during the faults that are over: [`Availability::lines`].
@@ -265,15 +274,18 @@ impl Loads {
     fn worker(&self, load: &Load, number: usize) -> Worker {
         let purpose = format!("client {}", load.workload.name());
         let rng = SeedRng::stream(self.seed, &format!("way {purpose}"), number as u64);
+        let is_witness = self.pace.has_witnesses && stays(number);
+        let haste = if is_witness { 1 } else { self.pace.haste.max(1) };
         Worker {
             number,
+            is_witness,
             generator: load.generator.clone(),
             recorder: load.recorder.clone(),
             availability: self.availability.clone(),
             rng: SeedRng::stream(self.seed, &purpose, number as u64),
             way: (self.way)(format!("{} {number}", load.workload.name()), rng),
             start: self.start,
-            think: clients_of(load.workload).1 / self.pace.haste.max(1),
+            think: clients_of(load.workload).1 / haste,
         }
     }
 

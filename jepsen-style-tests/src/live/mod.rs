@@ -165,7 +165,7 @@ async fn load(
         slow_lists_percent: SLOW_PERCENT,
         ..GeneratorConfig::default()
     };
-    let pace = Pace { generator, haste: HASTE, ..Pace::default() };
+    let pace = Pace { generator, haste: HASTE, has_witnesses: true, ..Pace::default() };
     let loads = Loads::new(seed, start, workloads, pace, Box::new(way));
     let tasks = loads.begin(options.duration);
     let limits = Limits::new(options.duration);
@@ -178,7 +178,7 @@ async fn load(
     let watch = || {
         if told.get().elapsed() >= PROGRESS {
             told.set(Instant::now());
-            let (ended, ok) = loads.counts();
+            let (ended, ok) = (loads.counts().total(), loads.counts().ok);
             tell(format!("{} s: {ended} operations, {ok} ok", start.elapsed().as_secs()));
         }
     };

@@ -1,5 +1,6 @@
 //! One seed: a world from its beginning to its verdict.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, Weak};
@@ -20,7 +21,7 @@ use crate::generator;
 use crate::history::{Counts, History};
 use crate::judge::{Promise, judge};
 use crate::nemesis::{Action, FaultKind, FaultPlan, Limits};
-use crate::report::SeedReport;
+use crate::report::{OPERATIONS_MIN, SeedReport};
 use crate::rng::SeedRng;
 use crate::sim::cluster::{ALL, Cluster, MAX_OFFSET, NODES};
 use crate::sim::feed::Follower;
@@ -197,16 +198,17 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let load_start = start.elapsed();
     let end = load_start + options.duration;
     let limits = Limits { max_offset: MAX_OFFSET, ..Limits::new(options.duration) };
-    let rng = SeedRng::stream(seed, "nemesis", 0);
-    let kinds = options.faults.or_else(|| sought::faults_of(options.mutant));
-    let plan = match &kinds {
-        None if cluster.growth.is_some() => {
-            FaultPlan::generate_of(&rng, &NODES, &limits, &growth::faults())
+    let asked = options.faults.or_else(|| sought::faults_of(options.mutant));
+    let asked = asked.or_else(|| cluster.growth.as_ref().map(|_| growth::faults()));
+    let plan_of = |round| {
+        let rng = SeedRng::stream(seed, "nemesis", round);
+        match &asked {
+            None => FaultPlan::generate(&rng, &NODES, &limits),
+            Some(kinds) => FaultPlan::generate_of(&rng, &NODES, &limits, kinds),
         }
-        None => FaultPlan::generate(&rng, &NODES, &limits),
-        Some(kinds) => FaultPlan::generate_of(&rng, &NODES, &limits, kinds),
     };
-    let (faults, kinds) = (plan.faults(), plan.kinds().len());
+    let plan = plan_of(0);
+    let (mut faults, mut kinds) = (plan.faults(), BTreeSet::from_iter(plan.kinds()));
     let mut tasks = loads.begin(end);
     tasks.push(tokio::task::spawn_local(merge(cluster.clone(), seed, splits.clone(), end)));
     tasks.push(tokio::task::spawn_local(split(cluster.clone(), seed, splits)));
@@ -243,9 +245,20 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
             sink(&format!("{:>10} {action:?}", now.as_micros()));
         }
     };
-    nemesis::run(cluster.clone(), plan, Instant::now(), note).await;
-    let calm_from = start.elapsed();
+    nemesis::run(cluster.clone(), plan, Instant::now(), &note).await;
+    let mut calm_from = start.elapsed();
     violations.extend(drain(tasks, DRAIN_MAX).await);
+    // Where nodes are far apart and faults long, a minute is too little to count as a seed: there is another one, with other faults.
+    let is_thin = options.duration >= DURATION && loads.counts().known() < OPERATIONS_MIN;
+    if is_thin && violations.is_empty() {
+        let (plan, tasks) = (plan_of(1), loads.begin(start.elapsed() + options.duration));
+        faults += plan.faults();
+        kinds.extend(plan.kinds());
+        nemesis::run(cluster.clone(), plan, Instant::now(), &note).await;
+        calm_from = start.elapsed();
+        violations.extend(drain(tasks, DRAIN_MAX).await);
+    }
+    drop(note);
     violations.extend(cluster.come_home(SETTLE_MAX).await);
 
     if let Some(sweeps) = sweeps {
@@ -274,10 +287,7 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let mut progress = 0;
     let mut verdict = Verdict::Valid;
     for (workload, history) in &histories {
-        let part = history.counts();
-        counts.ok += part.ok;
-        counts.fail += part.fail;
-        counts.info += part.info;
+        counts = counts + history.counts();
         progress += history
             .ops()
             .iter()
@@ -303,7 +313,7 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
         simulated: start.elapsed(),
         counts,
         faults,
-        kinds,
+        kinds: kinds.len(),
         snapshots: cluster.snapshots.get(),
         verdict: Verdict::of(violations.clone()).and(verdict),
         cpu: Duration::ZERO,

@@ -15,17 +15,19 @@ use kv::sim::disk::Stall;
 use kv::store::{ENDED_AFTER, QueuedBytes};
 use tokio::task::LocalSet;
 use tokio::time::Instant;
+use txn::api::TXN_EXPIRY;
 use txn::db::TxnOptions;
 
 use crate::client::Workload;
 use crate::generator::{Generator, GeneratorConfig};
-use crate::history::Recorder;
+use crate::history::{Call, Recorder};
 use crate::nemesis::{Action, Fault, FaultPlan, Step};
 use crate::rng::SeedRng;
 use crate::sim::cluster::{ALL, Cluster, NODES};
 use crate::sim::kv_client::KvClient;
-use crate::sim::{growth, nemesis, settings};
-use crate::worker::{Worker, drain};
+use crate::sim::{growth, nemesis, schema, settings};
+use crate::sql_client::SqlClient;
+use crate::worker::{Loads, OP_TIMEOUT, Pace, Way, Worker, drain};
 
 fn in_the_world<'t, T: 't>(test: impl Future<Output = T> + 't) -> LocalBoxFuture<'t, T> {
     Box::pin(async move { LocalSet::new().run_until(test).await })
@@ -52,6 +54,7 @@ async fn a_client_of_nodes_that_never_come_back_ends() {
         way: Rc::new(KvClient { cluster, rng: SeedRng::stream(1, "way", 0) }),
         start,
         think: Duration::from_millis(60),
+        is_witness: false,
     };
     worker.run(Duration::from_secs(40)).await;
     assert!(start.elapsed() < Duration::from_secs(60));
@@ -185,6 +188,76 @@ async fn a_lease_holder_that_is_gone_stalls_the_majority_for_five_seconds_at_mos
             cluster.stop().await;
             assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
         }
+    })
+    .await;
+}
+
+/// The longest stall of reads and writes through each node, while the link between the lease holder and one other node is broken: both
+/// ways or one, by the seed.
+async fn stall_beside_a_broken_link(seed: u64, mutant: Option<Mutant>) -> Duration {
+    let cluster = Rc::new(Cluster::start(seed, mutant, None).await);
+    let held = holder(&cluster).await;
+    let apart = NODES.into_iter().find(|id| *id != held).expect("there are three");
+    let end = Instant::now() + Duration::from_secs(15);
+    let clients = NODES.into_iter().flat_map(|id| [(id, false), (id, true)]);
+    let client = |(id, writes)| {
+        tokio::time::timeout_at(end + OP_TIMEOUT, longest_stall(cluster.clone(), id, writes, end))
+    };
+    let tasks: Vec<_> = clients.map(client).map(tokio::task::spawn_local).collect();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let links = [(apart, held), (held, apart)];
+    let broken = [&links[..], &links[..1], &links[1..]][seed as usize % 3];
+    broken.iter().for_each(|(from, to)| cluster.network.cut(*from, *to));
+    let mut longest = Duration::ZERO;
+    for task in tasks {
+        longest = longest.max(task.await.unwrap().unwrap_or(Duration::MAX));
+    }
+    cluster.stop().await;
+    assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
+    longest
+}
+
+/// D5 of `router::detour`. Caught, by real processes in a ring: a gateway that could not reach a lease holder served nobody until the link
+/// was mended, and others waited for what its transactions held.
+#[tokio::test(start_paused = true)]
+async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
+    in_the_world(async {
+        for seed in 1..=9 {
+            let stall = stall_beside_a_broken_link(seed, None).await;
+            assert!(stall < Duration::from_secs(4), "seed {seed}: {stall:?}");
+        }
+        assert_eq!(stall_beside_a_broken_link(3, Some(Mutant::NoDetours)).await, Duration::MAX);
+    })
+    .await;
+}
+
+/// The longest transaction over lists in a cluster without faults, of clients of SQL that cancel and hang up, and never pause.
+async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
+    let (seed, start) = (1, Instant::now());
+    let cluster = Rc::new(Cluster::start(seed, mutant, None).await);
+    schema::load(&cluster, SeedRng::stream(seed, "load", 0), &[]).await.unwrap();
+    let servers = cluster.clone();
+    let way =
+        move |name, rng| -> Rc<dyn Way> { Rc::new(SqlClient::new(name, servers.clone(), rng)) };
+    let generator = GeneratorConfig { slow_lists_percent: 0, ..GeneratorConfig::default() };
+    let pace = Pace { generator, ..Pace::default() };
+    let loads = Loads::new(seed, start, &[Workload::ListAppend], pace, Box::new(way));
+    let tasks = loads.begin(start.elapsed() + Duration::from_secs(30));
+    assert_eq!(drain(tasks, Duration::from_secs(60)).await, None);
+    let (_, histories) = loads.finish().await;
+    cluster.stop().await;
+    let took = |call: &Call| call.completion.unwrap().time_ns - call.invoke.time_ns;
+    Duration::from_nanos(histories[0].1.calls().iter().map(took).max().unwrap())
+}
+
+/// C3 of `coordinator::cleanup`. Seeds did not see what real processes did: none of them is without faults.
+#[tokio::test(start_paused = true)]
+async fn without_faults_nobody_waits_for_a_transaction_to_be_taken_for_dead() {
+    in_the_world(async {
+        let longest = Box::pin(longest_without_faults(None)).await;
+        assert!(longest < TXN_EXPIRY / 2, "{longest:?}");
+        let longest = Box::pin(longest_without_faults(Some(Mutant::InterruptedCommitLeft))).await;
+        assert!(longest >= TXN_EXPIRY, "{longest:?}");
     })
     .await;
 }

@@ -306,8 +306,8 @@ impl Link {
     }
 
     fn committed(&mut self, result: Result<Reply, Trouble>) -> Result<(), Trouble> {
-        // The block has ended whatever came of it.
-        (self.in_block, self.read_committed) = (false, false);
+        // A COMMIT that is cancelled before it begins has failed its block, and not ended it.
+        (self.in_block, self.read_committed) = (result.is_err(), false);
         result.map(|_| ())
     }
 
