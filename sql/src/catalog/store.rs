@@ -4,6 +4,8 @@
 //!   transaction itself.
 //! - C2. A transaction that changes a table has closed the table's gate first, unless it created the table.
 //! - C3. Descriptor, names and gate change in the same transaction as the rows that they speak of.
+//! - C4. A statement neither begins nor gives an outcome with reads that lie beyond the end of a lease: the rows may be of another
+//!   version of their table by then. HAZARD: rows that it has sent before its reads moved there are followed by its 40001.
 
 mod locks;
 
@@ -21,8 +23,8 @@ use sql_catalog::system;
 use sql_exec::OrSql;
 use sql_exec::row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::Mutant;
-use txn::db::{CommitDeadline, Db, Isolation, Txn, TxnOptions};
+use txn::db::{CommitDeadline, Db, Isolation, Txn, TxnError, TxnOptions};
+use txn::{Mutant, Timestamp};
 
 use super::comments::{self, Comment, Place};
 use super::gate::{self, ClosedGate, Patience};
@@ -755,6 +757,23 @@ impl TxnCatalog {
                 let text =
                     format!("could not serialize access: \"{}\" has been changed", table.name);
                 return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// True iff reads at this time lie within all leases, as far as the transaction knows their ends.
+    pub(crate) fn covers(&self, read_ts: Timestamp) -> bool {
+        self.used.values().filter_map(|used| used.lease.as_ref()).all(|lease| read_ts < lease.end)
+    }
+
+    /// Sees to it that they do (C4). 40001 if one cannot be had for so long: its table has been changed, or may have been.
+    pub(crate) async fn cover(&mut self, read_ts: Timestamp) -> SqlResult<()> {
+        for Used { table, lease } in self.used.values_mut() {
+            let Some(lease) = lease.as_mut().filter(|lease| lease.end <= read_ts) else { continue };
+            lease.end = lease.end.max(self.leases.extended(table).await.unwrap_or_default());
+            if lease.end <= read_ts && !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
+                return Err(sql_exec::from_txn(TxnError::DeadlineExceeded));
             }
         }
         Ok(())

@@ -387,14 +387,28 @@ impl Work<'_> {
     /// Does a job, and looks at the constraints that it concerns; of a COPY only when it ends, which has its own call.
     async fn execute(&mut self, params: &[Datum], plan: &Plan, job: Job<'_>) -> SqlResult<Done> {
         let is_all = !matches!(job, Job::Each(_));
-        let done = match self.execute_noting(params, plan, job, false).await {
-            Ok(done) => done,
-            Err(error) => return Err(Box::pin(self.discreet(error)).await),
+        self.check_leases().await?;
+        let mut done = match self.execute_noting(params, plan, job, false).await {
+            Err(error) => Err(Box::pin(self.discreet(error)).await),
+            done => done,
         };
-        if plan.writes && is_all {
-            self.settle().await?;
+        if plan.writes && is_all && done.is_ok() {
+            done = self.settle().await.and(done);
         }
-        Ok(done)
+        // Errors of these classes are the transaction's and the server's own, whatever the rows are like.
+        if !done.as_ref().is_err_and(|error| error.state.0.starts_with(['4', '5'])) {
+            self.check_leases().await?;
+        }
+        done
+    }
+
+    /// 40001 if the transaction reads at a time at which its tables may not be what it takes them for (C4 of `catalog::store`).
+    async fn check_leases(&mut self) -> SqlResult<()> {
+        let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.read_ts());
+        match catalog.covers(read_ts) {
+            true => Ok(()),
+            false => Box::pin(catalog.cover(read_ts)).await,
+        }
     }
 
     /// Does a job with what a statement is run with. Constraints that are checked when it is done are noted. What is ours needs

@@ -12,8 +12,9 @@ use sql::row::{encode_key_datum, index_prefix};
 use sql::session::{Session, SqlEngine};
 use sql::types::{Datum, SqlType};
 use tokio::time::Instant;
+use txn::Env;
 use txn::db::{Config, Db, Txn, TxnOptions};
-use txn::testing::LocalCluster;
+use txn::testing::{LocalCluster, Mortal};
 
 use super::{engine, ok, run, session};
 
@@ -66,6 +67,29 @@ async fn a_change_waits_for_open_blocks_and_new_statements_for_the_change() {
             assert_eq!(ok(session, &query).await, [value.to_string(), "SELECT 1".into()]);
         }
     }
+}
+
+/// C4 of `catalog::store`. Caught, by seed 3: a node that was cut off for longer than its lease read rows that had been written anew
+/// by what it knew of their table, and took a column for NULL.
+#[tokio::test(start_paused = true)]
+async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
+    let cluster = LocalCluster::new();
+    let life = Arc::new(Mortal::default());
+    let env = Env { tasks: life.clone(), ..cluster.env.clone() };
+    let cut_off = SqlEngine::new(super::db(&cluster), env, Memory::new(DEFAULT_NODE_BYTES));
+    let (mut changer, mut reader) = (session(&engine(&cluster)), session(&cut_off));
+    ok(&mut changer, "create table t (a int primary key, b int); create index t_b on t (b)").await;
+    ok(&mut changer, "insert into t values (1, 7)").await;
+    let query = "select a from t where b = 7";
+    ok(&mut reader, "begin isolation level read committed").await;
+    assert_eq!(ok(&mut reader, query).await, ["1", "SELECT 1"]);
+    // Nobody renews its lease any more.
+    life.crash();
+    pause(30_000).await;
+    assert_eq!(ok(&mut reader, query).await, ["1", "SELECT 1"]);
+    ok(&mut changer, "drop index t_b").await;
+    ok(&mut changer, "insert into t values (2, 7)").await;
+    assert_eq!(run(&mut reader, query).await.map_err(|error| error.state.0), Err("40001"));
 }
 
 /// On a table that every node uses, but nobody right now.
