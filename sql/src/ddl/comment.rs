@@ -3,6 +3,7 @@
 use sql_catalog::descriptor::{Object, ObjectKind};
 use sql_parse::{Comment, Commented, Name};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::UserType;
 
 use super::schema::no_schema;
 use super::trigger::no_trigger;
@@ -86,9 +87,14 @@ impl Work<'_> {
                 let trigger = table.trigger(name).ok_or_else(|| no_trigger(&table, name))?;
                 (PG_TRIGGER, (trigger.oid, 0))
             }
-            Commented::Type(name) => {
+            Commented::Type(name) | Commented::Domain(name) => {
                 let found = self.find_type(name).await?;
                 let found = found.ok_or_else(|| undefined_type(name))?;
+                let is_domain = matches!(found.user_type(), Some(UserType::Domain(_)));
+                if matches!(on, Commented::Domain(_)) && !is_domain {
+                    let text = format!("\"{}\" is not a domain", name.name);
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
+                }
                 self.check_owns(&found)?;
                 (PG_TYPE, (found.id.0, 0))
             }

@@ -19,6 +19,8 @@ pub enum Commented {
     Trigger(String, Name),
     /// A type that a user made.
     Type(Name),
+    /// A domain.
+    Domain(Name),
     /// A schema.
     Schema(String),
     /// The database.
@@ -56,6 +58,8 @@ impl Comment {
             Commented::Trigger(name, cursor.name()?)
         } else if cursor.eat("type") {
             Commented::Type(cursor.name()?)
+        } else if cursor.eat("domain") {
+            Commented::Domain(cursor.name()?)
         } else if cursor.eat("schema") {
             Commented::Schema(cursor.ident()?)
         } else if cursor.eat("database") {

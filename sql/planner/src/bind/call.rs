@@ -254,7 +254,10 @@ impl Binder<'_> {
                 Err(SqlError::internal("an aggregate that was not seen"))
             }
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
-            Body::Set(..) => self.set_call(function, args, ty, position),
+            Body::Set(..) => {
+                let call = self.set_call(function, args, ty, position)?;
+                if function.with_type { self.checked(call, ty) } else { Ok(call) }
+            }
         }
     }
 
@@ -541,13 +544,7 @@ impl Binder<'_> {
         {
             let field = |field: &Field| (field.name.to_string(), field.ty);
             let columns: Vec<_> = composite.fields.iter().map(field).collect();
-            return Ok(match (columns.as_slice(), function.body) {
-                ([(_, only)], Body::Scalar(_)) => {
-                    let call = Box::new(Expr::Call { function, args, ty });
-                    (None, vec![Expr::Field(call, 0, *only)], columns)
-                }
-                _ => (Some(function), args, columns),
-            });
+            return self.function_of_rows(function, args, ty, columns);
         }
         if returns_anything && (function.with_type || matches!(function.body, Body::Set(_, []))) {
             let Some(columns) = written else {
@@ -564,13 +561,7 @@ impl Binder<'_> {
                     args.extend(described(&columns));
                 }
             }
-            return Ok(match (columns.as_slice(), function.body) {
-                ([(_, only)], Body::Scalar(_)) => {
-                    let call = Box::new(Expr::Call { function, args, ty });
-                    (None, vec![Expr::Field(call, 0, *only)], columns)
-                }
-                _ => (Some(function), args, columns),
-            });
+            return self.function_of_rows(function, args, ty, columns);
         }
         match function.body {
             Body::Set(_, names) => {
@@ -597,6 +588,29 @@ impl Binder<'_> {
             Body::Written(_) => Err(SqlError::internal("a function that was not seen")),
         }
     }
+
+    /// A function of FROM that is built in, and gives rows with these columns.
+    fn function_of_rows(
+        &mut self,
+        function: &'static Function,
+        args: Vec<Expr>,
+        ty: SqlType,
+        columns: Vec<(String, SqlType)>,
+    ) -> SqlResult<TableFunction> {
+        let ([(_, only)], Body::Scalar(_)) = (columns.as_slice(), function.body) else {
+            return Ok((Some(function), args, columns));
+        };
+        let field = Expr::Field(Box::new(Expr::Call { function, args, ty }), 0, *only);
+        let field = if reads_rows(function) { self.checked(field, *only)? } else { field };
+        Ok((None, vec![field], columns))
+    }
+}
+
+/// True iff a function reads rows of whatever type it is told from a document: what domains demand of their fields is still to be asked.
+pub(super) fn reads_rows(function: &Function) -> bool {
+    let is_told = matches!(function.body, Body::Set(_, []))
+        && function.result == ParamType::Exact(SqlType::Record);
+    function.with_type || is_told
 }
 
 /// True iff a word is the name of one of Unicode's normal forms.

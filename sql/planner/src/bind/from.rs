@@ -442,14 +442,34 @@ impl Binder<'_> {
             row.extend(ordinality.then_some(Expr::Const(Datum::Int8(1), SqlType::Int8)));
             Node::Values(node::Values { rows: vec![row], types })
         } else {
-            let calls = set_calls;
-            Node::TableFunction(node::TableFunction { calls, types, ordinality })
+            self.function_rows(node::TableFunction { calls: set_calls, types, ordinality })?
         };
         let mut scope = Scope::default();
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
         scope.add(Item::derived(first), columns);
         rename(&mut scope, alias)?;
         Ok(Source { node, scope, lateral })
+    }
+
+    /// The rows of functions. What is read from documents is checked as its columns' domains demand.
+    fn function_rows(&mut self, functions: node::TableFunction) -> SqlResult<Node> {
+        let is_read =
+            |call: &SetCall| std::iter::repeat_n(call::reads_rows(call.function), call.slots);
+        let mut are_read = functions.calls.iter().flat_map(is_read);
+        let mut exprs = Vec::with_capacity(functions.types.len());
+        for (slot, ty) in functions.types.iter().enumerate() {
+            let value = Expr::Slot(slot, *ty);
+            exprs.push(if are_read.next() == Some(true) {
+                self.checked(value, *ty)?
+            } else {
+                value
+            });
+        }
+        let node = Node::TableFunction(functions);
+        Ok(match exprs.iter().all(|expr| matches!(expr, Expr::Slot(..))) {
+            true => node,
+            false => Node::Project(node::Project { input: Box::new(node), exprs }),
+        })
     }
 }
 
