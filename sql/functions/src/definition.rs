@@ -92,10 +92,13 @@ fn index_column_property(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
     let property = text(args, 2)?.to_ascii_lowercase();
     let nth = usize::try_from(number - 1).ok();
     let descending = nth.and_then(|nth| index.declared().get(nth)).map(|(_, down)| *down);
+    let nulls_first = nth.is_some_and(|nth| index.has_nulls_first(nth));
     let is_kept = nth.is_some_and(|nth| nth < index.declared().len() + index.include.len());
     Ok(match (property.as_str(), descending) {
-        ("asc" | "nulls_last", Some(down)) => Datum::Bool(!down),
-        ("desc" | "nulls_first", Some(down)) => Datum::Bool(down),
+        ("asc", Some(down)) => Datum::Bool(!down),
+        ("desc", Some(down)) => Datum::Bool(down),
+        ("nulls_first", Some(_)) => Datum::Bool(nulls_first),
+        ("nulls_last", Some(_)) => Datum::Bool(!nulls_first),
         ("orderable" | "search_array" | "search_nulls", Some(_)) => Datum::Bool(true),
         ("distance_orderable", Some(_)) => Datum::Bool(false),
         ("returnable", _) if is_kept => Datum::Bool(true),

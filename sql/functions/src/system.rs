@@ -482,8 +482,13 @@ fn is_call(expr: &str) -> bool {
 
 /// CREATE INDEX as PostgreSQL writes it.
 pub fn index_definition(table: &TableDescriptor, index: &IndexDescriptor) -> String {
-    let part = |(id, descending): &(_, bool)| {
-        let order = if *descending { " DESC" } else { "" };
+    let part = |(at, (id, descending)): (usize, &(_, bool))| {
+        let order = match (*descending, index.has_nulls_first(at)) {
+            (false, false) => "",
+            (false, true) => " NULLS FIRST",
+            (true, false) => " DESC NULLS LAST",
+            (true, true) => " DESC",
+        };
         format!("{}{order}", column_name(table, *id))
     };
     let mut text = format!(
@@ -493,7 +498,7 @@ pub fn index_definition(table: &TableDescriptor, index: &IndexDescriptor) -> Str
         if table.is_partitioned() { "ONLY " } else { "" },
         quoted_identifier(&table.schema),
         quoted_identifier(&table.name),
-        index.declared().iter().map(part).collect::<Vec<_>>().join(", ")
+        index.declared().iter().enumerate().map(part).collect::<Vec<_>>().join(", ")
     );
     if !index.include.is_empty() {
         let names: Vec<_> = index.include.iter().map(|id| column_name(table, *id)).collect();

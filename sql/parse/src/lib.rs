@@ -58,7 +58,7 @@ pub use change::*;
 pub use clause::{AsOf, ConflictKey, Cycle, Excluded, Positioned, Recursion, Search};
 pub use control::*;
 use cursor::Cursor;
-pub use parts::{ALL_FIELDS, VARIADIC};
+pub use parts::{ALL_FIELDS, VARIADIC, distinct_sets};
 pub use place::Overriding;
 pub use relation::{relation_name, with_column_renamed, with_relations};
 pub use rows_from::ROWS_FROM;

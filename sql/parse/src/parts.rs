@@ -5,7 +5,7 @@
 //! `f(VARIADIC array)` is written as a named argument ([`VARIADIC`]).
 
 use sql_values::error::SqlResult;
-use sqlparser::ast::Ident;
+use sqlparser::ast::{Expr, Ident};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
@@ -16,6 +16,17 @@ pub const ALL_FIELDS: &str = "all fields";
 
 /// The name that an array of variadic arguments is given under.
 pub const VARIADIC: &str = "variadic array";
+
+/// The name of the key that DISTINCT behind GROUP BY is written as.
+const DISTINCT_SETS: &str = "distinct sets";
+
+/// Whether a GROUP BY says DISTINCT, and what it groups by.
+pub fn distinct_sets(keys: &[Expr]) -> (bool, &[Expr]) {
+    match keys {
+        [Expr::Identifier(first), rest @ ..] if first.value == DISTINCT_SETS => (true, rest),
+        keys => (false, keys),
+    }
+}
 
 pub(super) fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
     token.is_some_and(|token| is_word(&token.token, keyword))
@@ -64,7 +75,8 @@ pub(super) fn arrows(tokens: &mut Vec<TokenWithSpan>) {
     *tokens = patched;
 }
 
-/// Grouping sets within grouping sets are as good as their parts, and ALL says what is so anyway.
+/// Grouping sets within grouping sets are as good as their parts, ALL says what is so anyway, and DISTINCT becomes a first key
+/// ([`distinct_sets`]).
 pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
     // Parentheses that are open: whether they are those of grouping sets, and whether they are left out.
     let mut open: Vec<(bool, bool)> = Vec::new();
@@ -93,6 +105,11 @@ pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
         if is(Keyword::ALL) && follows_by {
             continue;
         }
+        if is(Keyword::DISTINCT) && follows_by {
+            let mark = [Token::make_word(DISTINCT_SETS, Some('"')), Token::Comma];
+            kept.extend(mark.map(|mark| TokenWithSpan::new(mark, token.span)));
+            continue;
+        }
         match token.token {
             Token::LParen => open.push((false, false)),
             Token::RParen if matches!(open.pop(), Some((_, true))) => continue,
@@ -101,6 +118,59 @@ pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
         kept.push(token);
     }
     *tokens = kept;
+}
+
+/// Writes `FETCH FIRST (a + 1) ROWS` as `LIMIT (a + 1) FETCH FIRST ROWS`: sqlparser takes only a constant there.
+pub(super) fn fetched(tokens: &mut Vec<TokenWithSpan>) {
+    let begins = |three: &[TokenWithSpan]| {
+        is(three.first(), Keyword::FETCH)
+            && [Keyword::FIRST, Keyword::NEXT].into_iter().any(|word| is(three.get(1), word))
+            && three[2].token == Token::LParen
+    };
+    if !tokens.windows(3).any(begins) {
+        return;
+    }
+    let written = std::mem::take(tokens);
+    // For each parenthesis that is open, the words that are to follow it.
+    let mut open: Vec<&[TokenWithSpan]> = Vec::new();
+    let mut rest = &written[..];
+    while let Some(token) = rest.first() {
+        let is_count = rest.get(..3).is_some_and(begins);
+        let (words, behind) = rest.split_at(if is_count { 2 } else { 0 });
+        tokens
+            .extend(is_count.then(|| TokenWithSpan::new(Token::make_keyword("LIMIT"), token.span)));
+        tokens.push(behind[0].clone());
+        match behind[0].token {
+            Token::LParen => open.push(words),
+            Token::RParen => tokens.extend_from_slice(open.pop().unwrap_or_default()),
+            _ => {}
+        }
+        rest = &behind[1..];
+    }
+}
+
+/// Puts parentheses around `t.*` before a cast: sqlparser takes it for a whole item of a list.
+pub(super) fn cast_stars(tokens: &mut Vec<TokenWithSpan>) {
+    let is_cast = |four: &[TokenWithSpan]| {
+        let four = [0, 1, 2, 3].map(|at| &four[at].token);
+        matches!(four, [Token::Word(_), Token::Period, Token::Mul, Token::DoubleColon])
+    };
+    if !tokens.windows(4).any(is_cast) {
+        return;
+    }
+    let written = std::mem::take(tokens);
+    let mut at = 0;
+    while let Some(token) = written.get(at) {
+        if written.get(at..at + 4).is_some_and(is_cast) {
+            tokens.push(TokenWithSpan::new(Token::LParen, token.span));
+            tokens.extend_from_slice(&written[at..at + 3]);
+            tokens.push(TokenWithSpan::new(Token::RParen, written[at + 2].span));
+            at += 3;
+        } else {
+            tokens.push(token.clone());
+            at += 1;
+        }
+    }
 }
 
 /// Writes `SUBSTRING(a SIMILAR b ESCAPE c)` with commas.

@@ -106,6 +106,8 @@ impl<'a> Text<'a> {
         if tokens.iter().any(|token| is(Some(token), Keyword::GROUP)) {
             parts::grouping(tokens);
         }
+        parts::fetched(tokens);
+        parts::cast_stars(tokens);
         parts::similar(tokens);
         rows_from::columns(tokens, |call, table| {
             let source = Source { text: self.text, places: Arc::new(places.clone()) };

@@ -392,6 +392,8 @@ struct KeyColumn {
     column: u32,
     #[prost(bool, tag = "2")]
     descending: bool,
+    #[prost(bool, tag = "3")]
+    other_nulls: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -711,8 +713,11 @@ fn encode_missing(value: &Datum) -> Bytes {
 }
 
 fn encode_index(index: &IndexDescriptor) -> Index {
-    let key = index.key.iter();
-    let key = key.map(|&(column, descending)| KeyColumn { column: column.0.into(), descending });
+    let key = index.key.iter().enumerate().map(|(at, &(column, descending))| KeyColumn {
+        column: column.0.into(),
+        descending,
+        other_nulls: index.other_nulls.contains(&at),
+    });
     Index {
         id: index.id.0,
         oid: index.oid,
@@ -849,6 +854,7 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         primary: index.primary || (index.constraint && index.id == PRIMARY_INDEX.0),
         deferral: numbered(&DEFERRALS, index.deferral)?,
         key: key.collect::<SqlResult<_>>()?,
+        other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
         partial: index.partial,
         include: column_ids(&index.include)?,
         buckets: u8::try_from(index.buckets)

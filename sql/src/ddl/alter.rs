@@ -156,7 +156,9 @@ impl Work<'_> {
         if found.key.iter().any(|(id, _)| column(*id).is_none_or(|column| column.hidden)) {
             return Err(of_index(format!("index \"{index}\" contains expressions")).detail(detail));
         }
-        if let Some(at) = found.key.iter().position(|(_, descending)| *descending) {
+        if let Some(at) =
+            (0..found.key.len()).find(|at| found.key[*at].1 || found.has_nulls_first(*at))
+        {
             let text = format!(
                 "index \"{index}\" column number {} does not have default sorting behavior",
                 at + 1

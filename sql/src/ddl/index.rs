@@ -140,6 +140,9 @@ impl Work<'_> {
             partial,
             include,
             buckets: create.buckets,
+            other_nulls: (0..create.parts.len())
+                .filter(|at| create.parts[*at].other_nulls)
+                .collect(),
             ..index
         };
         table.next_index += 1;

@@ -48,6 +48,7 @@ fn is_like(
     whole.key.len() == part.key.len()
         && whole.key.iter().zip(&part.key).all(same_key)
         && whole.demands_unique() == part.demands_unique()
+        && whole.other_nulls == part.other_nulls
         && whole.deferral == part.deferral
         && whole.nulls_equal == part.nulls_equal
         && whole.partial == part.partial

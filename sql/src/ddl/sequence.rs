@@ -234,8 +234,9 @@ pub(super) fn described(
     ty: SqlType,
 ) -> SqlResult<(SequenceDescriptor, SequenceState)> {
     let before = old.map(|(sequence, _)| sequence);
-    // The bounds that nobody gave are the old type's.
     let (mut reset_min, mut reset_max) = (old.is_none(), old.is_none());
+    // Those that were the old type's become the new one's, whichever way it counts.
+    let (mut type_min, mut type_max) = (false, false);
     let mut sequence = before.unwrap_or(SequenceDescriptor {
         ty,
         start: 0,
@@ -251,8 +252,8 @@ pub(super) fn described(
             SequenceOption::As(ty) => {
                 let bounds = bounds_of(sequence.ty);
                 if before.is_some() && *ty != sequence.ty {
-                    reset_min |= bounds.is_some_and(|(min, _)| sequence.min == min);
-                    reset_max |= bounds.is_some_and(|(_, max)| sequence.max == max);
+                    type_min = bounds.is_some_and(|(min, _)| sequence.min == min);
+                    type_max = bounds.is_some_and(|(_, max)| sequence.max == max);
                 }
                 sequence.ty = *ty;
             }
@@ -270,11 +271,11 @@ pub(super) fn described(
         return Err(invalid("sequence type must be smallint, integer, or bigint".into()));
     };
     let ascends = sequence.increment > 0;
-    if reset_max {
-        sequence.max = if ascends { greatest } else { -1 };
+    if reset_max || type_max {
+        sequence.max = if ascends || type_max { greatest } else { -1 };
     }
-    if reset_min {
-        sequence.min = if ascends { 1 } else { least };
+    if reset_min || type_min {
+        sequence.min = if ascends && !type_min { 1 } else { least };
     }
     for option in options {
         match option {

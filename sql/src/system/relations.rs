@@ -348,8 +348,10 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let types = key.clone().filter_map(|(id, _)| table.position(*id));
         let collations = types.clone().map(|at| Datum::Oid(table.columns[at].ty.collation_oid()));
         let classes = types.map(|at| Datum::Oid(class_of(table.columns[at].ty)));
-        // Bit 0: descending; bit 1: NULLs first, which goes with it.
-        let options = key.map(|(_, descending)| Datum::Int2(if *descending { 3 } else { 0 }));
+        // Bit 0: descending; bit 1: NULLs first.
+        let options = key.enumerate().map(|(at, (_, descending))| {
+            Datum::Int2(i16::from(*descending) | i16::from(index.has_nulls_first(at)) << 1)
+        });
         rows.add(&[
             ("indexrelid", Datum::Oid(index.oid)),
             ("indrelid", Datum::Oid(table.id.0)),

@@ -1,6 +1,6 @@
 //! ALTER TABLE.
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation, DeferrableInitial};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -243,7 +243,10 @@ impl AlterTable {
         } else {
             let rest = cursor.rest();
             let mut part = Cursor { tokens: rest, index: 0, ..*cursor };
-            let action = action::own(&mut part)?.ok_or_else(|| cursor.error())?;
+            let action = action::own(&mut part)?.ok_or_else(|| match cursor.is("alter") {
+                true => SqlError::unsupported("ALTER COLUMN of a view or an index"),
+                false => cursor.error(),
+            })?;
             cursor.index = cursor.tokens.len();
             action
         };

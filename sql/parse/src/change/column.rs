@@ -261,12 +261,8 @@ pub(super) fn column_spec(
 }
 
 /// True iff a part of an index's key descends.
-pub(super) fn descends(column: &IndexColumn) -> SqlResult<bool> {
-    let descending = matches!(column.column.options.sort, Some(ast::OrderBySort::Desc));
-    if column.column.options.nulls_first.is_some_and(|first| first != descending) {
-        return Err(SqlError::unsupported("an index with another order of NULLs"));
-    }
-    Ok(descending)
+pub(super) fn descends(column: &IndexColumn) -> bool {
+    matches!(column.column.options.sort, Some(ast::OrderBySort::Desc))
 }
 
 /// The names of an index's columns; expressions are refused.
@@ -274,7 +270,7 @@ pub(super) fn key_columns(columns: &[IndexColumn]) -> SqlResult<Vec<(String, boo
     columns
         .iter()
         .map(|column| match &column.column.expr {
-            ast::Expr::Identifier(ident) => Ok((fold(ident), descends(column)?)),
+            ast::Expr::Identifier(ident) => Ok((fold(ident), descends(column))),
             _ => Err(SqlError::unsupported("an index over an expression")),
         })
         .collect()

@@ -49,10 +49,13 @@ pub struct IndexPart {
     pub name: String,
     /// DESC.
     pub descending: bool,
+    /// NULLS FIRST of one that ascends, NULLS LAST of one that descends.
+    pub other_nulls: bool,
 }
 
 fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
-    let descending = descends(column)?;
+    let descending = descends(column);
+    let other_nulls = column.column.options.nulls_first.is_some_and(|first| first != descending);
     let expr = &column.column.expr;
     let mut bare = expr;
     while let ast::Expr::Nested(inner) = bare {
@@ -68,7 +71,7 @@ fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
         }
         _ => (None, "expr".into()),
     };
-    Ok(IndexPart { column, expr: plainly(bare), name, descending })
+    Ok(IndexPart { column, expr: plainly(bare), name, descending, other_nulls })
 }
 
 impl CreateIndex {

@@ -1,5 +1,7 @@
 //! ORDER BY and GROUP BY: what their keys mean, and the groups between FROM's rows and what is made of them.
 
+use std::collections::BTreeSet;
+
 use sql_parse::name;
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, Node, node};
@@ -71,6 +73,7 @@ impl Binder<'_> {
         parts.is_grouped = !exprs.is_empty();
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
         let mut is_plain = true;
+        let (is_distinct, exprs) = sql_parse::distinct_sets(exprs);
         for expr in exprs {
             let (more, plain) = self.grouping_sets(expr, parts)?;
             is_plain &= plain;
@@ -80,6 +83,10 @@ impl Binder<'_> {
                 product.extend(more.iter().map(|more| union(&set, more)));
             }
             sets = product;
+        }
+        if is_distinct {
+            let mut seen = BTreeSet::new();
+            sets.retain(|set| seen.insert(set.iter().copied().collect::<BTreeSet<_>>()));
         }
         if !is_plain {
             parts.sets = sets;
@@ -256,6 +263,12 @@ impl Binder<'_> {
         exprs.extend(&mut direct);
         let written = keys.len();
         let keys = super::aggregate::over_groups(keys, &common, exprs, &scope, &reads, reaches_in)?;
+        // It is computed from each row of the group, which has all of its keys.
+        let is_left_out = |slot: &usize| *slot < written && !common.contains(&keys[*slot]);
+        if direct.iter().any(|expr| expr.slots().iter().any(is_left_out)) {
+            let what = "a key that some grouping sets lack as a direct argument of an ordered-set aggregate";
+            return Err(SqlError::unsupported(what));
+        }
         for set in &mut sets {
             // They follow from what all sets have.
             set.extend(written..keys.len());

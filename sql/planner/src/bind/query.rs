@@ -115,7 +115,8 @@ impl Binder<'_> {
                 let text = "syntax error at or near \"percent\"";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             }
-            limit = Some(fetch.quantity.as_ref().unwrap_or(&one));
+            // A number in parentheses comes as a LIMIT.
+            limit = Some(fetch.quantity.as_ref().or(limit).unwrap_or(&one));
         }
         // LIMIT ALL and LIMIT NULL are no limit.
         limit = limit.filter(

@@ -33,7 +33,7 @@ fn tail(query: &ast::Query) -> SqlResult<Tail<'_>> {
     let mut ties = false;
     if let Some(fetch) = &query.fetch {
         ties = fetch.with_ties;
-        let quantity = fetch.quantity.as_ref();
+        let quantity = fetch.quantity.as_ref().or(limit);
         limit = Some(quantity.ok_or_else(|| unknown("FETCH without a number"))?);
     }
     if !query.locks.is_empty() {
@@ -322,6 +322,8 @@ impl Printer<'_, '_> {
             GroupByExpr::Expressions(by, modifiers) if modifiers.is_empty() => {
                 if !by.is_empty() {
                     text.push_str(&self.line(" GROUP BY ", -CLAUSE, CLAUSE, 1));
+                    let (is_distinct, by) = sql_parse::distinct_sets(by);
+                    text.push_str(if is_distinct { "DISTINCT " } else { "" });
                     let by = by.iter().map(|expr| self.group(select, expr));
                     let by = by.collect::<SqlResult<Vec<_>>>()?;
                     text.push_str(&by.join(", "));
