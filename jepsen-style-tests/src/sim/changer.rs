@@ -42,6 +42,8 @@ const CHANGE_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_secs(10);
 /// With all healed, and nobody else at work, an index must be there by then.
 const GATE: Duration = Duration::from_secs(60);
+/// Attempts at that which do not count, since their client has cancelled them.
+const CANCELS_MAX: u32 = 20;
 /// Share of changes whose client thinks better of it while they run.
 const CANCEL_PERCENT: u64 = 15;
 
@@ -151,8 +153,8 @@ async fn succeed(
 /// With all healed: an index can be made, and agrees with its table.
 pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<String> {
     let client = SqlClient::new("schema".into(), cluster.clone(), rng);
-    let deadline = Instant::now() + GATE;
-    let mut last = None;
+    let mut deadline = Instant::now() + GATE;
+    let (mut last, mut cancelled) = (None, 0);
     while Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let Some(mut link) = client.link(*client.rng.pick(&NODES)).await else { continue };
@@ -168,6 +170,12 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
         // Each table has its time: where a batch has one key, a row that is found by an index takes a round trip (seed 297).
         match tokio::time::timeout(PATIENCE * (linger::TABLES as u32 + 2), work).await {
             Ok(Ok(_)) => return Vec::new(),
+            // The client's own doing, and the time that it has taken is not the cluster's (seed 85).
+            Ok(Err(Trouble::Fail(said)))
+                if said.starts_with("57014") && cancelled < CANCELS_MAX =>
+            {
+                (deadline, cancelled) = (Instant::now() + GATE, cancelled + 1);
+            }
             Ok(Err(trouble)) => last = Some(trouble),
             Err(_) => last = Some(Trouble::Fail("timeout".into())),
         }
