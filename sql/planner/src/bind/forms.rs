@@ -165,7 +165,7 @@ impl Binder<'_> {
             // A row as a value.
             E::QualifiedWildcard(table, _) => {
                 let table = name::object(table, &self.places)?;
-                self.column(&table.name, table.position)
+                self.starred(&table.name, table.position)
             }
             E::Wildcard(_) => {
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, "* is only allowed in a select list"))
