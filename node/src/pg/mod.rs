@@ -17,8 +17,8 @@
 //!   is an error like any other.
 //! - I3. After an error in the extended protocol everything up to Sync is skipped, except Terminate.
 //! - I4. What a statement gave can be taken back until its first byte has left ([`sink`]).
-//! - I5. A stop waits for the running statement. A cancel request drops it, and the session is asked what has become of
-//!   it: an outcome that is unknown is reported as unknown (40003), never as an abort.
+//! - I5. A stop waits for the running statement, and for its Sync if that is here. A cancel request drops it, and the session is asked
+//!   what has become of it: an outcome that is unknown is reported as unknown (40003), never as an abort.
 //! - I6. A connection is known to the table of cancel keys exactly as long as it lives.
 //! - I7. What statements outside of a block have done is committed by the Sync behind them, or with the last of them when that Sync is here
 //!   already; ReadyForQuery comes after that. Of a client that leaves before nothing is committed.

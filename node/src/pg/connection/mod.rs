@@ -357,8 +357,9 @@ where
 
     async fn read_or_stop(&mut self) -> Result<Option<super::codec::Frame>, End> {
         let end = &self.registration.signals.end;
-        // Whoever always has a next message has to end, too.
-        if !end.is_raised() {
+        // Whoever always has a next message has to end, too. But what was committed for the Sync behind it is told by that.
+        let is_owed = !self.ready && self.wire.reader.next_is(b'S');
+        if is_owed || !end.is_raised() {
             tokio::select! {
                 biased;
                 frame = self.wire.reader.frame() => return Ok(frame?),

@@ -251,6 +251,19 @@ async fn a_stop_ends_idle_sessions_and_waits_for_statements() {
     }
 }
 
+/// I5. Caught, by a drain of real processes: a statement was committed, and all that its client's driver reported was 57P01.
+#[tokio::test]
+async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
+    let server = server(Limits::recommended());
+    let mut busy = connect(&server).await;
+    busy.parse("rows 100000").bind().execute(0).sync().send().await;
+    assert_eq!(busy.answer().await.unwrap().0, '1');
+    server.stop();
+    let answers = busy.answers().await;
+    assert_eq!(tags(&answers[answers.len() - 1..]), "Z:I");
+    assert_eq!(tags(&busy.answers().await), "E:57P01");
+}
+
 /// L1 of `connection::pipeline`, and that nothing is done twice of which nobody knows whether it was done.
 #[tokio::test]
 async fn a_pipeline_is_run_again_while_nobody_has_heard_of_it() {
