@@ -10,7 +10,7 @@
 //! block, with savepoints, locks and conflicts; a transaction is run again on 40001, and on nothing else.
 //!
 //! - Q1. An operation is `fail` only if the database said so, or if nothing that may commit was on its way: a COMMIT, or
-//!   a writing statement outside of a block. 40003 and a lost connection leave such a one unknown.
+//!   a writing statement outside of a block. 40003 and a connection that is lost or ended leave such a one unknown.
 //! - Q2. An error that no client should ever see is a violation: an internal error, a syntax error, a broken protocol.
 //! - Q3. What a transaction reads twice, by way of the table, an index or an aggregate, is the same. If not, that is a
 //!   violation, without any checker.

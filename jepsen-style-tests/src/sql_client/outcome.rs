@@ -26,7 +26,9 @@ pub enum Trouble {
 /// What an error says about the effect of a statement (Q1). `doubt`: the statement may commit something.
 pub(crate) fn judge(error: &Error, doubt: bool) -> Trouble {
     let said = describe(error);
-    match error.code() {
+    // It ends the connection, and may come behind a commit: in PostgreSQL, too.
+    let is_fatal = error.as_db_error().is_some_and(|error| error.severity() == "FATAL");
+    match error.code().filter(|_| !is_fatal) {
         Some(code)
             if [SqlState::T_R_SERIALIZATION_FAILURE, SqlState::T_R_DEADLOCK_DETECTED]
                 .contains(code) =>
