@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Prints how many of PostgreSQL's functions, operators, casts and aggregates Meridian has, and which of them no record names.
+"""Prints how many of PostgreSQL's functions, operators, casts and aggregates Meridian has, and which of them no record uses.
 
     python3 coverage.py POSTGRESQL MERIDIAN [--missing] [--unrecorded]
 
 Both are connection strings for psql. Rows are compared by their oids. What belongs to types that are no use to a statement (internal
-ones, cstring) or to PostgreSQL's own machinery is left out. Records are values.tsv and the scripts in logic/.
+ones, cstring) or to PostgreSQL's own machinery is left out. Records are values.tsv and the scripts in logic/. Which rows a script
+uses is PostgreSQL's word: the script runs there, in a database `coverage` that is made for it, and the trees that its queries become are
+read. So a superuser is needed, on a server that nobody else uses. The exit status is 1 if a row has no record.
 """
 import glob
 import os
@@ -12,20 +14,22 @@ import re
 import subprocess
 import sys
 
+from record import blocks, parts
+
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 # Functions that only PostgreSQL calls: of types, of indexes, of planners.
 OWN = """
     exists (select 1 from pg_type t where t.oid = any (array[p.prorettype] || p.proargtypes::oid[])
         and t.typname ~ '^(internal|cstring|.*_handler|event_trigger|trigger|gtsvector|pg_ddl_command)$')
-    or p.proname ~ '^(binary_upgrade|pg_(stat|replication|logical|wal|create|drop|ls|read|hba|ident_file)_|.*typmodin$|(multi)?range_send|.*_(transfn|finalfn|accum|accum_inv|combine|subdiff|validator))'
+    or p.proname ~ '^(binary_upgrade|pg_(stat|replication|logical|wal|create|drop|ls|read|hba|ident_file)_|.*typmodin$|((multi)?range_|array_|record_|int2vector|oidvector)send|.*_(transfn|finalfn|accum|accum_inv|combine|subdiff|validator))'
 """
 
 KINDS = {
-    "functions": f"select p.oid, p.proname from pg_proc p where p.prokind = 'f' and p.oid < 16384 and not ({OWN})",
-    "aggregates": "select p.oid, p.proname from pg_proc p where p.prokind = 'a' and p.oid < 16384",
-    "window functions": "select p.oid, p.proname from pg_proc p where p.prokind = 'w' and p.oid < 16384",
-    "operators": "select oid, oprname from pg_operator where oid < 16384",
+    "functions": f"select p.oid, p.oid::regprocedure from pg_proc p where p.prokind = 'f' and p.oid < 16384 and not ({OWN})",
+    "aggregates": "select p.oid, p.oid::regprocedure from pg_proc p where p.prokind = 'a' and p.oid < 16384",
+    "window functions": "select p.oid, p.oid::regprocedure from pg_proc p where p.prokind = 'w' and p.oid < 16384",
+    "operators": "select oid, oid::regoperator from pg_operator where oid < 16384",
     "casts": """select castsource::bigint * 100000 + casttarget::bigint, castsource::regtype || ' as ' || casttarget::regtype
         from pg_cast where castsource < 16384 and casttarget < 16384 and castsource <> casttarget""",
 }
@@ -40,36 +44,78 @@ def rows(connection, query):
     return [line.split("\t") for line in done.stdout.splitlines()]
 
 
-def recorded():
-    """All words and signs of the records, and the oids that values.tsv names."""
-    text = []
-    for path in glob.glob(os.path.join(HERE, "logic", "*.slt")):
-        with open(path) as file:
-            text.append(file.read().lower())
+# Where a node of a tree says its type.
+TYPES = (":consttype", ":vartype", ":funcresulttype", ":opresulttype", ":resulttype", ":aggtype", ":casetype", ":coalescetype", ":array_typeid")
+
+
+def nodes(trees):
+    """The nodes of trees as `debug_print_parse` shows them: their kinds, their fields, and the nodes within them."""
+    within, field = [], None
+    for token in re.findall(r"[{}]|(?:\\.|[^\s{}()\\])+", trees):
+        if token == "{":
+            within.append({"inputs": []})
+            field = "kind"
+        elif token == "}" and within:
+            node = within.pop()
+            if within:
+                within[-1]["inputs"].append(node)
+            yield node
+        elif token.startswith(":"):
+            field = token
+        elif within:
+            within[-1].setdefault(field, token)
+
+
+def type_of(node):
+    return next((node[field] for field in TYPES if field in node), None)
+
+
+def used_by(postgres, path):
+    """What a script's queries call, as (kind, key)."""
+    with open(path) as file:
+        records = [parts(block) for block in blocks(file.read())]
+    if any(head and head.startswith("session") for _, head, *_ in records):
+        return
+    statements = ["\n".join(sql).rstrip().rstrip(";") + ";" for _, head, sql, _ in records if head]
+    fresh = ["DROP DATABASE IF EXISTS coverage;", "CREATE DATABASE coverage;", "\\connect coverage"]
+    settings = "-c debug_print_parse=on -c debug_pretty_print=off -c client_min_messages=log -c log_min_messages=panic -c statement_timeout=10s"
+    done = subprocess.run(["psql", "-Xq", postgres], input="\n".join(fresh + statements), env={**os.environ, "PGOPTIONS": settings},
+                          capture_output=True, text=True, errors="replace", check=True)
+    for tree in done.stderr.split("LOG:  parse tree:"):
+        for node in nodes(tree):
+            yield from (("proc", node[field]) for field in (":funcid", ":opfuncid", ":aggfnoid", ":winfnoid") if field in node)
+            if ":opno" in node:
+                yield "operators", node[":opno"]
+            is_cast = node.get("kind") in ("RELABELTYPE", "COERCEVIAIO") or node.get(":funcformat") in ("1", "2")
+            if is_cast and node["inputs"] and type_of(node["inputs"][0]):
+                yield "casts", str(int(type_of(node["inputs"][0])) * 100000 + int(type_of(node)))
+
+
+def recorded(postgres):
+    """All that records use, as (kind, key)."""
     with open(os.path.join(HERE, "values.tsv")) as file:
-        values = file.read()
-    oids = set(re.findall(r"^fn\t(\d+)\t", values, re.M))
-    text = "\n".join(text)
-    words = set(re.findall(r"[a-z_0-9]+", text)) | set(re.findall(r"[-+*/<>=~!@#%^&|`?]+", text))
-    return words, oids
+        used = {("proc", oid) for oid in re.findall(r"^fn\t(\d+)\t", file.read(), re.M)}
+    for path in sorted(glob.glob(os.path.join(HERE, "logic", "*.slt"))):
+        used.update(used_by(postgres, path))
+    return used
 
 
 def main():
     options = [option for option in sys.argv[1:] if option.startswith("--")]
     postgres, meridian = (option for option in sys.argv[1:] if not option.startswith("--"))
-    words, oids = recorded()
+    used, is_whole = recorded(postgres), True
     for kind, query in KINDS.items():
         theirs = rows(postgres, query)
         ours = {row[0] for row in rows(meridian, OURS.get(kind, "select oid from pg_proc"))}
         here = [row for row in theirs if row[0] in ours]
-        print(f"{kind}: {len(here)} of {len(theirs)} ({100 * len(here) // max(len(theirs), 1)} %)")
+        silent = sorted(name for key, name in here if (kind if kind in OURS else "proc", key) not in used)
+        print(f"{kind}: {len(here)} of {len(theirs)} ({100 * len(here) // max(len(theirs), 1)} %), without a record: {len(silent)}")
         if "--missing" in options:
             print("  missing:", ", ".join(sorted({row[1] for row in theirs if row[0] not in ours})))
-        if kind != "casts":
-            silent = sorted({row[1] for row in here if row[0] not in oids and row[1].lower() not in words})
-            print(f"  without a record: {len(silent)}")
-            if "--unrecorded" in options:
-                print("   ", ", ".join(silent))
+        if "--unrecorded" in options:
+            print("  without a record:", "; ".join(silent))
+        is_whole = is_whole and not silent
+    sys.exit(0 if is_whole else 1)
 
 
 if __name__ == "__main__":
