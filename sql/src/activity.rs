@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sql_catalog::descriptor::database::DatabaseId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
+pub use sql_catalog::function::Addresses;
 
 /// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
 const QUERY_BYTES: usize = 1_024;
@@ -43,6 +44,8 @@ pub trait Remote: Send + Sync {
     fn cancel(&self);
     /// It is to end, and its statement with it.
     fn end(&self);
+    /// Its two ends, if it is over a network.
+    fn addresses(&self) -> Option<Addresses>;
 }
 
 /// A session, as others see it. Times are microseconds since 2000.
@@ -81,6 +84,13 @@ pub(crate) struct Seat {
 
 fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Activity {
+    /// The two ends of its connection, if that is over a network.
+    pub(crate) fn addresses(&self) -> Option<Addresses> {
+        self.connection.as_ref()?.addresses()
+    }
 }
 
 impl Activities {

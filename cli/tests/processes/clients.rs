@@ -98,3 +98,31 @@ fn who_is_in_the_way_is_seen_and_ended_from_another_session() {
     });
     assert_eq!(node.terminate(), Some(0));
 }
+
+/// What only a connection has: two ends, and a format for the rows of a simple query.
+#[test]
+fn a_session_knows_its_addresses_and_a_cursor_may_be_binary() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start_alone(directory.path(), &free());
+    node.sql("SELECT 1");
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    runtime.block_on(async {
+        let client = connect(&node.sql).await.unwrap();
+        let ends = "SELECT host(inet_server_addr()) || ':' || inet_server_port(),
+            (client_addr, client_port) = (inet_client_addr(), inet_client_port()) AND client_port <> inet_server_port()
+            FROM pg_stat_activity WHERE pid = pg_backend_pid()";
+        let row = client.query_one(ends, &[]).await.unwrap();
+        assert_eq!((row.get::<_, &str>(0), row.get::<_, bool>(1)), (node.sql.as_str(), true));
+
+        // The four bytes of this number are letters.
+        for (kind, expected) in [("BINARY", "abcd"), ("", "1633837924")] {
+            let text = format!("BEGIN; DECLARE c {kind} CURSOR FOR SELECT 1633837924; FETCH c; COMMIT");
+            let found = client.simple_query(&text).await.unwrap().into_iter().find_map(|message| match message {
+                tokio_postgres::SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+                _ => None,
+            });
+            assert_eq!(found.as_deref(), Some(expected));
+        }
+    });
+    assert_eq!(node.terminate(), Some(0));
+}

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use kv::env::Rng;
 use kv::ids::NodeId;
 use sql::interrupt::{Interrupt, Reason};
-use sql::session::Remote;
+use sql::session::{Addresses, Remote};
 use tokio::sync::Notify;
 
 /// Length of a secret in version 3.0 of the protocol.
@@ -120,14 +120,24 @@ pub struct Signals {
     pub end: Arc<Signal>,
 }
 
-impl Remote for Signals {
+/// A connection as sessions know it.
+pub(super) struct Reach {
+    pub(super) signals: Signals,
+    pub(super) addresses: Option<Addresses>,
+}
+
+impl Remote for Reach {
     fn cancel(&self) {
-        self.cancel.raise();
+        self.signals.cancel.raise();
     }
 
     fn end(&self) {
-        self.end.raise();
-        self.cancel.raise();
+        self.signals.end.raise();
+        self.signals.cancel.raise();
+    }
+
+    fn addresses(&self) -> Option<Addresses> {
+        self.addresses
     }
 }
 

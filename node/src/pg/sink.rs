@@ -43,23 +43,29 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin + Send> WireSink<'a, T> {
         wire.begin_statement();
         WireSink { wire, values, formats: Some(formats), columns: Vec::new() }
     }
+
+    /// Rows follow: as Bind has said, or in a simple query in this format.
+    fn begin_rows(&mut self, columns: &[OutputColumn], of_simple: Format) -> SqlResult<()> {
+        let all = [of_simple];
+        if self.formats.is_none() {
+            row_description(&mut self.wire.out, columns, &all)?;
+        }
+        self.columns.clear();
+        for (index, column) in columns.iter().enumerate() {
+            let format = format_of(self.formats.unwrap_or(&all), index, columns.len())?;
+            self.columns.push((column.ty, format));
+        }
+        Ok(())
+    }
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
     fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
-        self.columns.clear();
-        match self.formats {
-            None => {
-                row_description(&mut self.wire.out, columns, &[])?;
-                self.columns.extend(columns.iter().map(|column| (column.ty, Format::Text)));
-            }
-            Some(formats) => {
-                for (index, column) in columns.iter().enumerate() {
-                    self.columns.push((column.ty, format_of(formats, index, columns.len())?));
-                }
-            }
-        }
-        Ok(())
+        self.begin_rows(columns, Format::Text)
+    }
+
+    fn binary_columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
+        self.begin_rows(columns, Format::Binary)
     }
 
     fn is_binary(&self, column: usize) -> bool {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kv::env::{Env, TaskScope};
+use sql::session::Addresses;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -110,7 +111,9 @@ impl<F: SessionFactory> Doors<F> {
     fn greet(&self, io: TcpStream, permit: OwnedSemaphorePermit) {
         let (server, work) = (self.server.clone(), self.work.clone());
         let greet = async move {
-            let Some(greeted) = server.greet(io).await else { return };
+            let ends = io.peer_addr().ok().zip(io.local_addr().ok());
+            let addresses = ends.map(|(client, server)| Addresses { client, server });
+            let Some(greeted) = server.greet(io, addresses).await else { return };
             let serve = async move {
                 // From here on the socket is looked after by the threads that its session runs on.
                 let moved = greeted.map_io(|io| TcpStream::from_std(io.into_std()?));

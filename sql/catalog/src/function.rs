@@ -8,7 +8,9 @@ mod polymorphic;
 mod registry;
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::ops::Range;
+use std::sync::Mutex;
 
 pub use registry::{Builtins, CastValue, Defaults, Output, Registry};
 
@@ -50,6 +52,30 @@ pub trait SessionState: Sync {
     fn blockers(&self, connection: i32) -> Vec<i32>;
     /// Stops the statement of another connection, or ends it. False: there is none of this number.
     fn signal(&self, connection: i32, ends: bool) -> SqlResult<bool>;
+    /// The two ends of the session's connection, if that is over a network.
+    fn addresses(&self) -> Option<Addresses> {
+        None
+    }
+    /// When the node was started, in microseconds since 2000-01-01 UTC.
+    fn node_started(&self) -> Option<i64> {
+        None
+    }
+    /// What `setseed` seeds.
+    fn generator(&self) -> Option<&Generator> {
+        None
+    }
+}
+
+/// The state of a session's own generator of numbers; none until it is seeded.
+pub type Generator = Mutex<Option<[u64; 2]>>;
+
+/// The two ends of a connection.
+#[derive(Clone, Copy, Debug)]
+pub struct Addresses {
+    /// The client's.
+    pub client: SocketAddr,
+    /// The node's.
+    pub server: SocketAddr,
 }
 
 /// Where there is no session: while constants are computed, and in tests.
@@ -317,7 +343,10 @@ pub enum Question {
     /// To wait for so many microseconds.
     Sleep(u64),
     /// The number of the transaction.
-    Transaction,
+    Transaction {
+        /// Not as a `bigint`.
+        as_xid8: bool,
+    },
     /// How many bytes something has.
     Size(Measured),
     /// The value of a function that a user wrote.

@@ -5,6 +5,7 @@
 pub mod function;
 
 pub mod descriptor;
+mod looks_up;
 pub mod partition;
 pub mod system;
 
@@ -17,6 +18,7 @@ use sql_values::types::{CollationDef, NamedCollation, SqlType, TextStyle};
 use descriptor::database::{Database, DatabaseId};
 use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
+pub use looks_up::LooksUp;
 
 /// A collation, and its descriptor if a user made it.
 pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
@@ -140,6 +142,19 @@ pub trait CatalogView: Send + Sync {
     /// An expression that a descriptor keeps, as people read it.
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
         Ok(text.to_owned())
+    }
+    /// An expression over a table's columns as PostgreSQL prints it; if `pretty`, with no more parentheses than it needs. None if it
+    /// cannot be printed so.
+    fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
+        let _ = (table, text, pretty);
+        None
+    }
+    /// The same, or else as it is kept.
+    fn shown_over(&self, table: &TableDescriptor, text: &str, pretty: bool) -> SqlResult<String> {
+        match self.printed(table, text, pretty) {
+            Some(printed) => Ok(printed),
+            None => Ok(format!("({})", self.shown_expression(text)?)),
+        }
     }
     /// The type that a text means, with its modifier (`numeric(10,2)`, `int[]`).
     fn type_named(&self, text: &str) -> SqlResult<SqlType>;

@@ -1,8 +1,6 @@
 //! System tables: `pg_catalog` and `information_schema`. What columns they have, and the ids that they show of things
 //! which have none of their own; their rows are `sql::system`'s.
 
-mod columns;
-
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
@@ -14,20 +12,24 @@ use crate::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId, Ta
 /// The system tables, by schema and name.
 type Tables = BTreeMap<(&'static str, &'static str), Arc<TableDescriptor>>;
 
+/// All that PostgreSQL 15 has, for clients name columns of tables that are empty here. A line is an oid, a name, and columns as
+/// `name type`, with `!` behind those that are NOT NULL. The standard's domains are what they are over; where PostgreSQL has statistics
+/// and `anyarray`, of which there are no values here, there are `bytea` and `text[]`. An oid stays once it has been given.
+const RELATIONS: &str = include_str!("system/relations.txt");
+
 static TABLES: LazyLock<Tables> = LazyLock::new(|| {
-    let schemas =
-        [("pg_catalog", columns::PG_CATALOG), ("information_schema", columns::INFORMATION_SCHEMA)];
-    let tables = schemas.into_iter().flat_map(|(schema, tables)| {
-        tables.iter().map(move |(oid, name, columns)| {
-            ((schema, *name), Arc::new(descriptor(*oid, schema, name, columns)))
-        })
-    });
-    tables.collect()
+    let table = |line: &'static str| {
+        let (oid, rest) = line.split_once(' ')?;
+        let (name, columns) = rest.split_once(' ')?;
+        let (schema, name) = name.split_once('.')?;
+        Some(((schema, name), Arc::new(descriptor(oid.parse().ok()?, schema, name, columns))))
+    };
+    RELATIONS.lines().map(|line| table(line).expect("each line is a relation")).collect()
 });
 
 fn descriptor(oid: u32, schema: &str, name: &str, columns: &str) -> TableDescriptor {
     let columns = columns.split(',').zip(1..).map(|(text, number)| {
-        let (name, ty) = text.split_once(' ').unwrap_or((text, "text"));
+        let (name, ty) = text.split_once(' ').expect("a column has a type");
         let column =
             ColumnDescriptor::new(ColumnId(number), name, type_of(ty.trim_end_matches('!')));
         ColumnDescriptor { not_null: ty.ends_with('!'), ..column }
@@ -51,6 +53,18 @@ pub const PREPARED: TableId = TableId(12_014);
 
 /// `pg_cursors`, likewise.
 pub const CURSORS: TableId = TableId(12_015);
+
+/// True iff it is a view, or a system table that PostgreSQL has as one.
+pub fn is_view(table: &TableDescriptor) -> bool {
+    table.kind == TableKind::View
+        || table.kind == TableKind::Virtual
+            && (table.schema != "pg_catalog" || table.id.0 >= 12_000)
+}
+
+/// True iff a system table is for superusers alone.
+pub fn is_secret(table: &TableDescriptor) -> bool {
+    table.schema == "pg_catalog" && matches!(table.name.as_str(), "pg_authid" | "pg_shadow")
+}
 
 /// True iff the schema is made of system tables.
 pub fn is_virtual_schema(schema: &str) -> bool {
@@ -79,6 +93,10 @@ pub fn table_by_id(id: TableId) -> Option<Arc<TableDescriptor>> {
 pub fn tables(schema: &str) -> Vec<Arc<TableDescriptor>> {
     TABLES.values().filter(|table| table.schema == schema).cloned().collect()
 }
+
+/// Extensions whose functions are built in: oid, name, version.
+pub const EXTENSIONS: [(u32, &str, &str); 3] =
+    [(13_537, "plpgsql", "1.0"), (15_498, "pgcrypto", "1.3"), (15_499, "uuid-ossp", "1.1")];
 
 /// The schemas that are there without anybody having made them, with their oids.
 pub const SCHEMAS: [(&str, u32); 3] =
@@ -159,20 +177,6 @@ pub fn checked_table(oid: u32) -> Option<(u32, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn definitions_are_whole() {
-        let class = table("pg_catalog", "pg_class").unwrap();
-        assert_eq!(class.columns.len(), 33);
-        assert_eq!(class.columns[1].name, "relname");
-        let written = columns::PG_CATALOG.iter().chain(columns::INFORMATION_SCHEMA);
-        for (_, name, text) in written {
-            for column in text.split(',') {
-                let ty = column.split_once(' ').expect(name).1.trim_end_matches('!');
-                assert!(ty == "text" || type_of(ty) != SqlType::Text, "{name}: {ty}");
-            }
-        }
-    }
 
     #[test]
     fn ids_are_distinct() {

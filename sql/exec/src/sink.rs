@@ -14,6 +14,10 @@ pub type Notice = SqlError;
 pub trait ResultSink: Send {
     /// The statement yields rows with these columns.
     fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()>;
+    /// The same of a cursor that is BINARY: they are sent so, unless the client has said how it wants them.
+    fn binary_columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
+        self.columns(columns)
+    }
     /// True iff a column of those that were told last is sent in its type's binary form.
     fn is_binary(&self, column: usize) -> bool {
         let _ = column;

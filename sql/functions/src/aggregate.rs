@@ -687,6 +687,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(4053, "array_agg", &[ANY_ARRAY], ANY_ARRAY, array_agg_arrays),
     aggregate(4189, "max", &[PG_LSN], PG_LSN, max),
     aggregate(4190, "min", &[PG_LSN], PG_LSN, min),
+    aggregate(5099, "max", &[XID8], XID8, max),
+    aggregate(5100, "min", &[XID8], XID8, min),
     aggregate(6164, "bit_xor", &[INT2], INT2, bit_xor),
     aggregate(6165, "bit_xor", &[INT4], INT4, bit_xor),
     aggregate(6166, "bit_xor", &[INT8], INT8, bit_xor),

@@ -609,6 +609,8 @@ pub(super) static CASTS: &[Cast] = &[
     by(REGCOLLATION, INT8, Assignment, 1288),
     binary(REGCOLLATION, INT4, Assignment),
     binary(REGCOLLATION, OID, Implicit),
+    binary(PG_NODE_TREE, TEXT, Implicit),
+    by(XID8, XID, Explicit, 5071),
     binary(REGPROC, REGPROCEDURE, Implicit),
     binary(REGPROCEDURE, REGPROC, Implicit),
     binary(REGOPER, REGOPERATOR, Implicit),

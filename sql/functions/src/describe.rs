@@ -41,13 +41,18 @@ fn options_to_table(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
 }
 
 /// The definition of a constraint that is no index: a check, whose oid says which it is, or a foreign key.
-pub(super) fn constraint_definition(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
+pub(super) fn constraint_definition(
+    ctx: &EvalContext<'_>,
+    oid: u32,
+    pretty: bool,
+) -> SqlResult<Option<String>> {
     if let Some((table, number)) = checked_table(oid) {
-        let table = ctx.catalog.table_by_id(TableId(table))?;
-        let check = table.as_ref().and_then(|table| table.checks.get(number));
+        let Some(table) = ctx.catalog.table_by_id(TableId(table))? else { return Ok(None) };
+        let check = table.checks.get(number);
         let definition = |check: &CheckDescriptor| {
-            let expr = ctx.catalog.shown_expression(&check.expr)?;
-            Ok(format!("CHECK (({expr})){}", not_valid(check.validated)))
+            let expr = ctx.catalog.shown_over(&table, &check.expr, pretty)?;
+            let no_inherit = if check.no_inherit { " NO INHERIT" } else { "" };
+            Ok(format!("CHECK ({expr}){no_inherit}{}", not_valid(check.validated)))
         };
         return check.map(definition).transpose();
     }
@@ -56,8 +61,8 @@ pub(super) fn constraint_definition(ctx: &EvalContext<'_>, oid: u32) -> SqlResul
             if let Some(UserType::Domain(ty)) = table.user_type()
                 && let Some(check) = ty.checks.iter().find(|check| check.oid == oid)
             {
-                let expr = ctx.catalog.shown_expression(&check.expr)?;
-                return Ok(Some(format!("CHECK (({expr})){}", not_valid(check.validated))));
+                let expr = ctx.catalog.shown_over(&table, &check.expr, pretty)?;
+                return Ok(Some(format!("CHECK ({expr}){}", not_valid(check.validated))));
             }
             if let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid) {
                 return foreign_key_definition(ctx, &table, key).map(Some);
@@ -114,7 +119,7 @@ fn foreign_key_definition(
 
 /// The definition of the constraint that an index stands for: its oid is the index's.
 fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    if let Some(definition) = constraint_definition(ctx, oid(args, 0)?)? {
+    if let Some(definition) = constraint_definition(ctx, oid(args, 0)?, is_pretty(args))? {
         return Ok(Datum::text(definition));
     }
     let Some((table, Some(at))) = relation(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };

@@ -124,8 +124,14 @@ static FUNCTIONS: LazyLock<Vec<NamedFunction>> = LazyLock::new(|| {
 
 const CSTRING_ARRAY: u32 = 1263;
 
-static SENT: LazyLock<Vec<[ParamType; 1]>> =
-    LazyLock::new(|| TypeId::ALL.iter().map(|id| [ParamType::Exact(id.def().ty)]).collect());
+static SENT: LazyLock<Vec<[ParamType; 1]>> = LazyLock::new(|| {
+    TypeId::ALL
+        .iter()
+        .map(|id| {
+            [if *id == TypeId::Enum { ParamType::AnyEnum } else { ParamType::Exact(id.def().ty) }]
+        })
+        .collect()
+});
 
 /// What gives the binary form of a value: of each type that has a function of its own for it.
 pub(super) static SENDERS: LazyLock<Vec<Function>> = LazyLock::new(|| {
@@ -136,7 +142,8 @@ pub(super) static SENDERS: LazyLock<Vec<Function>> = LazyLock::new(|| {
         let is_made =
             matches!(def.form, Form::Array | Form::Range | Form::Multirange | Form::Record);
         if oid != 0 && !is_made && functions.iter().all(|known| known.oid != oid) {
-            functions.push(scalar(oid, name, sent, BYTES, send));
+            let body = if *id == TypeId::InternalChar { send_byte } else { send };
+            functions.push(scalar(oid, name, sent, BYTES, body));
         }
     }
     functions
@@ -147,6 +154,13 @@ fn send(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let bytes = value.to_binary(value.natural_type());
     ctx.reserve(bytes.len())?;
     Ok(Datum::Bytea(bytes))
+}
+
+/// A `"char"` is kept as a text, and not sent as one.
+fn send_byte(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(args
+        .first()
+        .map_or(Datum::Null, |value| Datum::Bytea(value.to_binary(SqlType::InternalChar))))
 }
 
 fn of_definition(def: &TypeDef, oid: u32, takes_more: bool) -> [NamedFunction; 4] {

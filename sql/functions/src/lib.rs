@@ -21,7 +21,9 @@ mod trigonometry;
 mod aggregate;
 mod backtrack;
 mod binary;
+mod cipher;
 mod comparable;
+mod encoding;
 mod extension;
 mod hash;
 mod integral;
@@ -29,10 +31,11 @@ mod notify;
 mod numeric;
 mod ordered_set;
 mod overlap;
+mod random;
 mod search;
 mod size;
-mod snapshot;
 mod spread;
+mod standard;
 mod statistics;
 mod unicode;
 
@@ -72,16 +75,19 @@ mod macaddr;
 mod money;
 mod network;
 mod range;
+mod snapshot;
 mod system;
 mod timetz;
 mod transition;
 
+mod acl;
 mod describe;
 mod relation_size;
 mod routine;
 mod trigger;
 
 mod definition;
+mod server;
 
 mod partition;
 
@@ -98,6 +104,7 @@ mod registry;
 
 pub use cast::{cast, input, output, parsed_bytes};
 pub use registry::registry;
+pub use standard::{Sizes, specific_name};
 pub use system::{index_definition, predicate};
 pub use trigger::trigger_parts;
 

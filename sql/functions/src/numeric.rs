@@ -195,11 +195,6 @@ fn float_power(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Float8(result))
 }
 
-fn random(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    // 53 bits: every float in [0, 1) of that grid is as likely.
-    Ok(Datum::Float8((((ctx.random)()) >> 11) as f64 / (1u64 << 53) as f64))
-}
-
 /// Functions of numbers, by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -221,7 +216,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1347, "exp", &[FLOAT8], FLOAT8, float_exp),
     scalar(1368, "power", &[FLOAT8, FLOAT8], FLOAT8, float_power),
     scalar(1481, "log10", &[NUMERIC], NUMERIC, log10),
-    scalar(1598, "random", &[], FLOAT8, random).volatile(),
     scalar(1600, "asin", &[FLOAT8], FLOAT8, asin),
     scalar(1601, "acos", &[FLOAT8], FLOAT8, acos),
     scalar(1602, "atan", &[FLOAT8], FLOAT8, atan),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, EVERYBODY, Privileges, Rights, Securable};
 use sql_catalog::descriptor::roles::{Authority, Roles, role_of_name};
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
@@ -96,7 +96,7 @@ fn relation_at(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Arc<Ta
 /// What everybody may with a system table: look at it.
 fn rights_of(table: &TableDescriptor) -> Rights {
     let mut rights = table.rights.own.clone();
-    if table.id.0 < 16_384 && table.name != "pg_authid" {
+    if table.id.0 < 16_384 && !sql_catalog::system::is_secret(table) {
         rights.grant(Securable::Table, EVERYBODY, BOOTSTRAP_ROLE, Privileges::SELECT, false);
     }
     rights
@@ -236,37 +236,41 @@ fn routine(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// USAGE of what nobody can be kept from.
-fn usage_of_all(args: &[Datum], exists: bool) -> SqlResult<Datum> {
+fn usage_of_all(args: &[Datum], exists: bool, is_owner: bool) -> SqlResult<Datum> {
+    let mut has = false;
     for part in text(args, args.len().saturating_sub(1))?.split(',') {
-        let lower = part.trim().to_ascii_lowercase();
-        if !matches!(lower.as_str(), "usage" | "usage with grant option") {
-            return Err(unrecognized(part.trim()));
-        }
+        has |= match part.trim().to_ascii_lowercase().as_str() {
+            "usage" => true,
+            "usage with grant option" => is_owner,
+            _ => return Err(unrecognized(part.trim())),
+        };
     }
-    Ok(if exists { Datum::Bool(true) } else { Datum::Null })
+    Ok(if exists { Datum::Bool(has) } else { Datum::Null })
 }
 
 fn of_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (_, args) = asked(ctx, args, 2)?;
-    let exists = match args.first() {
-        Some(Datum::Text(name)) if reg_oid(ctx, SqlType::RegType, name)?.is_none() => {
-            return Err(reg_missing(ctx, SqlType::RegType, name));
+    let (authority, args) = asked(ctx, args, 2)?;
+    let ty = match args.first() {
+        Some(Datum::Text(name)) => {
+            let found = reg_oid(ctx, SqlType::RegType, name)?;
+            found.ok_or_else(|| reg_missing(ctx, SqlType::RegType, name))?
         }
-        Some(Datum::Text(_)) => true,
-        _ => reg_name(ctx, SqlType::RegType, oid(args, 0)?)?.is_some(),
+        _ => oid(args, 0)?,
     };
-    usage_of_all(args, exists)
+    let made = ctx.catalog.table_by_id(TableId(ty))?;
+    let is_owner = made.map_or(authority.is_superuser, |made| authority.owns(&made.rights.own));
+    usage_of_all(args, reg_name(ctx, SqlType::RegType, ty)?.is_some(), is_owner)
 }
 
 fn language(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (_, args) = asked(ctx, args, 2)?;
+    let (authority, args) = asked(ctx, args, 2)?;
     if let Some(Datum::Text(name)) = args.first()
         && !matches!(&**name, "sql" | "plpgsql" | "internal")
     {
         let text = format!("language \"{name}\" does not exist");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
     }
-    usage_of_all(args, true)
+    usage_of_all(args, true, authority.is_superuser)
 }
 
 fn has_role(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -172,6 +172,9 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
             let all = ctx.functions.all_operators();
             let found = all.iter().find(|operator| operator.oid == oid);
             found.map(|operator| match ty {
+                SqlType::RegOper if ctx.functions.operators(operator.name).len() > 1 => {
+                    format!("pg_catalog.{}", operator.name)
+                }
                 SqlType::RegOper => operator.name.to_owned(),
                 _ => {
                     let left = operator.left.map_or("NONE".to_owned(), ParamType::name);

@@ -30,7 +30,11 @@ fn sleep_until(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
 }
 
 fn transaction(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
-    Ok(Question::Transaction)
+    Ok(Question::Transaction { as_xid8: false })
+}
+
+fn transaction_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
+    Ok(Question::Transaction { as_xid8: true })
 }
 
 /// By oid.
@@ -38,6 +42,9 @@ fn transaction(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
 pub(super) static FUNCTIONS: &[Function] = &[
     asks(2626, "pg_sleep", &[FLOAT8], VOID, sleep),
     asks(2943, "txid_current", &[], INT8, transaction),
+    asks(3348, "txid_current_if_assigned", &[], INT8, transaction),
     asks(3935, "pg_sleep_for", &[INTERVAL], VOID, sleep_for),
     asks(3936, "pg_sleep_until", &[TIMESTAMPTZ], VOID, sleep_until),
+    asks(5059, "pg_current_xact_id", &[], XID8, transaction_as_xid8),
+    asks(5060, "pg_current_xact_id_if_assigned", &[], XID8, transaction_as_xid8),
 ];

@@ -48,6 +48,9 @@ params! {
     JSON = SqlType::Json;
     JSONB = SqlType::Jsonb;
     JSONPATH = SqlType::Jsonpath;
+    XID = SqlType::Xid;
+    XID8 = SqlType::Xid8;
+    PG_NODE_TREE = SqlType::PgNodeTree;
     NAME_ARRAY = TypeId::Name.array();
     TEXT_ARRAY = TypeId::Text.array();
     INT4_ARRAY = TypeId::Int4.array();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
+use sql_catalog::descriptor::sequence::with_names;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableId};
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -270,32 +271,6 @@ fn client_encoding(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.session.setting("client_encoding").map_or(Datum::Null, Datum::text))
 }
 
-/// What is allowed of a new object, by its kind: all to its owner, and something to everybody.
-fn acl_default(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (kind, owner) = (text(args, 0)?, oid(args, 1)?);
-    let (all, own) = match kind {
-        "c" => ("", ""),
-        "r" => ("", "arwdDxt"),
-        "s" => ("", "rwU"),
-        "d" => ("Tc", "CTc"),
-        "f" => ("X", "X"),
-        "l" | "T" => ("U", "U"),
-        "L" => ("", "rw"),
-        "n" => ("", "UC"),
-        "p" => ("", "sA"),
-        "t" => ("", "C"),
-        "F" | "S" => ("", "U"),
-        _ => {
-            let text = format!("unrecognized object type abbreviation: {kind}");
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
-        }
-    };
-    let owner = role_name(ctx, owner);
-    let everybody = (!all.is_empty()).then(|| Datum::text(format!("={all}/{owner}")));
-    let own = (!own.is_empty()).then(|| Datum::text(format!("{owner}={own}/{owner}")));
-    Ok(Datum::Array(everybody.into_iter().chain(own).collect()))
-}
-
 fn current_schemas(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let implicit = boolean(args, 0)?;
     let path = ctx.catalog.search_path();
@@ -416,10 +391,19 @@ fn get_expr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
-    ctx.catalog.shown_expression(text).map(Datum::text)
+    // Defaults are kept as they are shown.
+    let is_default = |table: &TableDescriptor| {
+        let shown = |oid| ctx.output(SqlType::RegClass, &Datum::Oid(oid)).ok();
+        let mut defaults = table.columns.iter().filter_map(|column| column.default.as_deref());
+        defaults.any(|default| with_names(default, shown) == text)
+    };
+    let table = ctx.catalog.table_by_id(TableId(oid(args, 1)?))?.filter(|table| !is_default(table));
+    let pretty = args.get(2) == Some(&Datum::Bool(true));
+    let printed = table.and_then(|table| ctx.catalog.printed(&table, text, pretty));
+    printed.map_or_else(|| ctx.catalog.shown_expression(text), Ok).map(Datum::text)
 }
 
-fn role_name(ctx: &EvalContext<'_>, oid: u32) -> String {
+pub(super) fn role_name(ctx: &EvalContext<'_>, oid: u32) -> String {
     let name = name_of_role(ctx.catalog.roles(), ctx.catalog.bootstrap_name(), oid);
     name.unwrap_or_else(|| format!("unknown (OID={oid})"))
 }
@@ -428,46 +412,34 @@ fn get_userbyid(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(role_name(ctx, oid(args, 0)?)))
 }
 
-fn encoding_to_char(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::text(match int(args, 0)? {
-        0 => "SQL_ASCII",
-        6 => "UTF8",
-        _ => "",
-    }))
-}
-
-fn char_to_encoding(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let name = text(args, 0)?.to_ascii_uppercase();
-    Ok(Datum::Int4(match name.replace(['-', '_'], "").as_str() {
-        "UTF8" | "UNICODE" => 6,
-        "SQLASCII" => 0,
-        _ => -1,
-    }))
-}
-
 pub(super) fn column_name(table: &TableDescriptor, id: ColumnId) -> String {
     let found = table.position(id).and_then(|at| table.columns.get(at));
-    found.map_or(String::new(), |column| match &column.generated {
-        // An index's expression: of a call alone it needs no parentheses, and others have their own.
-        Some(expr) if column.hidden && is_call(expr) => expr.clone(),
-        // Nor does a column with a collation.
-        Some(expr)
-            if column.hidden
-                && expr.split(' ').nth(1) == Some("COLLATE")
-                && expr.split(' ').count() == 3
-                && !expr.contains('(') =>
-        {
-            expr.clone()
-        }
-        Some(expr) if column.hidden => format!("(({expr}))"),
-        _ => quoted_identifier(&column.name),
-    })
+    found.map_or(String::new(), |column| quoted_identifier(&column.name))
+}
+
+/// What makes of an expression as it is kept the text that is wanted.
+type Show<'a> = &'a dyn Fn(&str) -> SqlResult<String>;
+
+/// A part of an index's key: a column, or an expression.
+fn key_part(table: &TableDescriptor, id: ColumnId, show: Show<'_>) -> SqlResult<String> {
+    let column = table.position(id).map(|at| &table.columns[at]).filter(|column| column.hidden);
+    let Some(expr) = column.and_then(|column| column.generated.as_deref()) else {
+        return Ok(column_name(table, id));
+    };
+    // A column with a collation needs no parentheses, nor does a call.
+    if matches!(expr.split(' ').collect::<Vec<_>>()[..], [_, "COLLATE", _]) && !expr.contains('(') {
+        return Ok(expr.to_owned());
+    }
+    let shown = show(expr)?;
+    Ok(if is_call(&shown) { shown } else { format!("({shown})") })
 }
 
 /// True iff an expression is one call of a function by its name.
 fn is_call(expr: &str) -> bool {
-    let name =
-        expr.bytes().take_while(|byte| byte.is_ascii_alphanumeric() || *byte == b'_').count();
+    let name = expr
+        .bytes()
+        .take_while(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(byte))
+        .count();
     let mut depth = 0;
     let mut ends = expr[name..].char_indices().filter_map(|(at, c)| {
         match c {
@@ -481,7 +453,11 @@ fn is_call(expr: &str) -> bool {
 }
 
 /// CREATE INDEX as PostgreSQL writes it.
-pub fn index_definition(table: &TableDescriptor, index: &IndexDescriptor) -> String {
+pub fn index_definition(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    show: Show<'_>,
+) -> SqlResult<String> {
     let part = |(at, (id, descending)): (usize, &(_, bool))| {
         let order = match (*descending, index.has_nulls_first(at)) {
             (false, false) => "",
@@ -489,7 +465,7 @@ pub fn index_definition(table: &TableDescriptor, index: &IndexDescriptor) -> Str
             (true, false) => " DESC NULLS LAST",
             (true, true) => " DESC",
         };
-        format!("{}{order}", column_name(table, *id))
+        Ok(format!("{}{order}", key_part(table, *id, show)?))
     };
     let mut text = format!(
         "CREATE {}INDEX {} ON {}{}.{} USING btree ({})",
@@ -498,7 +474,7 @@ pub fn index_definition(table: &TableDescriptor, index: &IndexDescriptor) -> Str
         if table.is_partitioned() { "ONLY " } else { "" },
         quoted_identifier(&table.schema),
         quoted_identifier(&table.name),
-        index.declared().iter().enumerate().map(part).collect::<Vec<_>>().join(", ")
+        index.declared().iter().enumerate().map(part).collect::<SqlResult<Vec<_>>>()?.join(", ")
     );
     if !index.include.is_empty() {
         let names: Vec<_> = index.include.iter().map(|id| column_name(table, *id)).collect();
@@ -511,13 +487,9 @@ pub fn index_definition(table: &TableDescriptor, index: &IndexDescriptor) -> Str
         text.push_str(&format!(" WITH (bucket_count='{}')", index.buckets));
     }
     if let Some(predicate) = predicate(table, index) {
-        let is_name = predicate.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        text.push_str(&match is_name || is_call(predicate) {
-            true => format!(" WHERE {predicate}"),
-            false => format!(" WHERE ({predicate})"),
-        });
+        text.push_str(&format!(" WHERE {}", show(predicate)?));
     }
-    text
+    Ok(text)
 }
 
 /// The condition of a partial index.
@@ -530,12 +502,15 @@ pub fn predicate<'t>(table: &'t TableDescriptor, index: &IndexDescriptor) -> Opt
 fn get_indexdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some((table, Some(at))) = relation(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
     let index = &table.indexes[at];
+    let pretty = args.get(2) == Some(&Datum::Bool(true));
+    let show = |text: &str| ctx.catalog.shown_over(&table, text, pretty);
     if args.len() > 1 && int(args, 1)? != 0 {
         let nth = usize::try_from(int(args, 1)? - 1).ok();
         let column = nth.and_then(|nth| index.declared().get(nth));
-        return Ok(Datum::text(column.map_or(String::new(), |(id, _)| column_name(&table, *id))));
+        let part = column.map(|(id, _)| key_part(&table, *id, &show)).transpose()?;
+        return Ok(Datum::text(part.unwrap_or_default()));
     }
-    Ok(Datum::text(index_definition(&table, index)))
+    index_definition(&table, index, &show).map(Datum::text)
 }
 
 fn to_regclass(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -581,6 +556,7 @@ fn col_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(89, "version", &[], TEXT, version).stable(),
+    scalar(710, "getpgusername", &[], NAME, current_user).stable(),
     scalar(745, "current_user", &[], NAME, current_user).stable(),
     scalar(746, "session_user", &[], NAME, session_user).stable(),
     scalar(810, "pg_client_encoding", &[], NAME, client_encoding).stable(),
@@ -588,14 +564,12 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1081, "format_type", &[OID, INT4], TEXT, format_type).stable().lenient(),
     scalar(1215, "obj_description", &[OID, NAME], TEXT, obj_description).stable(),
     scalar(1216, "col_description", &[OID, INT4], TEXT, col_description).stable(),
-    scalar(1264, "pg_char_to_encoding", &[NAME], INT4, char_to_encoding).stable(),
     scalar(1348, "obj_description", &[OID], TEXT, obj_description).stable(),
     scalar(1402, "current_schema", &[], NAME, current_schema).stable(),
     scalar(1403, "current_schemas", &[BOOL], NAME_ARRAY, current_schemas).stable(),
-    scalar(1597, "pg_encoding_to_char", &[INT4], NAME, encoding_to_char).stable(),
     scalar(1642, "pg_get_userbyid", &[OID], NAME, get_userbyid).stable(),
     scalar(1643, "pg_get_indexdef", &[OID], TEXT, get_indexdef).stable(),
-    scalar(1716, "pg_get_expr", &[TEXT, OID], TEXT, get_expr).stable(),
+    scalar(1716, "pg_get_expr", &[PG_NODE_TREE, OID], TEXT, get_expr).stable(),
     scalar(1993, "shobj_description", &[OID, NAME], TEXT, obj_description).stable(),
     scalar(2026, "pg_backend_pid", &[], INT4, backend_pid).stable(),
     scalar(2077, "current_setting", &[TEXT], TEXT, current_setting).stable(),
@@ -608,7 +582,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2096, "pg_terminate_backend", &[INT4, INT8], BOOL, terminate_backend).volatile(),
     scalar(2171, "pg_cancel_backend", &[INT4], BOOL, cancel_backend).volatile(),
     scalar(2507, "pg_get_indexdef", &[OID, INT4, BOOL], TEXT, get_indexdef).stable(),
-    scalar(2509, "pg_get_expr", &[TEXT, OID, BOOL], TEXT, get_expr).stable(),
+    scalar(2509, "pg_get_expr", &[PG_NODE_TREE, OID, BOOL], TEXT, get_expr).stable(),
     scalar(2561, "pg_blocking_pids", &[INT4], INT4_ARRAY, blocking_pids).volatile(),
     scalar(2854, "pg_my_temp_schema", &[], OID, my_temp_schema).stable(),
     scalar(2855, "pg_is_other_temp_schema", &[OID], BOOL, is_other_temp_schema).stable(),
@@ -626,7 +600,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3810, "pg_is_in_recovery", &[], BOOL, always_false).volatile(),
     scalar(3815, "pg_collation_is_visible", &[OID], BOOL, is_visible).stable(),
     scalar(3829, "pg_opfamily_is_visible", &[OID], BOOL, is_visible).stable(),
-    scalar(3943, "acldefault", &[INTERNAL_CHAR, OID], TEXT_ARRAY, acl_default),
     scalar(4086, "to_regnamespace", &[TEXT], REGNAMESPACE, to_regnamespace).stable(),
     scalar(6121, "pg_relation_is_publishable", &[REGCLASS], BOOL, always_false).stable(),
 ];

@@ -574,43 +574,6 @@ fn decode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Datum::parse_text(sql_values::types::SqlType::Bytea, &literal, &format)
 }
 
-/// Encodings that PostgreSQL knows, without the signs between letters and numbers.
-const ENCODINGS: &str = "\
-    abc alt big5 euccn eucjis2004 eucjp euckr euctw gb18030 gbk iso88591 iso885910 iso885913 iso885914 iso885915 \
-    iso885916 iso88592 iso88593 iso88594 iso88595 iso88596 iso88597 iso88598 iso88599 johab koi8 koi8r koi8u latin1 \
-    latin10 latin2 latin3 latin4 latin5 latin6 latin7 latin8 latin9 mskanji muleinternal shiftjis shiftjis2004 sjis \
-    sqlascii tcvn tcvn5712 uhc vscii win win1250 win1251 win1252 win1253 win1254 win1255 win1256 win1257 win1258 \
-    win866 win874 win932 win936 win949 win950 windows1250 windows1251 windows1252 windows1253 windows1254 windows1255 \
-    windows1256 windows1257 windows1258 windows866 windows874 windows932 windows936 windows949 windows950";
-
-/// Texts are UTF-8; from and to other encodings nothing is converted.
-fn ensure_utf8(name: &str, role: &str) -> SqlResult<()> {
-    let letters = name.chars().filter(char::is_ascii_alphanumeric);
-    let plain: String = letters.map(|letter| letter.to_ascii_lowercase()).collect();
-    match plain.as_str() {
-        "utf8" | "unicode" => Ok(()),
-        known if ENCODINGS.split(' ').any(|name| name == known) => {
-            Err(SqlError::unsupported("an encoding other than UTF8"))
-        }
-        _ => {
-            let text = format!("invalid {role} encoding name \"{name}\"");
-            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
-        }
-    }
-}
-
-fn convert_from(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    ctx.reserve(bytes(args, 0)?.len())?;
-    ensure_utf8(text(args, 1)?, "source")?;
-    Datum::from_binary(sql_values::types::SqlType::Text, bytes(args, 0)?)
-}
-
-fn convert_to(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    ctx.reserve(text(args, 0)?.len())?;
-    ensure_utf8(text(args, 1)?, "destination")?;
-    Ok(Datum::Bytea(text(args, 0)?.as_bytes().to_vec().into()))
-}
-
 /// Functions of text, by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -691,8 +654,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1659, "bpcharregexne", &[BPCHAR, TEXT], BOOL, regex_differ::<false>),
     scalar(1660, "bpchariclike", &[BPCHAR, TEXT], BOOL, text_ilike),
     scalar(1661, "bpcharicnlike", &[BPCHAR, TEXT], BOOL, text_not_ilike),
-    scalar(1714, "convert_from", &[BYTEA, NAME], TEXT, convert_from).stable(),
-    scalar(1717, "convert_to", &[TEXT, NAME], BYTEA, convert_to).stable(),
     scalar(1946, "encode", &[BYTEA, TEXT], TEXT, encode),
     scalar(1947, "decode", &[TEXT, TEXT], BYTEA, decode),
     scalar(2003, "textanycat", &[TEXT, ANY_NON_ARRAY], TEXT, concat_any).stable(),

@@ -53,7 +53,16 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Pl
             condition = Some(slice(close + 2, action));
             end = action;
         }
-        let parts = parts.into_iter().map(|(start, end)| slice(start, end)).collect();
+        // An operator class says nothing of which index is meant: all that a type has find the same values equal.
+        let has_class = |start: usize, end: usize| match &tokens[start..end] {
+            [.., before, TokenWithSpan { token: Token::Word(last), .. }] => {
+                last.value.ends_with("_ops")
+                    && matches!(before.token, Token::Word(_) | Token::RParen)
+            }
+            _ => false,
+        };
+        let part = |(start, end)| slice(start, end - usize::from(has_class(start, end)));
+        let parts = parts.into_iter().map(part).collect();
         let number = places.note_conflict_key(ConflictKey { parts, condition });
         let span = tokens[at + 2].span;
         let words = [

@@ -51,11 +51,21 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
         cursor.expect("stdout")?;
     }
     let options = options(cursor)?;
-    if cursor.is("where") {
-        return Err(SqlError::unsupported("COPY ... WHERE"));
+    let position = cursor.position();
+    let mut condition = None;
+    if cursor.eat("where") {
+        if !from {
+            let text = "WHERE clause not allowed with COPY TO";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        let rest = cursor.rest();
+        cursor.source.parse(rest, cursor.end, |parser| parser.parse_expr())?;
+        let ends = rest.first().zip(rest.last());
+        condition = ends.map(|(first, last)| cursor.source.slice(first, last).to_owned());
+        cursor.index = cursor.tokens.len();
     }
     cursor.finish()?;
-    Ok(Statement::Copy(Copy { source, from, options }))
+    Ok(Statement::Copy(Copy { source, from, options, condition }))
 }
 
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<CopyOptions> {

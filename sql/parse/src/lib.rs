@@ -26,6 +26,9 @@ mod recursion;
 mod dialect;
 mod lexical;
 mod parts;
+
+mod noted;
+mod respell;
 mod rows_from;
 pub mod types;
 
@@ -33,7 +36,9 @@ mod source;
 
 mod cursor;
 mod query;
+mod refused;
 mod relation;
+
 mod script;
 
 mod change;
@@ -41,6 +46,8 @@ mod control;
 mod copy;
 mod portal;
 mod shown;
+
+mod calls;
 
 pub mod procedural;
 
@@ -54,13 +61,15 @@ use sql_values::types::SqlType;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub use bounds::{MAX_NESTING, too_complex};
+pub use calls::{Renaming, query_with_calls, with_calls};
 pub use change::*;
 pub use clause::{AsOf, ConflictKey, Cycle, Excluded, Positioned, Recursion, Search};
 pub use control::*;
 use cursor::Cursor;
-pub use parts::{ALL_FIELDS, VARIADIC, distinct_sets};
+pub use parts::{ALL_FIELDS, VARIADIC};
 pub use place::Overriding;
 pub use relation::{relation_name, with_column_renamed, with_relations};
+pub use respell::distinct_sets;
 pub use rows_from::ROWS_FROM;
 pub use script::Script;
 pub use shown::{
@@ -136,7 +145,7 @@ fn statement(
             cursor.index = 1;
             match change::parse(&mut cursor, &word)? {
                 Some(change) => Ok(Statement::Change(change)),
-                None => unsupported(&mut cursor, &word),
+                None => refused::object(&mut cursor, &word),
             }
         }
         "copy" => copy::parse(&mut cursor),
@@ -150,52 +159,6 @@ fn statement(
             None => Err(cursor.error()),
         },
     }
-}
-
-/// What PostgreSQL makes, changes and drops, and this does not.
-const OTHERS: [&str; 31] = [
-    "access",
-    "aggregate",
-    "cast",
-    "constraint",
-    "conversion",
-    "default",
-    "event",
-    "foreign",
-    "function",
-    "group",
-    "language",
-    "large",
-    "materialized",
-    "operator",
-    "or",
-    "owned",
-    "policy",
-    "procedural",
-    "procedure",
-    "publication",
-    "role",
-    "routine",
-    "rule",
-    "server",
-    "statistics",
-    "subscription",
-    "system",
-    "tablespace",
-    "text",
-    "transform",
-    "user",
-];
-
-/// A statement that is not here, by its first two words.
-fn unsupported(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Statement> {
-    let error = cursor.error();
-    let what = cursor.ident()?;
-    if !OTHERS.contains(&what.as_str()) {
-        return Err(error);
-    }
-    let what = what.to_ascii_uppercase();
-    Ok(Statement::Unsupported(format!("{} {what}", word.to_ascii_uppercase())))
 }
 
 #[cfg(test)]

@@ -98,7 +98,16 @@ impl Script {
             (Some(first), Some(last)) => source.slice(first, last).to_owned(),
             _ => String::new(),
         };
-        let statement = super::statement(&source, tokens, end.as_ref())?;
+        // The parser uses the tokens up: only a statement that fails is cut into them again.
+        let again = || {
+            let read = Text::read(&text, 0, &mut self.pool.reserve());
+            read.ok()
+                .and_then(|mut read| read.pieces.pop())
+                .map(|piece| piece.0)
+                .unwrap_or_default()
+        };
+        let statement = super::statement(&source, tokens, end.as_ref());
+        let statement = statement.map_err(|error| super::refused::explained(error, again))?;
         let as_of = source.places.as_of();
         Ok(Parsed { text, statement, as_of, _held: Some(Held::new(bytes)) })
     }

@@ -8,7 +8,7 @@ use sql_values::stack::{PIECE, RED, Tree, roomy};
 use sqlparser::ast;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, Word};
+use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer};
 
 use super::as_of;
 use super::bounds::{self, MAX_RECURSION, too_complex};
@@ -17,11 +17,13 @@ use super::dialect::Postgres;
 use super::escapes;
 use super::frame;
 use super::lexical::{Piece, Pieces};
+use super::noted;
 use super::only;
-use super::parts;
-use super::place::{Overriding, Places};
+use super::parts::{self, is};
+use super::place::Places;
 use super::positioned;
 use super::recursion;
+use super::respell;
 use super::row_lock;
 use super::rows_from::{self, ROWS_FROM};
 use super::scan;
@@ -100,15 +102,17 @@ impl<'a> Text<'a> {
         row_lock::patch(tokens, &mut places);
         conflict::patch(self.text, tokens, &mut places);
         positioned::patch(tokens, &mut places);
-        overriding(tokens, &mut places);
+        noted::overriding(tokens, &mut places);
         parts::patch(tokens);
         parts::arrows(tokens);
         if tokens.iter().any(|token| is(Some(token), Keyword::GROUP)) {
-            parts::grouping(tokens);
+            respell::grouping(tokens);
         }
-        parts::fetched(tokens);
+        respell::fetched(tokens);
+        respell::collation_for(tokens);
+        respell::empty_lists(tokens);
         parts::cast_stars(tokens);
-        parts::similar(tokens);
+        respell::similar(tokens);
         rows_from::columns(tokens, |call, table| {
             let source = Source { text: self.text, places: Arc::new(places.clone()) };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
@@ -117,14 +121,14 @@ impl<'a> Text<'a> {
             }
             Ok(())
         })?;
-        parts::unnamed(tokens);
-        parts::join_names(tokens, |column, name| places.note_join_name(column, name));
+        respell::unnamed(tokens);
+        noted::join_names(tokens, |column, name| places.note_join_name(column, name));
         if tokens.iter().any(|token| is(Some(token), Keyword::REFERENCES)) {
-            parts::set_columns(tokens, |target, columns| places.note_set_columns(target, columns));
+            noted::set_columns(tokens, |target, columns| places.note_set_columns(target, columns));
         }
-        parts::constants(tokens);
-        parts::defaults(tokens);
-        parts::merged(tokens);
+        respell::constants(tokens);
+        respell::defaults(tokens);
+        respell::merged(tokens);
         parts::assigned(tokens, |part| {
             let first = part.first().map(|token| token.span.start);
             let source = Source { text: self.text, places: Arc::new(places.clone()) };
@@ -274,11 +278,6 @@ fn unterminated(text: &str, places: &Places, message: &str, location: Location) 
     SqlError::new(SqlState::SYNTAX_ERROR, format!("{what} at or near \"{rest}\"")).at(position)
 }
 
-fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
-    matches!(token.map(|t| &t.token),
-        Some(Token::Word(Word { keyword: k, quote_style: None, .. })) if *k == keyword)
-}
-
 /// Rewrites what PostgreSQL knows and sqlparser does not:
 /// `TABLE t` becomes `SELECT * FROM t`; SYMMETRIC and ASYMMETRIC go, and the places remember SYMMETRIC; ROWS FROM becomes a
 /// function.
@@ -314,25 +313,4 @@ fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
         }
     }
     *tokens = patched;
-}
-
-/// Takes OVERRIDING { SYSTEM | USER } VALUE away, and the places remember it.
-fn overriding(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
-    let writes = [Keyword::INSERT, Keyword::WITH, Keyword::MERGE];
-    if !writes.iter().any(|word| is(tokens.first(), *word)) {
-        return;
-    }
-    let word = |at: usize, word: &str| {
-        matches!(tokens.get(at).map(|token| &token.token),
-            Some(Token::Word(w)) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(word))
-    };
-    let starts = |at: &usize| word(*at, "overriding") && word(at + 2, "value");
-    let Some(at) = (0..tokens.len()).find(starts) else { return };
-    let said = match () {
-        () if word(at + 1, "system") => Overriding::System,
-        () if word(at + 1, "user") => Overriding::User,
-        () => return,
-    };
-    places.note_overriding(said);
-    tokens.drain(at..at + 3);
 }

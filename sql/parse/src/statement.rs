@@ -144,6 +144,8 @@ pub struct Copy {
     pub from: bool,
     /// Its options.
     pub options: CopyOptions,
+    /// What rows satisfy that are taken, as text that parses again.
+    pub condition: Option<String>,
 }
 
 /// What COPY copies.

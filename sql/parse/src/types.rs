@@ -1,5 +1,6 @@
 //! Type names.
 
+use sql_values::absent;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{BITS_MAX, IntervalModifier, MAX_TIME_DIGITS, SqlType};
 use sqlparser::ast::{
@@ -56,13 +57,11 @@ pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
         DataType::Time(precision, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
             SqlType::TimeTz(digits(*precision))
         }
-        DataType::TsVector | DataType::TsQuery => {
-            return Err(SqlError::unsupported(format!("type {}", ty_text(ty))));
-        }
         // What else sqlparser has a word of its own for.
         other => {
             let name = ty_text(other);
-            SqlType::from_name(&name).ok_or_else(|| undefined(&name))?
+            let missing = || absent::type_named(&name).unwrap_or_else(|| undefined(&name));
+            SqlType::from_name(&name).ok_or_else(missing)?
         }
     })
 }
@@ -77,13 +76,14 @@ pub struct NamedType {
 }
 
 impl NamedType {
-    /// 42704.
+    /// 42704, or 0A000 if PostgreSQL has it.
     pub fn undefined(&self) -> SqlError {
         let name = match &self.name.schema {
             Some(schema) => format!("{schema}.{}", self.name.name),
             None => self.name.name.clone(),
         };
-        undefined(&name).at_if(self.name.position)
+        let absent = absent::type_named(name.strip_prefix("pg_catalog.").unwrap_or(&name));
+        absent.unwrap_or_else(|| undefined(&name)).at_if(self.name.position)
     }
 }
 
@@ -218,9 +218,6 @@ fn bits(length: Option<u64>, ty: &str) -> SqlResult<Option<u32>> {
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, what))
 }
 
-/// Names of types that PostgreSQL has, of which some are not here: those are not implemented, rather than unknown.
-const POSTGRESQLS: [&str; 2] = ["xml", "point"];
-
 /// The integer type that a serial one stands for, as the type of a column: it is none anywhere else.
 pub fn serial(ty: &DataType) -> SqlResult<Option<SqlType>> {
     let (ty, is_array) = match ty {
@@ -254,6 +251,17 @@ pub fn serial(ty: &DataType) -> SqlResult<Option<SqlType>> {
 fn custom(name: &ast::ObjectName, modifiers: &[String]) -> SqlResult<SqlType> {
     let parts = name::parts(name)?;
     let Some(last) = parts.last() else { return Err(undefined("")) };
+    // The standard's domains are what they are over.
+    if parts.len() == 2 && parts[0] == "information_schema" {
+        match last.as_str() {
+            "sql_identifier" => return Ok(SqlType::Name),
+            "character_data" => return Ok(SqlType::Varchar(None)),
+            "yes_or_no" => return Ok(SqlType::Varchar(Some(3))),
+            "cardinal_number" => return Ok(SqlType::Int4),
+            "time_stamp" => return Ok(SqlType::TimestampTz(Some(2))),
+            _ => {}
+        }
+    }
     if parts.len() > 1 && parts.first().map(String::as_str) != Some("pg_catalog") {
         return Err(undefined(&parts.join(".")));
     }
@@ -282,9 +290,6 @@ fn custom(name: &ast::ObjectName, modifiers: &[String]) -> SqlResult<SqlType> {
                 numeric(&ExactNumberInfo::PrecisionAndScale(p.max(0) as u64, scale.unwrap_or(0)))?
             }
         }),
-        other => SqlType::from_name(other).ok_or_else(|| match POSTGRESQLS.contains(&other) {
-            true => SqlError::unsupported(format!("type {other}")),
-            false => undefined(&parts.join(".")),
-        })?,
+        other => SqlType::from_name(other).ok_or_else(|| undefined(&parts.join(".")))?,
     })
 }

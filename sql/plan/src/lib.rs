@@ -24,6 +24,7 @@ pub mod walk;
 pub mod explain;
 mod look;
 
+use sql_catalog::LooksUp;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_values::types::SqlType;
 
@@ -54,8 +55,8 @@ pub struct Plan {
     pub ctes: Vec<Node>,
     /// Writes something.
     pub writes: bool,
-    /// Texts are looked up as names of the catalog while it runs (`nextval($1)`).
-    pub looks_up: bool,
+    /// What it may ask of the catalog while it runs.
+    pub looks_up: LooksUp,
 }
 
 /// Its trees are as deep as the statement was.
@@ -70,6 +71,20 @@ impl Drop for Plan {
 impl Plan {
     /// One that no statement was bound to: it needs no rights, and its columns have no names.
     pub fn of(root: Node) -> Self {
+        let mut looks_up = LooksUp::Nothing;
+        root.exprs(&mut |expr| {
+            expr.look(&mut |part, _| {
+                looks_up = looks_up.max(match part {
+                    Expr::Call { function, .. } => LooksUp::of_call(function),
+                    Expr::Cast { input, ty, .. }
+                        if ty.holds_names() || input.ty().holds_names() =>
+                    {
+                        LooksUp::Objects
+                    }
+                    _ => LooksUp::Nothing,
+                });
+            });
+        });
         Plan {
             root,
             columns: Vec::new(),
@@ -78,7 +93,7 @@ impl Plan {
             needs: Vec::new(),
             ctes: Vec::new(),
             writes: false,
-            looks_up: false,
+            looks_up,
         }
     }
 }

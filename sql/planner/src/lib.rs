@@ -84,6 +84,16 @@ pub fn shown_view(
     bind::shown_view(view, pretty, environment)
 }
 
+/// The same of an expression over a table's columns, or over a domain's value.
+pub fn shown_expression(
+    table: &TableDescriptor,
+    text: &str,
+    pretty: bool,
+    environment: &Environment<'_>,
+) -> SqlResult<String> {
+    bind::shown_expression(table, text, pretty, environment)
+}
+
 /// What a view gives now.
 pub fn rows_of_view(view: &Arc<TableDescriptor>, environment: &Environment<'_>) -> SqlResult<Plan> {
     let mut plan = bind::bind_view(view, environment)?;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use sql_catalog::LooksUp;
 use sql_catalog::descriptor::database::{Database, DatabaseId, TablePlace};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
@@ -496,15 +497,16 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Reads which databases there are, for a query that may ask. Nobody else does: what is read must not change before the commit.
-    pub(crate) async fn load_databases_for(&mut self, txn: &mut Txn, query: &str) -> SqlResult<()> {
-        let query = query.to_ascii_lowercase();
-        if self.databases.is_none()
-            && ["pg_database", "has_database"].iter().any(|word| query.contains(word))
-        {
+    /// Reads what a statement may ask for, and no more: what is read must not change before the commit.
+    pub(crate) async fn load(&mut self, txn: &mut Txn, what: LooksUp) -> SqlResult<()> {
+        if what == LooksUp::Databases && self.databases.is_none() {
             self.databases = Some(databases::all(txn).await?);
         }
-        Ok(())
+        match what {
+            LooksUp::Nothing => Ok(()),
+            LooksUp::Schemas => self.load_schemas(txn).await,
+            LooksUp::Objects | LooksUp::Databases => self.load_whole(txn).await,
+        }
     }
 
     /// All databases, if they have been read.

@@ -98,6 +98,17 @@ impl<'a> StatementCatalog<'a> {
         })
     }
 
+    /// What the printer binds with.
+    fn for_printing(&self) -> Environment<'_> {
+        Environment {
+            catalog: self,
+            functions: func::registry(),
+            parameters: &[],
+            arguments: None,
+            keeps_calls: true,
+        }
+    }
+
     fn miss(&self, what: Missing) {
         if !self.catalog.is_whole() && !self.absent.contains(&what) {
             self.missing.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
@@ -169,6 +180,12 @@ impl StatementCatalog<'_> {
             true => own,
             false => format!("{}.{own}", quoted_identifier(&found.schema)),
         })
+    }
+
+    /// A function's name without its schema, if it is found so.
+    fn function_called(&self, name: &Name) -> Option<String> {
+        let first = self.routines(None, &name.name).ok()?.into_iter().next()?;
+        (name.schema.as_ref() == Some(&first.schema)).then(|| quoted_identifier(&name.name))
     }
 }
 
@@ -327,14 +344,7 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn shown_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let Some(definition) = &view.view else { return Ok(None) };
-        let environment = Environment {
-            catalog: self,
-            functions: func::registry(),
-            parameters: &[],
-            arguments: None,
-            keeps_calls: true,
-        };
-        if let Ok(shown) = sql_planner::shown_view(view, pretty, &environment) {
+        if let Ok(shown) = sql_planner::shown_view(view, pretty, &self.for_printing()) {
             return Ok(Some(shown));
         }
         // What the printer does not know stays as it was written.
@@ -345,7 +355,12 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
-        sql_parse::with_types(text, &mut |name| self.type_called(name))
+        let text = sql_parse::with_types(text, &mut |name| self.type_called(name))?;
+        sql_parse::with_calls(&text, &mut |name| self.function_called(name))
+    }
+
+    fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
+        sql_planner::shown_expression(table, text, pretty, &self.for_printing()).ok()
     }
 
     fn type_named(&self, text: &str) -> SqlResult<SqlType> {

@@ -59,7 +59,7 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::Inherit { is: true, .. } => "INHERIT",
         AlterAction::Inherit { is: false, .. } => "NO INHERIT",
         AlterAction::Owner(_) => "OWNER TO",
-        AlterAction::Nothing => "SET",
+        AlterAction::Nothing | AlterAction::Options { .. } => "SET",
         AlterAction::SetLogged(true) => "SET LOGGED",
         AlterAction::SetLogged(false) => "SET UNLOGGED",
         AlterAction::AddIdentity { .. } => "ALTER COLUMN ... ADD IDENTITY",
@@ -101,7 +101,7 @@ impl Work<'_> {
                     self.attach_index(&alter.name, part).await?;
                     return Ok(("ALTER INDEX".into(), Vec::new()));
                 }
-                [AlterAction::Nothing | AlterAction::Owner(_)] => {
+                [AlterAction::Nothing | AlterAction::Options { .. } | AlterAction::Owner(_)] => {
                     self.index_or_primary(&alter.name, true).await?;
                     return Ok(("ALTER INDEX".into(), Vec::new()));
                 }
@@ -145,10 +145,14 @@ impl Work<'_> {
         let kind = found.object_kind();
         for action in &alter.actions {
             match action {
-                AlterAction::Nothing if kind == ObjectKind::View => {
-                    return Err(SqlError::unsupported("ALTER VIEW ... SET"));
+                AlterAction::Options { said, is_reset } if kind == ObjectKind::View => {
+                    self.set_view_options(found.id, said, *is_reset).await?;
                 }
-                AlterAction::Nothing => {}
+                AlterAction::SetDefault { .. } if kind == ObjectKind::View => {
+                    let old = self.begin_change(found.id).await?;
+                    self.alter(old, action, &mut Vec::new()).await?;
+                }
+                AlterAction::Nothing | AlterAction::Options { .. } if kind != ObjectKind::View => {}
                 AlterAction::Owner(to) => self.give_to(found.id, to).await?,
                 AlterAction::Rename(name) if kind == ObjectKind::Sequence => {
                     self.rename_sequence(found.id, name).await?;
@@ -302,7 +306,7 @@ impl Work<'_> {
                 let text = format!("\"{}\" is not an index", old.name);
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
             }
-            AlterAction::Nothing => Ok(()),
+            AlterAction::Nothing | AlterAction::Options { .. } => Ok(()),
             AlterAction::Owner(to) => self.give_to(old.id, to).await,
             AlterAction::EnableTriggers { triggers, enabled } => {
                 self.enable_triggers(&old, triggers, *enabled, true).await
@@ -393,7 +397,9 @@ impl Work<'_> {
 
     pub(super) async fn check_no_nulls(&mut self, table: &Table, name: &str) -> SqlResult<()> {
         let (target, column) = (quoted(table), quote(name));
-        let text = format!("select 1 from only {target} where {column} is null limit 1");
+        // Of a composite value IS NULL asks each field.
+        let text =
+            format!("select 1 from only {target} where {column} is not distinct from null limit 1");
         if self.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
     }
 

@@ -61,6 +61,10 @@ impl Work<'_> {
                 (PG_CLASS, (oid, 0))
             }
             Commented::Column(table, name) => {
+                if self.find_table(table).await?.is_none() && self.find_type(table).await?.is_some()
+                {
+                    return Err(SqlError::unsupported("a comment on an attribute of a type"));
+                }
                 let table = self.found_table(table).await?;
                 (PG_CLASS, (table.id.0, column(&table, name)?.id.0))
             }

@@ -330,7 +330,7 @@ impl Work<'_> {
     }
 
     /// What calls a function: views, defaults, checks and what is computed. Other functions look for it when they run.
-    async fn callers(&mut self, group: &Table, oid: u32) -> SqlResult<Vec<Dependent>> {
+    pub(super) async fn callers(&mut self, group: &Table, oid: u32) -> SqlResult<Vec<Dependent>> {
         self.open.catalog.load_whole(&mut self.open.txn).await?;
         let name = group.routine_name();
         // Nobody else is worth binding.

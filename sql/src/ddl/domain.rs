@@ -71,6 +71,10 @@ impl Work<'_> {
         }
         let default = self.domain_default(value.default.as_deref(), value.ty).await?;
         let count = create.checks.len() as u32;
+        let mut checks = create.checks.clone();
+        for (_, expr) in &mut checks {
+            *expr = self.with_schemas(expr).await?;
+        }
         let make = |oid: u32, schema: &str| {
             let identity = Identity {
                 oid,
@@ -85,7 +89,7 @@ impl Work<'_> {
                 default,
                 checks: Cow::Owned(Vec::new()),
             };
-            for ((name, expr), oid) in create.checks.iter().zip(oid + 2..) {
+            for ((name, expr), oid) in checks.iter().zip(oid + 2..) {
                 add_check(&mut ty, oid, name.as_deref(), expr, true)?;
             }
             ty.kept().map(UserType::Domain)
@@ -158,6 +162,7 @@ impl Work<'_> {
             AlterDomainAction::NotNull(not_null) => ty.not_null = *not_null,
             AlterDomainAction::Add(name, expr, validate) => {
                 let oid = self.allocate(1).await?;
+                let expr = &self.with_schemas(expr).await?;
                 add_check(&mut ty, oid, name.as_deref(), expr, *validate)?;
                 demanded = ty.checks.last().filter(|check| check.validated).cloned();
             }

@@ -1,19 +1,21 @@
 //! CREATE and DROP EXTENSION: what is built in can be asked for, as migrations do, and is always there.
 
+use sql_catalog::system::EXTENSIONS;
 use sql_parse::{CreateExtension, DropExtension};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Done, Run, notice, undefined_object};
 use crate::work::Work;
 
-/// Extensions whose functions are built in.
-const BUILT_IN: [&str; 3] = ["pgcrypto", "plpgsql", "uuid-ossp"];
+fn is_built_in(name: &str) -> bool {
+    EXTENSIONS.iter().any(|(_, known, _)| *known == name)
+}
 
 impl Run for CreateExtension {
     const NAME: &str = "CREATE EXTENSION";
 
     async fn run(&self, _: &mut Work<'_>) -> SqlResult<Done> {
-        if !BUILT_IN.contains(&self.name.as_str()) {
+        if !is_built_in(&self.name) {
             let text = format!("extension \"{}\" is not available", self.name);
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
@@ -27,7 +29,7 @@ impl Run for DropExtension {
     async fn run(&self, _: &mut Work<'_>) -> SqlResult<Done> {
         let mut notices = Vec::new();
         for name in &self.names {
-            if BUILT_IN.contains(&name.as_str()) {
+            if is_built_in(name) {
                 return Err(SqlError::unsupported(format!(
                     "dropping \"{name}\", which is built in"
                 )));

@@ -116,36 +116,6 @@ impl Work<'_> {
         self.make_sequence((&schema, &name), table.persistence, sequence, state).await
     }
 
-    /// An expression as it is kept.
-    pub(super) async fn kept_expression(&mut self, text: &str) -> SqlResult<String> {
-        let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
-        self.with_schemas(&text).await
-    }
-
-    /// The types that users made with their schemas, so that a text means the same wherever it is read.
-    async fn with_schemas(&mut self, text: &str) -> SqlResult<String> {
-        let text = &self.with_collations(text).await?;
-        let mut names = Vec::new();
-        let plain = |name: &Name| name.schema.is_none();
-        sql_parse::with_types(text, &mut |name| {
-            names.extend(plain(name).then(|| name.clone()));
-            None
-        })?;
-        let mut known = BTreeMap::new();
-        for name in names {
-            if let Some(found) = self.find_type(&name).await? {
-                let parts = [&found.schema, &found.name].map(|part| quoted_identifier(part));
-                known.insert(name.name, parts.join("."));
-            }
-        }
-        match known.is_empty() {
-            true => Ok(text.to_owned()),
-            false => sql_parse::with_types(text, &mut |name| {
-                known.get(&name.name).filter(|_| plain(name)).cloned()
-            }),
-        }
-    }
-
     /// A default as it is kept: the relations that it names by their oids, so that they may be renamed.
     pub(super) async fn kept_default(&mut self, text: &str, ty: SqlType) -> SqlResult<String> {
         let named = |ty: UserType| [ty.schema(), ty.name()].map(quoted_identifier).join(".");

@@ -166,7 +166,7 @@ impl Work<'_> {
         let (schema, name) = (table.schema.clone(), table.name.clone());
         let there = TableDescriptor { schema, name, family: Family::default(), ..source.clone() };
         let nameless = IndexDescriptor { name: "i".into(), ..index.clone() };
-        let text = sql_functions::index_definition(&there, &nameless);
+        let text = sql_functions::index_definition(&there, &nameless, &|text| Ok(text.to_owned()))?;
         let text = text.replacen("INDEX i ON", "INDEX ON", 1);
         match sql_parse::parse(&text)?.pop().map(|parsed| parsed.statement) {
             Some(Statement::Change(Change::CreateIndex(create))) => {

@@ -47,6 +47,7 @@ mod schema;
 mod sequence;
 mod split_at;
 mod temporary;
+mod texts;
 mod trigger;
 mod types;
 mod view;
@@ -55,6 +56,8 @@ mod zone;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::trigger::Event;
+use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_exec::sink::Notice;
 use sql_parse::Change;
@@ -150,6 +153,10 @@ impl Work<'_> {
 
     /// Defaults and checks mean something (D3).
     async fn check_expressions(&mut self, table: &TableDescriptor) -> SqlResult<()> {
+        let is_closed = |view: &ViewDescriptor| view.written.is_empty();
+        if table.view.as_ref().is_some_and(is_closed) && !table.has_instead(Event::Insert) {
+            return Ok(());
+        }
         let target = quoted(table);
         self.bind_only(&format!("insert into {target} default values")).await
     }

@@ -10,7 +10,7 @@ use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor, group_name,
 };
 use sql_catalog::descriptor::{TableDescriptor, TableId, TableKind};
-use sql_catalog::function::{ParamType, Volatility};
+use sql_catalog::function::{Callable, ParamType, Volatility};
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_parse::procedural::Block;
@@ -599,14 +599,29 @@ impl Work<'_> {
         if (schema.as_str(), name.as_str()) == (old.schema.as_str(), old.routine_name()) {
             return Ok(());
         }
+        let is_alone = old.routines.len() == 1;
+        let is_in_text = |(thing, _): &(Thing, bool)| {
+            !matches!(thing, Thing::Part(_, Part::Trigger(_) | Part::Routine(_)))
+        };
+        if !is_alone && self.callers(&old, oid).await?.iter().any(is_in_text) {
+            return Err(SqlError::unsupported(
+                "renaming an overloaded function that a table or a view calls",
+            ));
+        }
+        if is_alone {
+            self.rename_calls([&old.schema, &schema], Some([old.routine_name(), &name])).await?;
+        }
         // It moves to those of its new name.
         let routine = table.routines.remove(at);
         let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
         let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
         let target = self.group(&schema, &name).await?;
+        let id = match &target {
+            Some(target) => target.id.0,
+            None => self.allocate(1).await?,
+        };
         match target {
             None => {
-                let id = self.allocate(1).await?;
                 let kind = TableKind::Routines;
                 let mut new = TableDescriptor::new(TableId(id), &schema, &group_name(&name), kind);
                 new.routines.push(routine);
@@ -633,9 +648,28 @@ impl Work<'_> {
             }
         }
         match table.routines.is_empty() {
-            true => self.open.catalog.drop_table(&mut self.open.txn, &old),
-            false => self.put_table(&old, table),
+            true => self.open.catalog.drop_table(&mut self.open.txn, &old)?,
+            false => self.put_table(&old, table)?,
         }
+        self.follow_move(Callable { group: old.id.0, oid }, id).await
+    }
+
+    /// Triggers and aggregates know their functions by their groups: one has come to another.
+    async fn follow_move(&mut self, moved: Callable, group: u32) -> SqlResult<()> {
+        let followed = |table: &TableDescriptor| {
+            let mut table = table.clone();
+            let made = table.routines.iter_mut().filter_map(|routine| routine.aggregate.as_mut());
+            let parts = made.flat_map(|made| [&mut made.step].into_iter().chain(&mut made.end));
+            let known = table.triggers.iter_mut().map(|trigger| &mut trigger.function).chain(parts);
+            known.filter(|known| **known == moved).for_each(|known| known.group = group);
+            table
+        };
+        let users = self.open.catalog.known().filter(|table| followed(table) != ***table);
+        for user in users.map(|user| user.id).collect::<Vec<_>>() {
+            let old = self.follow_change(user).await?;
+            self.put_table(&old, followed(&old))?;
+        }
+        Ok(())
     }
 
     async fn drop_routines(&mut self, drop: &DropRoutine) -> SqlResult<Vec<Notice>> {

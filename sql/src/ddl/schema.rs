@@ -148,6 +148,7 @@ impl Run for AlterSchema {
         for table in work.tables_of_schema(&self.name).await? {
             work.move_table(&table, to).await?;
         }
+        work.rename_calls([&self.name, to], None).await?;
         work.open.catalog.drop_schema(&mut work.open.txn, &self.name)?;
         if rights != Rights::default() {
             work.change_roles(|roles| {

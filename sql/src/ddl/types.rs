@@ -10,7 +10,6 @@ use sql_exec::sink::Notice;
 use sql_parse::types::NamedType;
 use sql_parse::{ColumnSpec, Drop, DropDomain, DropType, Name};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, UserType};
 
 use super::depend::Thing;
@@ -134,7 +133,7 @@ impl Work<'_> {
             let ty = if named.is_array { rows.array() } else { Some(rows) };
             return ty.ok_or_else(|| undefined_type(&named.name));
         }
-        ty.ok_or_else(|| undefined_type(&named.name))
+        ty.ok_or_else(|| SqlError { position: None, ..named.undefined() })
     }
 
     /// Makes a type of what `make` says with its oid. The type of its arrays has the next one.
@@ -156,6 +155,20 @@ impl Work<'_> {
 
     /// Writes what a type is from now on, and so what all are that have it. `renamed`: a label's old text and its new one.
     pub(super) async fn put_type(
+        &mut self,
+        old: &Table,
+        ty: UserType,
+        renamed: Option<(&str, &str)>,
+    ) -> SqlResult<()> {
+        self.put_type_and_users(old, ty, renamed).await?;
+        if (ty.schema(), ty.name()) != (&*old.schema, &*old.name) {
+            self.rename_in_texts(old, ty).await?;
+        }
+        Ok(())
+    }
+
+    /// The same but for the texts that name it.
+    pub(super) async fn put_type_and_users(
         &mut self,
         old: &Table,
         ty: UserType,
@@ -188,9 +201,6 @@ impl Work<'_> {
                 }
             }
             self.put_table(&old, table)?;
-        }
-        if (ty.schema(), ty.name()) != (&*old.schema, &*old.name) {
-            self.rename_in_texts(old, ty).await?;
         }
         Ok(())
     }
@@ -254,37 +264,6 @@ impl Work<'_> {
                 column.missing = column.missing.take().map(|value| column.ty.renewed(value));
             }
             self.put_table(&old, table)?;
-        }
-        Ok(())
-    }
-
-    /// Expressions and the queries of views are kept as texts: they call a type what it is called from now on.
-    async fn rename_in_texts(&mut self, before: &Table, ty: UserType) -> SqlResult<()> {
-        let new = [ty.schema(), ty.name()].map(quoted_identifier).join(".");
-        let renamed = |table: &TableDescriptor| -> SqlResult<TableDescriptor> {
-            let mut table = table.clone();
-            let mut name = |name: &Name| {
-                let is_it = name.name == before.name
-                    && name.schema.as_ref().is_none_or(|schema| *schema == before.schema);
-                is_it.then(|| new.clone())
-            };
-            let columns = table.columns.iter_mut();
-            let texts = columns.flat_map(|c| c.default.iter_mut().chain(&mut c.generated));
-            for text in texts.chain(table.checks.iter_mut().map(|check| &mut check.expr)) {
-                *text = sql_parse::with_types(text, &mut name)?;
-            }
-            if let Some(view) = &mut table.view {
-                view.query = sql_parse::query_with_types(&view.query, &mut name)?;
-            }
-            Ok(table)
-        };
-        self.open.catalog.load_whole(&mut self.open.txn).await?;
-        let all: Vec<Table> = self.open.catalog.known().cloned().collect();
-        for table in all {
-            if renamed(&table)? != *table {
-                let old = self.follow_change(table.id).await?;
-                self.put_table(&old, renamed(&old)?)?;
-            }
         }
         Ok(())
     }

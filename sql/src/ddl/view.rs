@@ -11,7 +11,7 @@ use sql_parse::{
     Parsed, Refresh, Statement, ViewCheck,
 };
 use sql_plan::{Expr, Node, OutputColumn, node};
-use sql_planner::bind::{Described, Environment};
+use sql_planner::bind::{Described, Environment, Writable};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -43,11 +43,11 @@ impl Run for CreateTableAs {
         let described = work.describe(&self.query).await?;
         let columns = named(&described, &self.columns, "too many column names were specified")?;
         let table = work.create_plain_table(&self.name, &columns, self.lasting).await?;
-        let count = match self.with_data {
-            true => work.fill(&table, &self.query.text).await?,
-            false => 0,
+        let tag = match self.with_data {
+            true => format!("SELECT {}", work.fill(&table, &self.query.text).await?),
+            false => Self::NAME.into(),
         };
-        Ok((format!("SELECT {count}"), Vec::new()))
+        Ok((tag, Vec::new()))
     }
 }
 
@@ -146,6 +146,13 @@ fn check_replaced(old: &TableDescriptor, columns: &[Column]) -> SqlResult<()> {
     Ok(())
 }
 
+fn check_option(said: ViewCheck) -> CheckOption {
+    match said {
+        ViewCheck::Local => CheckOption::Local,
+        ViewCheck::Cascaded => CheckOption::Cascaded,
+    }
+}
+
 fn descriptors(columns: &[Column]) -> Vec<ColumnDescriptor> {
     let column = |((name, ty), id): (&Column, u16)| ColumnDescriptor::new(ColumnId(id), name, *ty);
     columns.iter().zip(1..).map(column).collect()
@@ -163,7 +170,8 @@ impl Work<'_> {
     /// The text of a view's query as it is kept.
     async fn spelled_out(&mut self, text: &str) -> SqlResult<String> {
         let bind = |environment: &Environment<'_>| sql_planner::spelled_out(text, environment);
-        self.bind_with(&[], bind).await
+        let text = self.bind_with(&[], bind).await?;
+        self.with_schemas_of_calls(&text, sql_parse::query_with_calls).await
     }
 
     /// The notice that a relation exists already; 42P07 if that is not asked for.
@@ -192,20 +200,12 @@ impl Work<'_> {
         check_columns(&columns)?;
         let text = self.spelled_out(&create.query.text).await?;
         let mut view = described.definition(&text);
-        view.check = create.check.map(|check| match check {
-            ViewCheck::Local => CheckOption::Local,
-            ViewCheck::Cascaded => CheckOption::Cascaded,
-        });
+        view.check = create.check.map(check_option);
         view.options.clone_from(&create.options);
         let provisional = TableDescriptor::new(TableId(0), "", &create.name.name, TableKind::View);
         let provisional = provisional.with_columns(descriptors(&columns));
         let provisional = Arc::new(TableDescriptor { view: Some(view.clone()), ..provisional });
-        let bind = |environment: &Environment<'_>| sql_planner::writable(&provisional, environment);
-        let writable = self.bind_with(&[], bind).await?;
-        if let (Some(_), Some(reason)) = (create.check, writable.refused) {
-            let text = "WITH CHECK OPTION is supported only on automatically updatable views";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).hint(reason));
-        }
+        let writable = self.writable(&provisional).await?;
         (view.written, view.updatable) = (writable.columns, writable.refused.is_none());
         let name = &create.name.name;
         let (mut lasting, mut notices) = (create.lasting, Vec::new());
@@ -240,9 +240,46 @@ impl Work<'_> {
         }
         let old = self.begin_change(table).await?;
         check_replaced(&old, &columns)?;
-        let table = (*old).clone().with_columns(descriptors(&columns));
+        // Those of before keep their defaults.
+        let added = descriptors(&columns).into_iter().skip(old.columns.len());
+        let table = (*old).clone().with_columns(old.columns.iter().cloned().chain(added).collect());
         self.put_table(&old, TableDescriptor { view: Some(view), ..table })?;
         Ok((tag(), notices))
+    }
+
+    /// What can be done through a view; 0A000 if nothing, and it demands something of new rows.
+    async fn writable(&mut self, view: &Table) -> SqlResult<Writable> {
+        let writable =
+            self.bind_with(&[], |environment| sql_planner::writable(view, environment)).await?;
+        if let (Some(_), Some(reason)) =
+            (view.view.as_ref().and_then(|view| view.check), writable.refused)
+        {
+            let text = "WITH CHECK OPTION is supported only on automatically updatable views";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).hint(reason));
+        }
+        Ok(writable)
+    }
+
+    /// ALTER VIEW … SET and RESET.
+    pub(super) async fn set_view_options(
+        &mut self,
+        id: TableId,
+        said: &[(String, String)],
+        is_reset: bool,
+    ) -> SqlResult<()> {
+        let old = self.begin_change(id).await?;
+        let mut view =
+            old.view.clone().ok_or_else(|| SqlError::internal("a view without a query"))?;
+        let is_said = |name: &str| said.iter().any(|(known, _)| known == name);
+        let (check, switches) = sql_parse::view_options(if is_reset { &[] } else { said })?;
+        if is_said("check_option") {
+            view.check = check.map(check_option);
+        }
+        view.options.retain(|(name, _)| !is_said(name));
+        view.options.extend(switches);
+        let table = TableDescriptor { view: Some(view), ..(*old).clone() };
+        self.writable(&Arc::new(table.clone())).await?;
+        self.put_table(&old, table)
     }
 
     async fn create_materialized_view(&mut self, create: &CreateView) -> SqlResult<Done> {
@@ -341,6 +378,7 @@ impl Work<'_> {
         **input = Node::Project(node::Project { input: rows_of_query, exprs });
         plan.ctes = std::mem::take(&mut rows.ctes);
         plan.tables.append(&mut rows.tables);
+        plan.looks_up = plan.looks_up.max(rows.looks_up);
         self.run(&Arc::new(plan), &[], &mut Collected::default()).await.map(|_| ())
     }
 }

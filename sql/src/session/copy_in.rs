@@ -23,6 +23,7 @@ use super::copy_lines::{Dialect, split_csv, split_text};
 use super::statement::Mode;
 use super::{ResultSink, Session, Step};
 use crate::work::Work;
+use crate::work::sinks::Collected;
 use crate::work::transaction::State;
 
 /// Longest line.
@@ -51,6 +52,8 @@ pub(super) struct CopyIn {
     never_null: Vec<bool>,
     null_in_quotes: Vec<bool>,
     plan: Arc<Plan>,
+    /// WHERE: a query that has a row iff the values that are its parameters are taken.
+    condition: Option<Arc<Plan>>,
     dialect: Dialect,
     format: TextFormat,
     buffer: Vec<u8>,
@@ -118,6 +121,20 @@ impl Work<'_> {
         Ok((target, names, chosen.iter().map(|column| column.ty).collect()))
     }
 
+    /// The plan of a statement that a COPY is made of.
+    pub(super) async fn copy_plan(
+        &mut self,
+        text: &str,
+        parameters: &[SqlType],
+    ) -> SqlResult<Arc<Plan>> {
+        match parse::parse(text)?.as_slice() {
+            [parse::Parsed { statement: Statement::Query(query), .. }] => {
+                self.plan(query, text, parameters).await
+            }
+            _ => Err(SqlError::internal("COPY makes no query")),
+        }
+    }
+
     /// Which of the columns an option is about.
     pub(super) async fn copy_columns(
         &mut self,
@@ -172,13 +189,24 @@ impl Session {
         let overriding = "overriding system value";
         let text =
             format!("insert into {target} ({columns}) {overriding} values ({})", slots.join(", "));
-        let parsed = parse::parse(&text)?;
-        let [parse::Parsed { statement: Statement::Query(query), .. }] = parsed.as_slice() else {
-            return Err(SqlError::internal("COPY makes no INSERT"));
-        };
         // Length and scale belong to the column, not to the parameter.
         let parameters: Vec<_> = types.iter().map(|ty| ty.base()).collect();
-        let plan = work.plan(query, &text, &parameters).await?;
+        let plan = work.copy_plan(&text, &parameters).await?;
+        let mut condition = None;
+        if let Some(said) = &copy.condition {
+            let (table, row) = (quote_name(&name.name), slots.join(", "));
+            let text = format!("select from (values ({row})) {table} ({columns}) where {said}");
+            let plan = match work.copy_plan(&text, &parameters).await {
+                Err(error) if error.state == SqlState::UNDEFINED_COLUMN => {
+                    let of_table = format!("select from {target} where {said}");
+                    let refused =
+                        SqlError::unsupported("a condition of COPY on a column that is not copied");
+                    work.copy_plan(&of_table, &[]).await.and(Err(refused))
+                }
+                plan => plan,
+            };
+            condition = Some(plan.map_err(|error| SqlError { position: None, ..error })?);
+        }
         let memory = work.memory();
         self.read_ahead().await?;
         let columns = types.len();
@@ -190,6 +218,7 @@ impl Session {
             never_null,
             null_in_quotes,
             plan,
+            condition,
             dialect,
             format: self.text_format(),
             buffer: Vec::new(),
@@ -245,10 +274,20 @@ impl Session {
     }
 
     async fn insert_waiting(&mut self, copy: &mut CopyIn) -> SqlResult<()> {
-        let rows = std::mem::take(&mut copy.waiting);
-        let lines = std::mem::take(&mut copy.waiting_lines);
+        let mut rows = std::mem::take(&mut copy.waiting);
+        let mut lines = std::mem::take(&mut copy.waiting_lines);
         copy.waiting_bytes = 0;
         copy.memory.set_scratch(0);
+        if let Some(condition) = &copy.condition {
+            for (row, line) in std::mem::take(&mut rows).into_iter().zip(std::mem::take(&mut lines))
+            {
+                let found = self.work()?.run(condition, &row, &mut Collected::default()).await;
+                if found.map_err(|error| copy.placed(error, line))? > 0 {
+                    rows.push(row);
+                    lines.push(line);
+                }
+            }
+        }
         if rows.is_empty() {
             return Ok(());
         }
@@ -456,7 +495,8 @@ impl CopyIn {
 
     /// The values of a line; none is NULL.
     fn split(&self, line: &[u8]) -> SqlResult<Vec<Option<String>>> {
-        let line = std::str::from_utf8(line).map_err(|_| {
+        let line = self.dialect.encoding.decode(line)?;
+        let line = std::str::from_utf8(&line).map_err(|_| {
             let text = "invalid byte sequence for encoding \"UTF8\"";
             SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, text)
         })?;

@@ -4,6 +4,7 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 use sql_parse::{CopyHeader, CopyOptions};
+use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 /// How values are told apart.
@@ -17,6 +18,8 @@ pub(super) struct Dialect {
     pub(super) quote: char,
     pub(super) escape: char,
     pub(super) header: CopyHeader,
+    /// In all that can be converted, a byte that looks like one of ASCII is one: lines are found before they are.
+    pub(super) encoding: Encoding,
 }
 
 impl Dialect {
@@ -71,7 +74,14 @@ impl Dialect {
         if options.header == CopyHeader::Match && !from {
             return refused("cannot use \"match\" with HEADER in COPY TO".to_owned());
         }
+        let encoding = options.encoding.as_deref().map_or(Some(Encoding::UTF8), Encoding::named);
+        let encoding = encoding.ok_or_else(|| {
+            let text = "argument to option \"encoding\" must be a valid encoding name";
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+        })?;
+        encoding.check()?;
         Ok(Dialect {
+            encoding,
             binary,
             csv,
             delimiter: one(&options.delimiter, if csv { ',' } else { '\t' }, "delimiter")?,

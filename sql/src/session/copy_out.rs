@@ -2,8 +2,7 @@
 
 use futures::future::BoxFuture;
 use sql_exec::sink::{Notice, ResultSink};
-use sql_parse as parse;
-use sql_parse::{Copy, CopyHeader, CopySource, Query, Statement};
+use sql_parse::{Copy, CopyHeader, CopySource, Query};
 use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::roomy;
@@ -34,12 +33,7 @@ impl Session {
                 }
                 // Rows of tables below it are not its own.
                 let text = format!("select {} from only {target}", quote_names(&names));
-                let parsed = parse::parse(&text)?;
-                let [parse::Parsed { statement: Statement::Query(query), .. }] = parsed.as_slice()
-                else {
-                    return Err(SqlError::internal("COPY makes no query"));
-                };
-                work.plan(query, &text, &[]).await?
+                work.copy_plan(&text, &[]).await?
             }
         };
         if !plan.parameters.is_empty() {
@@ -106,7 +100,7 @@ impl Lines<'_> {
             }
         }
         line.push('\n');
-        self.sink.copy_data(line.as_bytes())
+        self.sink.copy_data(&self.dialect.encoding.encode(&line)?)
     }
 }
 

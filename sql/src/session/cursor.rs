@@ -30,9 +30,6 @@ impl Session {
         mode: Mode<'_>,
     ) -> SqlResult<String> {
         let name = &declare.name;
-        if declare.binary {
-            return Err(SqlError::unsupported("DECLARE BINARY CURSOR"));
-        }
         check_locks(declare)?;
         if !declare.hold {
             self.require_transaction("DECLARE CURSOR")?;
@@ -55,7 +52,7 @@ impl Session {
             None => Scroll::AtHand,
             Some(true) => Scroll::Always,
         };
-        portal.hold = declare.hold;
+        (portal.hold, portal.is_binary) = (declare.hold, declare.binary);
         self.keep_portal(name, portal)?;
         Ok("DECLARE CURSOR".into())
     }
@@ -72,7 +69,11 @@ impl Session {
         let sink = if only_move {
             None
         } else {
-            sink.columns(&portal.prepared.columns.clone().unwrap_or_default())?;
+            let columns = portal.prepared.columns.as_deref().unwrap_or_default();
+            match portal.is_binary {
+                true => sink.binary_columns(columns)?,
+                false => sink.columns(columns)?,
+            }
             Some(sink)
         };
         let count = self.fetch_from(&mut portal, direction, sink).await?;

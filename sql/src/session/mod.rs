@@ -38,6 +38,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use sql_catalog::function::Generator;
 pub use sql_exec::sink::{Notice, ResultSink};
 use sql_parse::{Parsed, Script};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -45,7 +46,7 @@ use sql_values::interrupt::Interrupt;
 use sql_values::types::Datum;
 use txn::Mutant;
 
-pub use crate::activity::Remote;
+pub use crate::activity::{Addresses, Remote};
 use crate::activity::{Doing, Seat};
 use crate::catalog::store::Gates;
 use crate::catalog::temporary::TemporarySchema;
@@ -107,6 +108,7 @@ pub struct Session {
     seat: Option<Seat>,
     settings: Settings,
     sequences: SessionSequences,
+    generator: Generator,
     advisory: SessionAdvisory,
     listening: Listening,
     /// Where its temporary relations are, since it has had one.
@@ -164,6 +166,7 @@ impl Session {
             seat: None,
             settings,
             sequences: SessionSequences::default(),
+            generator: Generator::default(),
             temporary: None,
             state: State::Idle,
             gates: Gates::default(),

@@ -128,6 +128,8 @@ pub(super) struct Portal {
     /// Rows that it may go back to, and rows that were read ahead.
     pub(super) kept: Kept,
     pub(super) scroll: Scroll,
+    /// It was declared BINARY.
+    pub(super) is_binary: bool,
     /// The table whose rows it gives, if they are rows of one.
     pub(super) table: Option<Arc<TableDescriptor>>,
     /// The key of the present row there, with its number.
@@ -155,6 +157,7 @@ impl Portal {
             at: 0,
             kept: Kept::default(),
             scroll: Scroll::Never,
+            is_binary: false,
             table: None,
             key: None,
             tag: None,

@@ -30,6 +30,7 @@ impl Session {
             text: portal.prepared.written.as_deref().unwrap_or(portal.prepared.text()).to_owned(),
             since: portal.prepared.since,
             hold: portal.hold,
+            is_binary: portal.is_binary,
             scrolls: portal.scroll != Scroll::Never,
         });
         open.shown = Some(Arc::new(SessionShown {

@@ -260,6 +260,7 @@ impl Session {
             time: self.statement_time,
             interrupt: &self.interrupt,
             sequences: &self.sequences,
+            generator: &self.generator,
             advisory: &self.advisory,
             listening: &self.listening,
             temporary: self.temporary.as_ref(),

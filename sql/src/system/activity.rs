@@ -1,7 +1,7 @@
 //! `pg_stat_activity`: the sessions of this node.
 
 use sql_catalog::function::EvalContext;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, Network};
 
 use super::{Builder, SystemTables, text};
 use crate::activity::Doing;
@@ -13,11 +13,11 @@ impl SystemTables<'_> {
         for (number, of_it) in self.activities.all() {
             let known = [
                 ("datid", Datum::Oid(of_it.database.0.0)),
-                ("datname", text(of_it.database.1)),
+                ("datname", text(of_it.database.1.clone())),
                 ("pid", Datum::Int4(number)),
                 ("usesysid", Datum::Oid(of_it.role)),
                 ("usename", text(rows.known.name(of_it.role))),
-                ("application_name", text(of_it.application)),
+                ("application_name", text(of_it.application.clone())),
             ];
             if self.bound.as_ref().is_some_and(|bound| !bound.has_role(of_it.role)) {
                 let hidden = [("query", text("<insufficient privilege>"))];
@@ -30,7 +30,10 @@ impl SystemTables<'_> {
                 Doing::Statement => None,
                 _ => Some(("Client", "ClientRead")),
             };
+            let client = of_it.addresses().map(|both| both.client);
             let shown = [
+                ("client_addr", client.map_or(Datum::Null, |end| Network::host(end.ip()))),
+                ("client_port", client.map_or(Datum::Null, |end| Datum::Int4(end.port().into()))),
                 ("backend_start", time(Some(of_it.connected))),
                 ("xact_start", time(of_it.transaction)),
                 ("query_start", time(of_it.statement)),

@@ -10,13 +10,14 @@ mod roles;
 mod routines;
 mod sequences;
 mod shown;
+mod statistics;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::sequence::SequenceState;
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::{is_virtual_schema, tables};
 use sql_exec::{Row, VirtualTables, Wanted};
@@ -89,7 +90,7 @@ fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
     Ok(all)
 }
 
-/// A row under construction: values by column name, whatever the order; NULL where none is given.
+/// A row under construction: values by column name, whatever the order, the first of a name; NULL where none is given.
 struct Builder<'t> {
     table: &'t TableDescriptor,
     wanted: &'t Wanted,
@@ -140,7 +141,10 @@ impl Builder<'_> {
                 return Datum::Null;
             }
             let given = values.iter().find(|(name, _)| *name == column.name);
-            given.map_or_else(|| default_of(column), |(_, value)| value.clone())
+            let value = given.map_or_else(|| default_of(column), |(_, value)| value.clone());
+            let fits = || value.is_null() || value.natural_type().form() == column.ty.form();
+            debug_assert!(fits(), "{}.{} is {value:?}", self.table.name, column.name);
+            value
         });
         self.rows.push(row.collect());
     }
@@ -158,6 +162,7 @@ fn default_of(column: &ColumnDescriptor) -> Datum {
         Form::Int8 => Datum::Int8(0),
         Form::Float4 => Datum::Float4(0.0),
         Form::Oid => Datum::Oid(0),
+        Form::Packed => Datum::xid(0),
         Form::Array => Datum::Array([].into()),
         _ => Datum::text(""),
     }
@@ -165,6 +170,11 @@ fn default_of(column: &ColumnDescriptor) -> Datum {
 
 fn text(value: impl Into<Arc<str>>) -> Datum {
     Datum::text(value)
+}
+
+/// The name of a column.
+fn column_text(table: &TableDescriptor, id: ColumnId) -> Datum {
+    table.position(id).map_or(Datum::Null, |at| text(table.columns[at].name.as_str()))
 }
 
 /// `"char"`.
@@ -187,11 +197,12 @@ impl VirtualTables for SystemTables<'_> {
             families: BTreeMap::new(),
             known: roles::Known::new(ctx),
         };
-        if roles::rows(&mut rows, ctx)? {
+        if roles::rows(&mut rows) {
             return Ok(rows.rows);
         }
         match table.schema.as_str() {
-            "information_schema" => self.information(&mut rows, ctx)?,
+            "information_schema" => information::rows(&mut rows, ctx)?,
+            _ if self.statistics(&mut rows, ctx)? => {}
             _ if self.relations(&mut rows, ctx)? || self.sequences(&mut rows, ctx)? => {}
             _ => self.objects(&mut rows, ctx)?,
         }

@@ -7,7 +7,7 @@ use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{
     AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function, Volatility,
 };
-use sql_catalog::system::row_type;
+use sql_catalog::system::{EXTENSIONS, is_view, row_type};
 use sql_functions::{io, registry};
 use sql_values::error::SqlResult;
 use sql_values::types::datetime::{SECOND, abbreviations};
@@ -83,7 +83,9 @@ impl SystemTables<'_> {
                 }
             }
             "pg_locks" => self.locks.iter().for_each(|lock| advisory_lock(rows, lock)),
-            "pg_stat_activity" => self.sessions(rows, ctx),
+            "pg_extension" | "pg_available_extensions" | "pg_available_extension_versions" => {
+                extensions(rows)
+            }
             "pg_prepared_statements" => {
                 self.session.iter().for_each(|session| session.statements(rows));
             }
@@ -185,7 +187,7 @@ impl SystemTables<'_> {
                 ("spcowner", Datum::Oid(oids::OWNER)),
             ]),
             "pg_views" => {
-                for table in all_tables(ctx)?.iter().filter(|table| relations::is_view(table)) {
+                for table in all_tables(ctx)?.iter().filter(|table| is_view(table)) {
                     rows.add(&[
                         ("schemaname", text(table.schema.as_str())),
                         ("viewname", text(table.name.as_str())),
@@ -371,6 +373,33 @@ fn types(rows: &mut Builder<'_>, types: impl Iterator<Item = SqlType>, schema: u
     }
 }
 
+/// Those that are built in, and so are installed everywhere.
+fn extensions(rows: &mut Builder<'_>) {
+    for (oid, name, version) in EXTENSIONS {
+        rows.add(&[
+            ("oid", Datum::Oid(oid)),
+            ("extname", text(name)),
+            ("extowner", Datum::Oid(oids::OWNER)),
+            ("extnamespace", Datum::Oid(oids::PG_CATALOG)),
+            ("extversion", text(version)),
+            ("name", text(name)),
+            ("version", text(version)),
+            ("default_version", text(version)),
+            ("installed_version", text(version)),
+            ("installed", Datum::Bool(true)),
+            ("superuser", Datum::Bool(false)),
+            ("trusted", Datum::Bool(true)),
+            ("relocatable", Datum::Bool(false)),
+            ("schema", text("pg_catalog")),
+        ]);
+    }
+}
+
+pub(super) fn schema_of_built_in(function: &Function) -> &'static str {
+    // So are the helpers of `information_schema` named, and no others.
+    if function.name.starts_with("_pg_") { "information_schema" } else { "pg_catalog" }
+}
+
 fn function(rows: &mut Builder<'_>, function: &Function) {
     let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(ty.oid())).collect();
     let kind = match function.body {
@@ -379,9 +408,7 @@ fn function(rows: &mut Builder<'_>, function: &Function) {
         Body::Scalar(_) | Body::Set(..) | Body::Asks(_) | Body::Written(_) => 'f',
     };
     let variadic = function.args.last().filter(|_| function.variadic);
-    // So are the helpers of `information_schema` named, and no others.
-    let schema =
-        if function.name.starts_with("_pg_") { "information_schema" } else { "pg_catalog" };
+    let schema = schema_of_built_in(function);
     rows.add(&[
         ("oid", Datum::Oid(function.oid)),
         ("proname", text(function.name)),

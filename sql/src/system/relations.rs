@@ -11,7 +11,7 @@ use sql_catalog::descriptor::{
 };
 use sql_catalog::function::EvalContext;
 use sql_catalog::partition::bound_text;
-use sql_catalog::system::{check_oid, default_oid, row_type, rule_oid};
+use sql_catalog::system::{check_oid, default_oid, is_view, row_type, rule_oid};
 use sql_functions::{index_definition, io, predicate};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
@@ -70,9 +70,7 @@ impl SystemTables<'_> {
             "pg_index" => indexes,
             "pg_constraint" => constraints,
             "pg_tables" => tables_view,
-            "pg_indexes" => indexes_view,
-            "pg_stat_user_tables" => stat_tables,
-            "pg_stat_user_indexes" => stat_indexes,
+            "pg_indexes" => return indexes_view(rows, ctx).map(|()| true),
             "pg_rewrite" => rules,
             "pg_inherits" => inherits,
             "pg_partitioned_table" => partitioned,
@@ -98,13 +96,6 @@ impl SystemTables<'_> {
 
 fn is_stored(table: &TableDescriptor) -> bool {
     table.kind == TableKind::Stored
-}
-
-/// PostgreSQL has tables below, views above.
-pub(super) fn is_view(table: &TableDescriptor) -> bool {
-    table.kind == TableKind::View
-        || table.kind == TableKind::Virtual
-            && (table.schema != "pg_catalog" || table.id.0 >= 12_000)
 }
 
 /// `typstorage`: how long values would be stored.
@@ -156,11 +147,11 @@ fn rules(rows: &mut Builder<'_>, table: &TableDescriptor) {
     }
 }
 
-fn named_indexes(table: &TableDescriptor) -> impl Iterator<Item = &IndexDescriptor> {
+pub(super) fn named_indexes(table: &TableDescriptor) -> impl Iterator<Item = &IndexDescriptor> {
     table.indexes.iter().filter(|index| !index.name.is_empty())
 }
 
-fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDescriptor> {
+pub(super) fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDescriptor> {
     table.columns.iter().filter(|column| !column.hidden)
 }
 
@@ -570,35 +561,19 @@ fn tables_view(rows: &mut Builder<'_>, table: &TableDescriptor) {
     ]);
 }
 
-fn indexes_view(rows: &mut Builder<'_>, table: &TableDescriptor) {
-    for index in named_indexes(table) {
-        rows.add(&[
-            ("schemaname", text(table.schema.as_str())),
-            ("tablename", text(table.name.as_str())),
-            ("indexname", text(index.name.as_str())),
-            ("indexdef", text(index_definition(table, index))),
-        ]);
+fn indexes_view(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let mut tables = all_tables(ctx)?;
+    tables.retain(|table| rows.may_want(table));
+    for table in tables {
+        let show = |text: &str| ctx.catalog.shown_over(&table, text, false);
+        for index in named_indexes(&table) {
+            rows.add(&[
+                ("schemaname", text(table.schema.as_str())),
+                ("tablename", text(table.name.as_str())),
+                ("indexname", text(index.name.as_str())),
+                ("indexdef", text(index_definition(&table, index, &show)?)),
+            ]);
+        }
     }
-}
-
-fn stat_indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
-    for index in named_indexes(table) {
-        rows.add(&[
-            ("relid", Datum::Oid(table.id.0)),
-            ("indexrelid", Datum::Oid(index.oid)),
-            ("schemaname", text(table.schema.as_str())),
-            ("relname", text(table.name.as_str())),
-            ("indexrelname", text(index.name.as_str())),
-        ]);
-    }
-}
-
-fn stat_tables(rows: &mut Builder<'_>, table: &TableDescriptor) {
-    if is_stored(table) {
-        rows.add(&[
-            ("relid", Datum::Oid(table.id.0)),
-            ("schemaname", text(table.schema.as_str())),
-            ("relname", text(table.name.as_str())),
-        ]);
-    }
+    Ok(())
 }

@@ -1,27 +1,29 @@
 //! System tables about roles and privileges.
 
-use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::database::Database;
-use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Rights, Securable, Shown};
+use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Grant, Rights, Securable, Shown};
 use sql_catalog::descriptor::roles::{
     Authority, DATABASE_OWNER, Role, RoleOptions, Roles, name_of_role, role_of_name,
 };
 use sql_catalog::function::EvalContext;
-use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
-use super::{Builder, all_tables, letter, text};
+use super::{Builder, letter, text};
 
 /// Who there is, as a statement sees it.
 pub(super) struct Known {
-    roles: Roles,
+    pub(super) roles: Roles,
+    /// What the statement's role may.
+    pub(super) own: Authority,
     bootstrap: String,
 }
 
 impl Known {
     pub(super) fn new(ctx: &EvalContext<'_>) -> Self {
         let roles = ctx.catalog.roles().cloned().unwrap_or_default();
-        Known { roles, bootstrap: ctx.catalog.bootstrap_name().to_owned() }
+        let bootstrap = ctx.catalog.bootstrap_name().to_owned();
+        let role = role_of_name(Some(&roles), &bootstrap, ctx.catalog.user());
+        Known { own: roles.authority(role.unwrap_or(BOOTSTRAP_ROLE)), roles, bootstrap }
     }
 
     pub(super) fn name(&self, oid: u32) -> String {
@@ -102,10 +104,10 @@ fn role(rows: &mut Builder<'_>, role: &Role) {
 }
 
 /// Rows of a table about roles; false if it is about something else.
-pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<bool> {
+pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
     let all = rows.known.roles.clone();
     match rows.table.name.as_str() {
-        "pg_roles" | "pg_authid" | "pg_user" => {
+        "pg_roles" | "pg_authid" | "pg_user" | "pg_shadow" => {
             let first = |oid, options, known: &Known| Role { oid, name: known.name(oid), options };
             let bootstrap = first(BOOTSTRAP_ROLE, SUPERUSER, &rows.known);
             let owner = first(DATABASE_OWNER, GROUP, &rows.known);
@@ -151,65 +153,7 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<b
                 ]);
             }
         }
-        "enabled_roles" | "applicable_roles" => {
-            let own = present(rows, ctx);
-            let name = |oid| text(rows.known.name(oid));
-            let mut found: Vec<Vec<(&str, Datum)>> = Vec::new();
-            if rows.table.name == "enabled_roles" {
-                let ids = [BOOTSTRAP_ROLE, DATABASE_OWNER].into_iter();
-                let ids = ids.chain(all.roles.iter().map(|role| role.oid));
-                let ids = ids.filter(|oid| own.has_role(*oid));
-                found.extend(ids.map(|oid| vec![("role_name", name(oid))]));
-            } else {
-                for known in all.members.iter().filter(|known| own.has_role(known.member)) {
-                    found.push(vec![
-                        ("grantee", name(known.member)),
-                        ("role_name", name(known.role)),
-                        ("is_grantable", text(if known.admin { "YES" } else { "NO" })),
-                    ]);
-                }
-            }
-            found.iter().for_each(|values| rows.add(values));
-        }
-        "table_privileges" | "role_table_grants" => {
-            for table in all_tables(ctx)?.iter().filter(|table| table.sequence().is_none()) {
-                table_privileges(rows, ctx, table);
-            }
-        }
-        _ => return Ok(false),
+        _ => return false,
     }
-    Ok(true)
-}
-
-fn present(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> Authority {
-    let (roles, user) = (&rows.known.roles, ctx.catalog.user());
-    let role = role_of_name(Some(roles), &rows.known.bootstrap, user);
-    roles.authority(role.unwrap_or(BOOTSTRAP_ROLE))
-}
-
-/// What somebody may who is asked about, or has given it.
-fn table_privileges(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, table: &TableDescriptor) {
-    let own = present(rows, ctx);
-    let with_public = rows.table.name == "table_privileges";
-    for grant in table.rights.own.present(Securable::Table) {
-        let is_public = grant.grantee == EVERYBODY;
-        let concerns = own.has_role(grant.grantee) || own.has_role(grant.grantor);
-        if !(concerns || is_public) || is_public && !with_public {
-            continue;
-        }
-        let grantee = if is_public { "PUBLIC".to_owned() } else { rows.known.name(grant.grantee) };
-        for (one, _, word) in grant.privileges.each() {
-            let may_give = grant.options.has(one) || grant.grantee == table.rights.own.owner;
-            rows.add(&[
-                ("grantor", text(rows.known.name(grant.grantor))),
-                ("grantee", text(grantee.as_str())),
-                ("table_catalog", text(ctx.catalog.database())),
-                ("table_schema", text(table.schema.as_str())),
-                ("table_name", text(table.name.as_str())),
-                ("privilege_type", text(word)),
-                ("is_grantable", text(if may_give { "YES" } else { "NO" })),
-                ("with_hierarchy", text(if word == "SELECT" { "YES" } else { "NO" })),
-            ]);
-        }
-    }
+    true
 }

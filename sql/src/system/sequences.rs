@@ -70,40 +70,36 @@ fn number(value: i64) -> Datum {
     text(value.to_string())
 }
 
-impl SystemTables<'_> {
-    /// Rows of `information_schema.sequences`: identity columns have theirs for themselves.
-    pub(super) fn information_sequences(
-        &self,
-        rows: &mut Builder<'_>,
-        ctx: &EvalContext<'_>,
-    ) -> SqlResult<()> {
-        for (table, sequence) in sequences(ctx)? {
-            if sequence.owner.is_some_and(|owner| owner.identity) {
-                continue;
-            }
-            let bits = match sequence.ty {
-                SqlType::Int2 => 16,
-                SqlType::Int4 => 32,
-                _ => 64,
-            };
-            rows.add(&[
-                ("sequence_catalog", text(ctx.catalog.database())),
-                ("sequence_schema", text(table.schema.as_str())),
-                ("sequence_name", text(table.name.as_str())),
-                ("data_type", text(sequence.ty.name())),
-                ("numeric_precision", Datum::Int4(bits)),
-                ("numeric_precision_radix", Datum::Int4(2)),
-                ("numeric_scale", Datum::Int4(0)),
-                ("start_value", number(sequence.start)),
-                ("minimum_value", number(sequence.min)),
-                ("maximum_value", number(sequence.max)),
-                ("increment", number(sequence.increment)),
-                ("cycle_option", text(if sequence.cycle { "YES" } else { "NO" })),
-            ]);
+/// Rows of `information_schema.sequences`: identity columns have theirs for themselves.
+pub(super) fn information(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for (table, sequence) in sequences(ctx)? {
+        if sequence.owner.is_some_and(|owner| owner.identity) {
+            continue;
         }
-        Ok(())
+        let bits = match sequence.ty {
+            SqlType::Int2 => 16,
+            SqlType::Int4 => 32,
+            _ => 64,
+        };
+        rows.add(&[
+            ("sequence_catalog", text(ctx.catalog.database())),
+            ("sequence_schema", text(table.schema.as_str())),
+            ("sequence_name", text(table.name.as_str())),
+            ("data_type", text(sequence.ty.name())),
+            ("numeric_precision", Datum::Int4(bits)),
+            ("numeric_precision_radix", Datum::Int4(2)),
+            ("numeric_scale", Datum::Int4(0)),
+            ("start_value", number(sequence.start)),
+            ("minimum_value", number(sequence.min)),
+            ("maximum_value", number(sequence.max)),
+            ("increment", number(sequence.increment)),
+            ("cycle_option", text(if sequence.cycle { "YES" } else { "NO" })),
+        ]);
     }
+    Ok(())
+}
 
+impl SystemTables<'_> {
     /// False if the table is another's.
     pub(super) fn sequences(
         &self,

@@ -29,13 +29,14 @@ pub(crate) struct ShownCursor {
     /// In microseconds since 2000.
     pub(crate) since: i64,
     pub(crate) hold: bool,
+    pub(crate) is_binary: bool,
     pub(crate) scrolls: bool,
 }
 
 impl SessionShown {
     pub(super) fn statements(&self, rows: &mut Builder<'_>) {
         for shown in &self.statements {
-            let types: Vec<Datum> = shown.types.iter().map(|ty| text(ty.name())).collect();
+            let types: Vec<Datum> = shown.types.iter().map(|ty| Datum::Oid(ty.oid())).collect();
             rows.add(&[
                 ("name", text(shown.name.as_str())),
                 ("statement", text(shown.text.as_str())),
@@ -52,7 +53,7 @@ impl SessionShown {
                 ("name", text(shown.name.as_str())),
                 ("statement", text(shown.text.as_str())),
                 ("is_holdable", Datum::Bool(shown.hold)),
-                ("is_binary", Datum::Bool(false)),
+                ("is_binary", Datum::Bool(shown.is_binary)),
                 ("is_scrollable", Datum::Bool(shown.scrolls)),
                 ("creation_time", Datum::TimestampTz(shown.since)),
             ]);

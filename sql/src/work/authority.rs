@@ -155,6 +155,7 @@ pub(crate) fn noun(table: &TableDescriptor) -> &'static str {
     match table.object_kind() {
         ObjectKind::Sequence => "sequence",
         ObjectKind::View => "view",
+        ObjectKind::Table if system::is_view(table) => "view",
         ObjectKind::MaterializedView => "materialized view",
         ObjectKind::Type => "type",
         ObjectKind::Routines => "function",
@@ -271,7 +272,7 @@ impl Work<'_> {
         if need.table.0 < FIRST_USER_ID {
             // Everybody may look at the system's tables, but for what could be a password.
             let table = system::table_by_id(need.table);
-            let is_secret = |table: &&Arc<TableDescriptor>| table.name == "pg_authid";
+            let is_secret = |table: &&Arc<TableDescriptor>| system::is_secret(table);
             return match table.as_ref().filter(is_secret) {
                 Some(table) if !need.rights.is_empty() => Err(denied_for(table)),
                 _ => Ok(()),

@@ -46,6 +46,8 @@ pub struct SqlEngine {
     pub(crate) hub: Arc<Hub>,
     pub(crate) memory: Memory,
     pub(crate) activities: Arc<Activities>,
+    /// When it was made, in microseconds since 2000.
+    pub(crate) started: i64,
     plans: Arc<Mutex<Plans>>,
 }
 
@@ -169,7 +171,7 @@ impl SqlEngine {
         let (activities, plans) = (Arc::default(), Arc::default());
         let presences = Presences::new(leases.clone(), Arc::clone(&activities));
         let (database, presence) = (DatabaseId::FIRST, None);
-        Arc::new(SqlEngine {
+        let engine = SqlEngine {
             database,
             presence,
             presences,
@@ -179,8 +181,10 @@ impl SqlEngine {
             hub,
             memory,
             activities,
+            started: 0,
             plans,
-        })
+        };
+        Arc::new(SqlEngine { started: engine.now(), ..engine })
     }
 
     /// The same for a session in the database of a name, which is not dropped as long as this is held, but by force. 3D000 if there is

@@ -20,10 +20,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use sql_catalog::LooksUp;
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges};
 use sql_catalog::descriptor::roles::Authority;
 use sql_catalog::descriptor::{Object, ObjectKind, TableDescriptor, TableId};
-use sql_catalog::function::{EvalContext, SessionState};
+use sql_catalog::function::{Addresses, EvalContext, Generator, SessionState};
 use sql_catalog::system;
 use sql_exec as exec;
 use sql_exec::changes::ChangeLog;
@@ -93,6 +94,9 @@ struct Asked<'a> {
     /// What the statement's role may, if that is not everything.
     bound: Option<Arc<Authority>>,
     listening: &'a Listening,
+    generator: &'a Generator,
+    /// Of the session's connection.
+    number: i32,
     notes: Mutex<&'a mut Notes>,
 }
 
@@ -122,6 +126,18 @@ impl SessionState for Asked<'_> {
 
     fn blockers(&self, connection: i32) -> Vec<i32> {
         self.engine.db.blockers(connection).into_iter().collect()
+    }
+
+    fn addresses(&self) -> Option<Addresses> {
+        self.engine.activities.find(self.number)?.addresses()
+    }
+
+    fn node_started(&self) -> Option<i64> {
+        Some(self.engine.started)
+    }
+
+    fn generator(&self) -> Option<&Generator> {
+        Some(self.generator)
     }
 
     fn signal(&self, connection: i32, ends: bool) -> SqlResult<bool> {
@@ -164,6 +180,7 @@ pub(crate) struct Work<'a> {
     pub(crate) interrupt: &'a Interrupt,
     /// What the session knows of sequences.
     pub(crate) sequences: &'a SessionSequences,
+    pub(crate) generator: &'a Generator,
     pub(crate) advisory: &'a SessionAdvisory,
     pub(crate) listening: &'a Listening,
     /// Where the session's temporary relations are, if it has any.
@@ -194,6 +211,7 @@ impl Work<'_> {
             time: self.time,
             interrupt: self.interrupt,
             sequences: self.sequences,
+            generator: self.generator,
             advisory: self.advisory,
             listening: self.listening,
             temporary: self.temporary,
@@ -240,18 +258,12 @@ impl Work<'_> {
             parameters: parameters.to_vec(),
             arguments: self.arguments.clone(),
         };
-        let reads_catalog = reads_catalog(text);
-        if reads_catalog {
-            self.open.catalog.load_whole(&mut self.open.txn).await?;
-            self.open.catalog.load_databases_for(&mut self.open.txn, text).await?;
-        } else if text.to_ascii_lowercase().contains("current_schema") {
-            self.open.catalog.load_schemas(&mut self.open.txn).await?;
-        }
+        let names_objects = self.load_named(text).await?;
         if let Some(plan) = self.engine.cached(&key)
             && self.is_current(&plan).await?
         {
             let shows_names = self.load_names(&plan).await?;
-            return Ok((plan, !reads_catalog && !shows_names));
+            return Ok((plan, !names_objects && !shows_names));
         }
         let (plan, is_shadowable) = self.bind_shadowable(query, parameters, &shape).await?;
         let plan = Arc::new(plan);
@@ -261,20 +273,25 @@ impl Work<'_> {
         if may_keep {
             self.engine.keep(key, plan.clone());
         }
-        Ok((plan, may_keep && !reads_catalog && !shows_names))
+        Ok((plan, may_keep && !names_objects && !shows_names))
+    }
+
+    /// Loads the catalog for a text that has oids which are shown as names. True if it has.
+    async fn load_named(&mut self, text: &str) -> SqlResult<bool> {
+        let has_names = has_names(text);
+        if has_names {
+            self.open.catalog.load_whole(&mut self.open.txn).await?;
+        }
+        Ok(has_names)
     }
 
     /// Loads the catalog for a plan that shows oids as names, or may. True if it does.
     async fn load_names(&mut self, plan: &Plan) -> SqlResult<bool> {
-        let shown = plan.columns.iter().any(|column| column.ty.holds_names());
-        let mut shows = shown || plan.looks_up;
+        let mut shows = plan.columns.iter().any(|column| column.ty.holds_names());
         for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_ID) {
             let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
             let view = table.as_ref().and_then(|table| table.view.as_ref());
-            if let Some(view) = view.filter(|view| reads_catalog(&view.query)) {
-                self.open.catalog.load_databases_for(&mut self.open.txn, &view.query).await?;
-                shows = true;
-            }
+            shows |= view.is_some_and(|view| has_names(&view.query));
             let mut columns = table.iter().flat_map(|table| &table.columns);
             shows |= columns.any(|column| column.ty.holds_names());
         }
@@ -387,6 +404,9 @@ impl Work<'_> {
     /// Does a job, and looks at the constraints that it concerns; of a COPY only when it ends, which has its own call.
     async fn execute(&mut self, params: &[Datum], plan: &Plan, job: Job<'_>) -> SqlResult<Done> {
         let is_all = !matches!(job, Job::Each(_));
+        if plan.looks_up > LooksUp::Nothing {
+            Box::pin(self.open.catalog.load(&mut self.open.txn, plan.looks_up)).await?;
+        }
         self.check_leases().await?;
         let mut done = match self.execute_noting(params, plan, job, false).await {
             Err(error) => Err(Box::pin(self.discreet(error)).await),
@@ -495,6 +515,7 @@ impl Work<'_> {
             time: self.time,
             interrupt: self.interrupt,
             sequences: self.sequences,
+            generator: self.generator,
             advisory: self.advisory,
             listening: self.listening,
             temporary: self.temporary,
@@ -520,6 +541,8 @@ impl Work<'_> {
             engine,
             bound: rights,
             listening: self.listening,
+            generator: self.generator,
+            number: self.number,
             notes: Mutex::new(&mut open.notes),
         };
         let context = ExecContext {
@@ -660,7 +683,9 @@ impl Work<'_> {
     /// Fills a table that is made by a query of a user's, who needs the rights for that, and none on the table: it may already have
     /// been said that others have them. Returns how many rows it wrote.
     pub(crate) async fn run_filling(&mut self, table: TableId, text: &str) -> SqlResult<u64> {
+        self.load_named(text).await?;
         let mut plan = self.bind(&own_query(text)?, &[]).await?;
+        self.load_names(&plan).await?;
         plan.needs.retain(|need| need.table != table);
         self.run(&Arc::new(plan), &[], &mut Collected::default()).await
     }
@@ -901,11 +926,10 @@ fn verb(plan: &Plan) -> &'static str {
     }
 }
 
-/// True if functions of the statement may ask for any table of the catalog, which nothing shows before it runs.
-/// Errs on the side of reading more.
-fn reads_catalog(text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
-    ["pg_", "information_schema", "regclass", "regtype", "to_reg", "_privilege", "_description"]
-        .iter()
-        .any(|word| text.contains(word))
+/// True iff a text has a word for a type whose values name objects: wherever they go, they may be shown.
+fn has_names(text: &str) -> bool {
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let mut words =
+        words.filter(|word| word.get(..3).is_some_and(|three| three.eq_ignore_ascii_case("reg")));
+    words.any(|word| SqlType::from_name(&word.to_ascii_lowercase()).is_some_and(SqlType::is_named))
 }

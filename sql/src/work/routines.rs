@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
-use sql_catalog::function::{Body, ParamType, WrittenCall};
+use sql_catalog::function::{Body, Generator, ParamType, WrittenCall};
 use sql_exec::changes::Firing;
 use sql_exec::{Execution, Routines, Row, Unwritten};
 use sql_parse::{Parsed, Statement};
@@ -94,6 +94,7 @@ pub(super) struct StatementRoutines<'a> {
     pub(super) time: i64,
     pub(super) interrupt: &'a Interrupt,
     pub(super) sequences: &'a SessionSequences,
+    pub(super) generator: &'a Generator,
     pub(super) advisory: &'a SessionAdvisory,
     pub(super) listening: &'a Listening,
     pub(super) temporary: Option<&'a TemporarySchema>,
@@ -168,6 +169,7 @@ impl StatementRoutines<'_> {
                 time: self.time,
                 interrupt: self.interrupt,
                 sequences: self.sequences,
+                generator: self.generator,
                 advisory: self.advisory,
                 listening: self.listening,
                 temporary: self.temporary,

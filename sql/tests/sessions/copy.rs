@@ -212,3 +212,37 @@ async fn the_binary_form_is_postgresqls_however_it_is_cut() {
         .await;
     assert_eq!(error.map(|_| ()).unwrap_err().state.0, "42601");
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_rows_that_satisfy_a_condition_are_taken() {
+    let mut session = filled().await;
+    let copy = "copy cf (b, a) from stdin csv where cf.a > 10 and b <> 'no' -- the end";
+    let taken = copy_in(&mut session, copy, "x,1\ny,11\nno,12\n,13\nz,14\n").await;
+    assert_eq!(taken.unwrap(), ["COPY 2"]);
+    assert_eq!(
+        ok(&mut session, "select b from cf where a > 5 order by a").await,
+        ["y", "z", "SELECT 2"]
+    );
+    let copy = "copy cf (a) from stdin where 10 / a < 1";
+    for (data, state, line) in [("20\n0\n", "22012", 2), ("1\n2\n11\n", "23505", 3)] {
+        let error = copy_in(&mut session, copy, data).await.unwrap_err();
+        assert_eq!(error.state.0, state);
+        assert!(format!("{error:?}").contains(&format!("COPY cf, line {line}")), "{error:?}");
+    }
+}
+
+/// The option was read and not heeded: bytes of UTF-8 went out under another name.
+#[tokio::test(start_paused = true)]
+async fn lines_are_in_the_encoding_that_is_said() {
+    let mut session = filled().await;
+    // The two bytes of an ä are two letters in Latin-1.
+    copy_in(&mut session, "copy cf (a, b) from stdin (encoding 'latin1')", "9\tä\n").await.unwrap();
+    assert_eq!(ok(&mut session, "select b from cf where a = 9").await[0], "Ã¤");
+    let back = "copy (select b from cf where a = 9) to stdout encoding 'ISO-8859-1'";
+    assert_eq!(ok(&mut session, back).await[0], "ä");
+    for (encoding, state) in [("latin1", "22P05"), ("sjis", "0A000"), ("none", "22023")] {
+        let copy = format!("copy (select '€') to stdout (encoding '{encoding}')");
+        let error = session.simple_query(&copy, &mut Told::default()).await.unwrap_err();
+        assert_eq!(error.state.0, state);
+    }
+}

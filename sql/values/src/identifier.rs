@@ -1,33 +1,41 @@
 //! Identifiers, and the words that are none without quotes.
 
-/// Words that cannot be names without quotes.
-#[rustfmt::skip]
-static RESERVED: [&str; 97] = [
-    "all", "analyse", "analyze", "and", "any", "array", "as", "asc", "asymmetric", "authorization", "between", "binary",
-    "both", "case", "cast", "check", "collate", "collation", "column", "concurrently", "constraint", "create", "cross",
-    "current_catalog", "current_date", "current_role", "current_schema", "current_time", "current_timestamp",
-    "current_user", "default", "deferrable", "desc", "distinct", "do", "else", "end", "except", "false", "fetch", "for",
-    "foreign", "freeze", "from", "full", "grant", "group", "having", "ilike", "in", "initially", "inner", "intersect",
-    "into", "is", "isnull", "join", "lateral", "leading", "left", "like", "limit", "localtime", "localtimestamp",
-    "natural", "not", "notnull", "null", "offset", "on", "only", "or", "order", "outer", "overlaps", "placing",
-    "primary", "references", "returning", "right", "select", "session_user", "similar", "some", "symmetric", "table",
-    "tablesample", "then", "to", "trailing", "true", "union", "unique", "user", "using", "when", "where",
-];
+use std::sync::LazyLock;
 
-/// Words that are functions or types of the grammar: quoted too.
-#[rustfmt::skip]
-static FUNCTION_WORDS: [&str; 42] = [
-    "bigint", "bit", "boolean", "char", "character", "coalesce", "dec", "decimal", "exists", "extract", "float",
-    "greatest", "grouping", "inout", "int", "integer", "interval", "least", "national", "nchar", "none", "normalize",
-    "nullif", "numeric", "out", "overlay", "position", "precision", "real", "row", "setof", "smallint", "substring",
-    "time", "timestamp", "treat", "trim", "values", "varchar", "variadic", "window", "with",
-];
+/// A word of PostgreSQL 15's grammar.
+#[derive(Clone, Copy, Debug)]
+pub struct Keyword {
+    /// In lower case.
+    pub word: &'static str,
+    /// As `pg_get_keywords` has it: `U` may be any name, `C` none of a function or type, `T` none but those, `R` none.
+    pub category: char,
+    /// It may name a column of a query without AS.
+    pub is_bare_label: bool,
+}
+
+/// All of them, by their words.
+pub fn keywords() -> &'static [Keyword] {
+    // A line is a category and words, with `!` behind those that need AS.
+    static ALL: LazyLock<Vec<Keyword>> = LazyLock::new(|| {
+        let mut all = Vec::new();
+        for line in include_str!("identifier/keywords.txt").lines() {
+            let category = line.chars().next().expect("no line is empty");
+            all.extend(line.split(' ').skip(1).map(|word| Keyword {
+                word: word.trim_end_matches('!'),
+                category,
+                is_bare_label: !word.ends_with('!'),
+            }));
+        }
+        all.sort_by_key(|keyword| keyword.word);
+        all
+    });
+    &ALL
+}
 
 /// True iff the word needs quotes as a name.
 fn is_reserved(word: &str) -> bool {
-    RESERVED.binary_search(&word).is_ok()
-        || FUNCTION_WORDS.binary_search(&word).is_ok()
-        || word == "verbose"
+    let all = keywords();
+    all.binary_search_by_key(&word, |keyword| keyword.word).is_ok_and(|at| all[at].category != 'U')
 }
 
 /// An identifier, quoted where it must be.

@@ -7,6 +7,8 @@ pub mod error;
 pub mod identifier;
 pub mod stack;
 
+pub mod absent;
+pub mod encoding;
 pub mod interrupt;
 pub mod types;
 

@@ -25,11 +25,12 @@ use kv::env::Rng;
 use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use sql::error::{SqlError, SqlResult, SqlState};
+use sql::session::Addresses;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::pipeline::Pipeline;
-use super::cancel::{CancelTable, Registration, Signal};
+use super::cancel::{CancelTable, Reach, Registration, Signal};
 use super::codec::backend::{self, Severity};
 use super::codec::frontend::{Format, Message};
 use super::session::{PgSession, SessionFactory};
@@ -118,14 +119,18 @@ impl<F: SessionFactory> Server<F> {
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
     {
-        if let Some(greeted) = self.greet(io).await {
+        if let Some(greeted) = self.greet(io, None).await {
             greeted.serve().await;
         }
     }
 
     /// The first part of a connection: everything up to its session. `None` if the client does not want one, or gets
     /// none.
-    pub async fn greet<T>(&self, io: T) -> Option<Greeted<T, F::Session>>
+    pub async fn greet<T>(
+        &self,
+        io: T,
+        addresses: Option<Addresses>,
+    ) -> Option<Greeted<T, F::Session>>
     where
         T: AsyncRead + AsyncWrite + Unpin + Send,
     {
@@ -136,7 +141,10 @@ impl<F: SessionFactory> Server<F> {
                 if let Some(interrupt) = session.interrupt() {
                     registration.signals.cancel.attach(interrupt);
                 }
-                session.reached_by(Arc::new(registration.signals.clone()));
+                session.reached_by(Arc::new(Reach {
+                    signals: registration.signals.clone(),
+                    addresses,
+                }));
                 // It may have come after the others were told.
                 if self.stop.is_raised() {
                     registration.signals.end.raise();

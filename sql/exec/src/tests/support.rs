@@ -151,7 +151,16 @@ pub(crate) fn database() -> Db {
 pub(crate) fn plan(root: Node) -> Plan {
     let writes = matches!(root, Node::Insert(_) | Node::Update(_) | Node::Delete(_));
     let (columns, parameters, tables, ctes) = (vec![], vec![], vec![], vec![]);
-    Plan { root, columns, parameters, tables, needs: vec![], ctes, writes, looks_up: false }
+    Plan {
+        root,
+        columns,
+        parameters,
+        tables,
+        needs: vec![],
+        ctes,
+        writes,
+        looks_up: sql_catalog::LooksUp::Nothing,
+    }
 }
 
 /// `t (id int primary key, n int, name text)`, with a unique index on `n` and a plain one on `name`.

@@ -62,7 +62,9 @@ fn extreme(ty: SqlType, nth: usize) -> Datum {
         },
         SqlType::Uuid => Datum::Uuid([0xff; 16]),
         ty if ty.is_oid() => Datum::Oid([u32::MAX, 0, 1259][nth]),
-        ty if matches!(ty.form(), Form::Packed | Form::Range | Form::Multirange) => {
+        ty if ty == SqlType::AclItem
+            || matches!(ty.form(), Form::Packed | Form::Range | Form::Multirange) =>
+        {
             let examples = ty.def().examples;
             Datum::parse_text(ty, examples[nth % examples.len()], &TextFormat::UTC).unwrap()
         }

@@ -48,3 +48,13 @@ fn casts_fit_their_functions() {
         assert!(result == cast.to || text_like(result), "{oid}");
     }
 }
+
+#[test]
+fn what_is_said_to_be_absent_is() {
+    for (name, _) in sql_values::absent::functions() {
+        assert!(registry().functions(name).is_empty(), "{name}");
+    }
+    for (name, _) in sql_values::absent::types() {
+        assert_eq!(SqlType::from_name(name), None);
+    }
+}

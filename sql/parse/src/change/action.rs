@@ -12,15 +12,8 @@ use super::trigger::Triggers;
 use crate::cursor::Cursor;
 
 /// What is said of how rows are stored: nothing that matters here.
-const IGNORED: [&str; 7] = [
-    "set without",
-    "set tablespace",
-    "set (",
-    "reset (",
-    "cluster on",
-    "replica identity",
-    "set access method",
-];
+const IGNORED: [&str; 5] =
+    ["set without", "set tablespace", "cluster on", "replica identity", "set access method"];
 
 /// An action that is read here; none if it is for sqlparser.
 pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
@@ -29,15 +22,16 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         return Ok(Some(action));
     }
     cursor.index = start;
-    let is_ignored = |words: &&str| match words.strip_suffix(" (") {
-        Some(word) => {
-            cursor.is(word)
-                && matches!(cursor.rest().get(1).map(|token| &token.token), Some(Token::LParen))
-        }
-        None => words.split(' ').enumerate().all(|(ahead, word)| cursor.is_at(ahead, word)),
-    };
-    if IGNORED.iter().any(is_ignored) {
+    if IGNORED.iter().any(|words| cursor.eat(words)) {
         return Ok(Some(AlterAction::Nothing));
+    }
+    let has_list = cursor.rest().get(1).is_some_and(|token| token.token == Token::LParen);
+    let is_reset = cursor.is("reset");
+    if has_list && (is_reset || cursor.is("set")) {
+        cursor.index += 1;
+        let said = super::view::option_list(cursor)?;
+        cursor.finish()?;
+        return Ok(Some(AlterAction::Options { said, is_reset }));
     }
     if cursor.eat("owner to") {
         let role = RoleSpec::parse(cursor)?;

@@ -1,6 +1,6 @@
 //! ALTER TABLE.
 
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::SqlResult;
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation, DeferrableInitial};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -162,7 +162,14 @@ pub enum AlterAction {
     },
     /// OWNER TO.
     Owner(RoleSpec),
-    /// What means nothing here: SET (fillfactor = …).
+    /// SET (…) and RESET (…), which mean something only of a view.
+    Options {
+        /// Names and values.
+        said: Vec<(String, String)>,
+        /// RESET.
+        is_reset: bool,
+    },
+    /// What means nothing here: SET TABLESPACE.
     Nothing,
     /// ALTER COLUMN … ADD GENERATED … AS IDENTITY.
     AddIdentity {
@@ -243,10 +250,17 @@ impl AlterTable {
         } else {
             let rest = cursor.rest();
             let mut part = Cursor { tokens: rest, index: 0, ..*cursor };
-            let action = action::own(&mut part)?.ok_or_else(|| match cursor.is("alter") {
-                true => SqlError::unsupported("ALTER COLUMN of a view or an index"),
-                false => cursor.error(),
-            })?;
+            let action = match action::own(&mut part)? {
+                Some(action) => action,
+                None if cursor.is("alter") => {
+                    // A default, which is read as a table's.
+                    let word = |word| TokenWithSpan::new(Token::make_keyword(word), rest[0].span);
+                    let statement = [&["ALTER", "TABLE", "t"].map(word), rest].concat();
+                    let found = whole(cursor, &statement)?.ok_or_else(|| cursor.error())?;
+                    return Ok(Some(AlterTable { name, if_exists, ..found }));
+                }
+                None => return Err(cursor.error()),
+            };
             cursor.index = cursor.tokens.len();
             action
         };

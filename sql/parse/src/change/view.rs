@@ -236,27 +236,40 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
         cursor.ident()?;
     }
     if cursor.eat("with") {
-        cursor.expect_token(&Token::LParen)?;
-        said = cursor.list(|cursor| {
-            let mut name = cursor.ident()?;
-            if cursor.eat_token(&Token::Period) {
-                name = format!("{name}.{}", cursor.ident()?);
-            }
-            let value = match cursor.eat_token(&Token::Eq) {
-                true => match cursor.string().or_else(|| cursor.number()) {
-                    Some(value) => value,
-                    None => cursor.ident()?,
-                },
-                false => "true".to_owned(),
-            };
-            Ok((name, value))
-        })?;
-        cursor.expect_token(&Token::RParen)?;
+        said = option_list(cursor)?;
     }
     if cursor.eat("tablespace") {
         cursor.ident()?;
     }
     Ok(said)
+}
+
+/// `(name = value, name)`: a name alone is true.
+pub(super) fn option_list(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
+    cursor.expect_token(&Token::LParen)?;
+    let said = cursor.list(|cursor| {
+        let mut name = cursor.ident()?;
+        if cursor.eat_token(&Token::Period) {
+            name = format!("{name}.{}", cursor.ident()?);
+        }
+        let value = match cursor.eat_token(&Token::Eq) {
+            true => match cursor.string().or_else(|| cursor.number()) {
+                Some(value) => value,
+                None => cursor.ident()?,
+            },
+            false => "true".to_owned(),
+        };
+        Ok((name, value))
+    })?;
+    cursor.expect_token(&Token::RParen)?;
+    Ok(said)
+}
+
+/// What options say of a view: its check, and its switches. 22023 for one that views have not.
+pub fn view_options(
+    said: &[(String, String)],
+) -> SqlResult<(Option<ViewCheck>, Vec<(String, bool)>)> {
+    Ok((check_option(said)?, switches(said)?))
 }
 
 /// WITH (check_option = …).

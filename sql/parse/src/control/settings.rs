@@ -40,6 +40,11 @@ impl Set {
             };
             return Ok(Some(Set { name: "client_encoding".into(), value, local }));
         }
+        if cursor.is("schema") && matches!(cursor.rest(), [_, _]) {
+            cursor.index += 1;
+            let value = SetValue::Values(vec![cursor.string().ok_or_else(|| cursor.error())?]);
+            return Ok(Some(Set { name: "search_path".into(), value, local }));
+        }
         let of_words = cursor.is("time") || cursor.is_at(1, "authorization") || cursor.is("role");
         let name = setting_name(cursor)?;
         if !of_words && !cursor.eat_token(&Token::Eq) {

@@ -39,6 +39,8 @@ pub struct Begin {
     pub modes: TransactionModes,
     /// AS OF SYSTEM TIME.
     pub as_of: Option<Arc<AsOf>>,
+    /// It is spelled START TRANSACTION.
+    pub is_start: bool,
 }
 
 impl Begin {
@@ -47,7 +49,8 @@ impl Begin {
             "start" => cursor.expect("transaction")?,
             _ => noise(cursor),
         }
-        Ok(Some(Begin { modes: modes(cursor)?, as_of: cursor.source.places.as_of() }))
+        let (as_of, is_start) = (cursor.source.places.as_of(), word == "start");
+        Ok(Some(Begin { modes: modes(cursor)?, as_of, is_start }))
     }
 }
 

@@ -1,5 +1,6 @@
 //! Casts: which exist in which context, and how an expression becomes one of another type.
 
+use sql_catalog::LooksUp;
 use sql_catalog::function::{CastContext, CastMethod, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -88,7 +89,9 @@ impl Binder<'_> {
         if !self.can_coerce(from, to, context) {
             return Ok(None);
         }
-        self.looks_up |= to.holds_names() && is_string(from);
+        if to.holds_names() && is_string(from) || from.holds_names() && is_string(to) {
+            self.look_up(LooksUp::Objects);
+        }
         let (from_base, to_base) = (from.base(), to.base());
         match (from_base, to_base) {
             (SqlType::Record, SqlType::Composite(ty)) => {
@@ -164,7 +167,9 @@ impl Binder<'_> {
             }
             Expr::Param(index, _) => {
                 let base = to.base();
-                self.looks_up |= base.holds_names();
+                if base.holds_names() {
+                    self.look_up(LooksUp::Objects);
+                }
                 let known = self.set_parameter(index, base, position)?;
                 let expr = super::param(index, known);
                 if known == to || (known == base && to == base) {

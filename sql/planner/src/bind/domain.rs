@@ -94,7 +94,9 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
         if expr.waits() {
-            return Err(SqlError::unsupported("a condition of a domain that asks a sequence"));
+            return Err(SqlError::unsupported(
+                "a condition of a domain that asks a sequence, or a function of more than one expression of SQL,",
+            ));
         }
         Ok(expr)
     }

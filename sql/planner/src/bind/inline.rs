@@ -147,7 +147,7 @@ impl Binder<'_> {
         }
         self.repeat(binder.repeated).ok()?;
         self.joins += binder.joins;
-        self.looks_up |= binder.looks_up;
+        self.look_up(binder.looks_up);
         merge_needs(&mut self.needs, std::mem::take(&mut binder.needs));
         for entry in std::mem::take(&mut binder.tables) {
             if !self.tables.contains(&entry) {

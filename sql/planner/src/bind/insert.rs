@@ -25,7 +25,7 @@ impl Binder<'_> {
             return Err(SqlError::unsupported("INSERT into what is no table"));
         };
         let target = self.written(target, Write::Insert)?;
-        let table: &Arc<TableDescriptor> = &target;
+        let table = &target;
         let targets = self.target_columns(&target, &insert.columns)?;
         let implicit = insert.columns.is_empty();
         let written: Vec<usize> = match insert.source {
@@ -126,13 +126,19 @@ impl Binder<'_> {
     }
 
     /// The default of each column.
-    pub(crate) fn default_values(&mut self, table: &TableDescriptor) -> SqlResult<Vec<Expr>> {
-        table.columns.iter().map(|column| self.default_of(column)).collect()
+    pub(crate) fn default_values(&mut self, target: &Target) -> SqlResult<Vec<Expr>> {
+        let default = |(at, column): (usize, &ColumnDescriptor)| match target.inserted_default(at) {
+            None => self.default_of(column),
+            Some(text) => {
+                self.default_of(&ColumnDescriptor { default: Some(text.clone()), ..column.clone() })
+            }
+        };
+        target.columns.iter().enumerate().map(default).collect()
     }
 
     fn insert_values(
         &mut self,
-        table: &Arc<TableDescriptor>,
+        table: &Target,
         targets: &[Written],
         values: &ast::Values,
         implicit: bool,
@@ -249,7 +255,7 @@ impl Binder<'_> {
 
     fn insert_query(
         &mut self,
-        table: &Arc<TableDescriptor>,
+        table: &Target,
         targets: &[Written],
         query: &ast::Query,
         implicit: bool,

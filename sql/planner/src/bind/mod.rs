@@ -60,7 +60,7 @@ pub(crate) use collate::KEY;
 pub(crate) use fold::fold_call;
 pub use inline::statements_of;
 pub use lock::first_lock;
-pub(crate) use shown::shown_view;
+pub(crate) use shown::{shown_expression, shown_view};
 pub(crate) use spell::spelled_out;
 pub use table::as_generated;
 pub use target::Writable;
@@ -72,6 +72,7 @@ pub use written::{Arguments, bind_cast, bind_free};
 pub(crate) use written::{bind_as, bind_typed};
 
 use sql_catalog::CatalogView;
+use sql_catalog::LooksUp;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::CastContext;
 use sql_parse::place::Places;
@@ -282,7 +283,7 @@ pub(crate) struct Binder<'a> {
     writes: bool,
     repeated: usize,
     /// See [`Plan::looks_up`].
-    pub(crate) looks_up: bool,
+    pub(crate) looks_up: LooksUp,
     /// What the last error is about, if that is a name.
     missing: Option<suggest::Missing>,
     /// By what names a function's statement may use its parameters.
@@ -322,7 +323,7 @@ impl<'a> Binder<'a> {
             gives_keys: false,
             writes: false,
             repeated: 0,
-            looks_up: false,
+            looks_up: LooksUp::Nothing,
             missing: None,
             arguments: environment.arguments,
             is_call: false,
@@ -517,10 +518,16 @@ impl<'a> Binder<'a> {
 
     /// Notes that the plan depends on a table.
     pub(crate) fn depend(&mut self, table: &TableDescriptor) {
+        self.look_up(LooksUp::of_table(table));
         let entry = (table.id, table.version);
         if !self.tables.contains(&entry) {
             self.tables.push(entry);
         }
+    }
+
+    /// The plan may ask so much of the catalog.
+    pub(crate) fn look_up(&mut self, what: LooksUp) {
+        self.looks_up = self.looks_up.max(what);
     }
 
     /// An expression over a table's columns as a value of a column.

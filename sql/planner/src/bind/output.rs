@@ -48,6 +48,7 @@ fn named(expr: &ast::Expr) -> Option<Named> {
         E::Position { .. } => "position".into(),
         E::Substring { shorthand: true, .. } => "substr".into(),
         E::Substring { .. } => "substring".into(),
+        E::IsNormalized { negated: false, .. } => "is_normalized".into(),
         E::Overlay { .. } => "overlay".into(),
         E::Ceil { .. } => "ceil".into(),
         E::Floor { .. } => "floor".into(),

@@ -1,5 +1,6 @@
 //! Which function or operator a name and its arguments' types mean: PostgreSQL's documented resolution.
 
+use sql_catalog::LooksUp;
 use sql_catalog::function::{Body, CastContext, Function, Operator, ParamType};
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -391,6 +392,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
         }
         given.check_names()?;
+        let absent = all.is_empty().then(|| sql_values::absent::function(name)).flatten();
         let types = given.types();
         let mut fitting = candidates(all, types.len(), &given.names, is_variadic);
         let params: Vec<Vec<ParamType>> =
@@ -401,6 +403,7 @@ impl Binder<'_> {
         };
         match chosen {
             Choice::One(index) => self.called(fitting.swap_remove(index), given, is_variadic, position),
+            Choice::None if let Some(absent) = absent => Err(absent.at_if(position)),
             Choice::None => Err(SqlError::new(
                 SqlState::UNDEFINED_FUNCTION,
                 format!("function {} does not exist", given.shown(name)),
@@ -425,6 +428,9 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<(&'static Function, Vec<Expr>, SqlType)> {
         let Candidate { function, mut params, places, repeats, .. } = candidate;
+        if self.functions.function(function.oid).is_some() {
+            self.look_up(LooksUp::of_call(function));
+        }
         let mut args = given.args;
         let own = function.args.len();
         if args.len() < own || !given.names.is_empty() {

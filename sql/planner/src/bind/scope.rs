@@ -345,6 +345,13 @@ impl Binder<'_> {
         if let Some(argument) = self.argument(None, name, position)? {
             return Ok(argument);
         }
+        if self
+            .levels
+            .iter()
+            .any(|query| (0..query.scope.items.len()).any(|item| query.scope.has_oid(item)))
+        {
+            check_no_system_column(name, position)?;
+        }
         let error =
             SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist"))
                 .at_if(position);
@@ -443,8 +450,12 @@ impl Binder<'_> {
                     found = Some((level, oid_of(&query.scope, item), None));
                 }
                 (None, _) => {
+                    let is_stored = query.scope.has_oid(item);
                     if let Some(computed) = self.computed_column(level, item, name, position)? {
                         return Ok(computed);
+                    }
+                    if is_stored {
+                        check_no_system_column(name, position)?;
                     }
                     let text = format!("column {table}.{name} does not exist");
                     let error = SqlError::new(SqlState::UNDEFINED_COLUMN, text).at_if(position);
@@ -523,6 +534,16 @@ impl Binder<'_> {
 
 /// The system column that says which table a row is of.
 const TABLE_OID: &str = "tableoid";
+
+/// 0A000 for PostgreSQL's other columns of that kind, which tell how it stores rows.
+fn check_no_system_column(name: &str, position: Option<u32>) -> SqlResult<()> {
+    match name {
+        "ctid" | "xmin" | "xmax" | "cmin" | "cmax" => {
+            Err(SqlError::unsupported(format!("the system column {name}")).at_if(position))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// The oid of an item's table; NULL where an outer join has no row of it.
 fn oid_of(scope: &Scope, item: usize) -> Expr {

@@ -62,6 +62,8 @@ struct Seen {
     conditions: Vec<(String, Expr)>,
     /// What new rows must satisfy, by the view that demands it.
     checks: Vec<(String, Expr)>,
+    /// Defaults that views have for columns of the table, by their places: the outermost first.
+    defaults: Vec<(usize, String)>,
 }
 
 /// What can be done through a view.
@@ -121,8 +123,13 @@ impl Target {
         (seen.view.id, places.iter().filter_map(column).collect())
     }
 
-    /// A column with what DEFAULT means in an UPDATE: a view has defaults of its own, or none. (INSERT leaves it to the table, where the
-    /// view has none.)
+    /// What a column has in an INSERT that gives it nothing, if a view says that and does not leave it to the table.
+    pub(crate) fn inserted_default(&self, place: usize) -> Option<&String> {
+        let found = self.view.as_ref()?.defaults.iter().find(|(at, _)| *at == place);
+        found.map(|(_, default)| default)
+    }
+
+    /// A column with what DEFAULT means in an UPDATE: a view has defaults of its own, or none.
     pub(crate) fn with_default(&self, place: usize, column: ColumnDescriptor) -> ColumnDescriptor {
         let Some(seen) = &self.view else { return column };
         if column.generated.is_some() || column.identity.is_some() {
@@ -450,8 +457,15 @@ impl Binder<'_> {
             Ok(found) => found,
             Err(reason) => return Ok(Err(reason)),
         };
-        let (known, demanded) =
-            inner.view.map(|seen| (seen.conditions, seen.checks)).unwrap_or_default();
+        let (known, demanded, behind) = inner
+            .view
+            .map(|seen| (seen.conditions, seen.checks, seen.defaults))
+            .unwrap_or_default();
+        let default = |(column, expr): (&ColumnDescriptor, &Expr)| {
+            Some((written_as(expr, &inner.table)?, column.default.clone()?))
+        };
+        let defaults =
+            view.columns.iter().zip(&columns).filter_map(default).chain(behind).collect();
         let own = all.len().saturating_sub(known.len());
         let own = all.into_iter().take(own).map(|condition| (view.name.clone(), condition));
         let conditions: Vec<_> = own.chain(known.iter().cloned()).collect();
@@ -462,7 +476,7 @@ impl Binder<'_> {
             Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
             Some(CheckOption::Cascaded) => conditions.iter().rev().cloned().collect(),
         };
-        let seen = Seen { view: view.clone(), columns, conditions, checks };
+        let seen = Seen { view: view.clone(), columns, conditions, checks, defaults };
         let mut through = inner.through;
         through.push(named);
         let (table, family) = (inner.table, inner.family);

@@ -18,7 +18,7 @@ impl Run for Begin {
             session.look_back(as_of).await?;
         }
         session.begin_block(&self.modes, sink)?;
-        Ok("BEGIN".into())
+        Ok(if self.is_start { "START TRANSACTION" } else { "BEGIN" }.into())
     }
 
     fn leaves_no_trace(&self) -> bool {

@@ -6,6 +6,7 @@ mod array;
 mod bit;
 mod boolean;
 mod bytea;
+mod catalog;
 mod collation;
 mod compare;
 mod composite;
@@ -38,11 +39,13 @@ mod user;
 mod uuid;
 mod void;
 mod wire;
+mod xid;
 
 pub use array::{
     ARRAY_DIMENSIONS_MAX, ARRAY_LEN_MAX, Array, Bounds, Dimension, too_many_dimensions,
 };
 pub use bit::{BITS_MAX, Bits};
+pub use catalog::AclItem;
 pub use collation::{
     C_COLLATION, CollatedType, CollationDef, DEFAULT_COLLATION, Derivation, IcuOrder,
     NamedCollation,
@@ -202,6 +205,14 @@ types! {
     Macaddr8 = macaddr8::MACADDR8;
     /// `pg_lsn`.
     PgLsn = lsn::PG_LSN;
+    /// `xid`.
+    Xid = xid::XID;
+    /// `xid8`.
+    Xid8 = xid::XID8;
+    /// `pg_node_tree`.
+    PgNodeTree = catalog::PG_NODE_TREE;
+    /// `aclitem`.
+    AclItem = catalog::ACLITEM;
     /// `txid_snapshot`.
     TxidSnapshot = snapshot::TXID_SNAPSHOT;
     /// `pg_snapshot`.

@@ -3,7 +3,7 @@
 //! They are in order by version, then by network, a larger one before those within it, then by address. So what is kept begins with the
 //! version and the bits of the network, each behind a bit that says that there is one more; the whole address follows.
 
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bytes::BufMut;
 
@@ -93,6 +93,15 @@ pub struct Network {
 }
 
 impl Network {
+    /// A host's address as an `inet`.
+    pub fn host(address: IpAddr) -> Datum {
+        let (is_v6, number, bits) = match address.to_canonical() {
+            IpAddr::V4(address) => (false, address.to_bits().into(), 32),
+            IpAddr::V6(address) => (true, address.to_bits(), 128),
+        };
+        Network { is_v6, number, bits }.datum(SqlType::Inet)
+    }
+
     /// That of a value of either type.
     pub fn of(value: &Datum) -> Option<Network> {
         let Datum::Packed(TypeId::Inet | TypeId::Cidr, packed) = value else { return None };

@@ -104,6 +104,7 @@ impl Printer<'_, '_> {
             let ty = self.binder.expr(expr)?.ty();
             let [name] = parts else { return Err(unknown(expr)) };
             return match self.row_name(name) {
+                Some(_) if self.is_bare => Err(unknown(expr)),
                 Some((name, _)) => Ok(Piece::new(format!("{name}.*"), ty, Shape::Column)),
                 None => Ok(Piece::new(name.to_uppercase(), ty, Shape::Plain)),
             };
@@ -118,6 +119,9 @@ impl Printer<'_, '_> {
             }
         };
         let text = match own.and_then(|entry| column_text(scope, entry)) {
+            // That of a domain is no column.
+            _ if self.is_bare && entry.source.is_none() => entry.name.to_uppercase(),
+            _ if self.is_bare => quoted_identifier(&entry.name),
             Some((table, column)) => {
                 format!("{}.{}", self.name_of(level, table), quoted_identifier(&column))
             }

@@ -15,6 +15,7 @@ mod query;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::TableDescriptor;
+use sql_parse::VALUE;
 use sql_parse::place::Places;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
@@ -22,8 +23,8 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast;
 
-use super::scope::Item;
-use super::{Binder, Environment};
+use super::scope::{Clause, Item, Level, Scope};
+use super::{Binder, Environment, table};
 
 /// Where a line begins, until all is put together: blanks before it go then.
 const LINE: char = '\u{1}';
@@ -123,6 +124,8 @@ struct Printer<'b, 'a> {
     next: usize,
     /// Others see the names of the query's columns.
     visible: bool,
+    /// It is an expression of one table, whose columns have their names alone.
+    is_bare: bool,
 }
 
 fn unknown(what: impl std::fmt::Display) -> SqlError {
@@ -140,7 +143,19 @@ impl Piece {
     }
 }
 
-impl Printer<'_, '_> {
+impl<'b, 'a> Printer<'b, 'a> {
+    fn new(binder: &'b mut Binder<'a>, pretty: bool) -> Self {
+        Printer {
+            binder,
+            pretty,
+            indent: 0,
+            seen: Vec::new(),
+            next: 0,
+            visible: true,
+            is_bare: false,
+        }
+    }
+
     /// A word at the beginning of a line.
     fn line(&mut self, word: &str, before: isize, after: isize, plus: isize) -> String {
         self.indent += before;
@@ -297,14 +312,34 @@ pub(crate) fn shown_view(
     binder.view = Some(Arc::new(view.clone()));
     let names: Vec<String> =
         view.columns.iter().filter(|column| !column.hidden).map(|c| c.name.clone()).collect();
-    let mut printer = Printer {
-        binder: &mut binder,
-        pretty,
-        indent: 0,
-        seen: Vec::new(),
-        next: 0,
-        visible: true,
-    };
+    let mut printer = Printer::new(&mut binder, pretty);
     let text = printer.query(ast, Some(&names))?;
     Ok(laid_out(&text) + ";")
+}
+
+/// Prints an expression over a table's columns, or over a domain's value.
+pub(crate) fn shown_expression(
+    table: &TableDescriptor,
+    text: &str,
+    pretty: bool,
+    environment: &Environment<'_>,
+) -> SqlResult<String> {
+    if text.contains(LINE) {
+        return Err(unknown("this text"));
+    }
+    let expression = sql_parse::parse_expression(text)?;
+    let mut scope = Scope::default();
+    match table.user_type() {
+        Some(UserType::Domain(domain)) => {
+            scope.add(Item::derived(String::new()), [(VALUE.to_owned(), domain.over, None, false)]);
+        }
+        _ => scope.add(Item::derived(table.name.clone()), table::columns(table)),
+    }
+    let mut binder = Binder::new(environment, expression.places.clone());
+    let mut printer = Printer { is_bare: true, ..Printer::new(&mut binder, pretty) };
+    let piece = printer.at(Level::new(scope, Clause::Check), |printer| {
+        let piece = printer.expr(&expression.ast)?;
+        printer.settled(piece)
+    })?;
+    Ok(laid_out(&piece.text))
 }

@@ -1,0 +1,87 @@
+//! What tools ask about the server that they are connected to.
+
+use std::net::SocketAddr;
+
+use sql_catalog::descriptor::{TableId, TableKind};
+use sql_values::error::SqlResult;
+use sql_values::identifier::keywords;
+use sql_values::types::{Datum, Network, SqlType};
+
+use super::describe::always_null;
+use super::signature::*;
+use super::system::{always_false, relation};
+use super::{EvalContext, Function, ParamType, SetRows};
+
+const PG_LSN: ParamType = ParamType::Exact(SqlType::PgLsn);
+
+fn end(ctx: &EvalContext<'_>, is_client: bool) -> Option<SocketAddr> {
+    ctx.session.addresses().map(|both| if is_client { both.client } else { both.server })
+}
+
+fn host<const IS_CLIENT: bool>(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(end(ctx, IS_CLIENT).map_or(Datum::Null, |end| Network::host(end.ip())))
+}
+
+fn port<const IS_CLIENT: bool>(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(end(ctx, IS_CLIENT).map_or(Datum::Null, |end| Datum::Int4(end.port().into())))
+}
+
+/// Its flags were read then, too.
+fn started(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(ctx.session.node_started().map_or(Datum::Null, Datum::TimestampTz))
+}
+
+fn words(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
+    Ok(Box::new(keywords().iter().map(|keyword| {
+        let category = match keyword.category {
+            'U' => "unreserved",
+            'C' => "unreserved (cannot be function or type name)",
+            'T' => "reserved (can be function or type name)",
+            _ => "reserved",
+        };
+        Ok(vec![
+            Datum::text(keyword.word),
+            Datum::text(keyword.category.to_string()),
+            Datum::Bool(keyword.is_bare_label),
+            Datum::text(category),
+            Datum::text(if keyword.is_bare_label { "can be bare label" } else { "requires AS" }),
+        ])
+    })))
+}
+
+/// As `pg_class` has it: a relation's own oid, if anything is stored of it.
+fn file_node(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let id = TableId(oid(args, 0)?);
+    let found = relation(ctx, id.0)?;
+    let stored =
+        found.filter(|(table, _)| table.kind != TableKind::View && !table.is_partitioned());
+    Ok(stored.map_or(Datum::Null, |_| Datum::Oid(id.0)))
+}
+
+fn type_names(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let types = array(args, 0)?;
+    ctx.reserve_elements(types.len())?;
+    let names = types.iter().map(|ty| ctx.output(SqlType::RegType, ty));
+    Ok(Datum::text(names.collect::<SqlResult<Vec<_>>>()?.join(", ")))
+}
+
+/// By oid. Those that give NULL do so in a PostgreSQL that is no standby, has no collector of its log, and compresses no value.
+#[rustfmt::skip]
+pub(super) static FUNCTIONS: &[Function] = &[
+    scalar(315, "pg_jit_available", &[], BOOL, always_false).volatile(),
+    scalar(1349, "oidvectortypes", &[OIDVECTOR], TEXT, type_names).stable(),
+    set(1686, "pg_get_keywords", &[], RECORD, words, &["word", "catcode", "barelabel", "catdesc", "baredesc"])
+        .columns(&[SqlType::Text, SqlType::InternalChar, SqlType::Bool, SqlType::Text, SqlType::Text]).stable(),
+    scalar(2034, "pg_conf_load_time", &[], TIMESTAMPTZ, started).stable(),
+    scalar(2121, "pg_column_compression", &[ANY], TEXT, always_null).stable(),
+    scalar(2196, "inet_client_addr", &[], INET, host::<true>).stable(),
+    scalar(2197, "inet_client_port", &[], INT4, port::<true>).stable(),
+    scalar(2198, "inet_server_addr", &[], INET, host::<false>).stable(),
+    scalar(2199, "inet_server_port", &[], INT4, port::<false>).stable(),
+    scalar(2560, "pg_postmaster_start_time", &[], TIMESTAMPTZ, started).stable(),
+    scalar(2999, "pg_relation_filenode", &[REGCLASS], OID, file_node).stable(),
+    scalar(3800, "pg_current_logfile", &[], TEXT, always_null).volatile(),
+    scalar(3820, "pg_last_wal_receive_lsn", &[], PG_LSN, always_null).volatile(),
+    scalar(3821, "pg_last_wal_replay_lsn", &[], PG_LSN, always_null).volatile(),
+    scalar(3830, "pg_last_xact_replay_timestamp", &[], TIMESTAMPTZ, always_null).volatile(),
+];

@@ -1,0 +1,79 @@
+//! What PostgreSQL's grammar has and ours has not: it is refused by its name (0A000), and not as a mistake of whoever wrote it.
+
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::cursor::Cursor;
+use super::statement::Statement;
+
+/// What PostgreSQL makes, changes and drops, by the first word of its kind.
+const OBJECTS: &str = "access aggregate cast constraint conversion default event extension foreign function group language large \
+    materialized operator or owned policy procedural procedure publication role routine rule server statistics subscription system \
+    tablespace text transform trusted user";
+
+/// A statement that is not here, by its first two words.
+pub(super) fn object(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Statement> {
+    let error = cursor.error();
+    let what = cursor.ident()?;
+    if !OBJECTS.split(' ').any(|known| known == what) {
+        return Err(error);
+    }
+    Ok(Statement::Unsupported(format!("{word} {what}").to_ascii_uppercase()))
+}
+
+/// Features by what tells them. Words follow each other; `_` is any token, `…` any number of them, and `|` stands between choices.
+/// All begin with the statement.
+const FEATURES: [(&str, &str); 7] = [
+    ("… xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
+    ("create … table … of", "a table of a type"),
+    ("alter table … of", "a table of a type"),
+    ("explain … create|declare|execute|refresh", "EXPLAIN of anything but a query"),
+    ("… tablesample … repeatable ( _ +|-|*|/|::|(", "an expression in REPEATABLE"),
+    ("create … rule … do", "CREATE RULE"),
+    ("alter type … attribute … , add|alter|drop attribute", "ALTER TYPE with several actions"),
+];
+
+fn fits(token: &Token, choice: &str) -> bool {
+    match token {
+        _ if choice == "_" => true,
+        Token::Word(word) => word.quote_style.is_none() && word.value.eq_ignore_ascii_case(choice),
+        Token::LParen
+        | Token::Comma
+        | Token::Plus
+        | Token::Minus
+        | Token::Mul
+        | Token::Div
+        | Token::DoubleColon => token.to_string() == choice,
+        _ => false,
+    }
+}
+
+/// Each run of words is taken where it stands first.
+fn tells(pattern: &str, mut tokens: &[TokenWithSpan]) -> bool {
+    for (number, run) in pattern.split('…').enumerate() {
+        let run: Vec<&str> = run.split_whitespace().collect();
+        let stands = |at: &usize| {
+            let found = tokens.get(*at..at + run.len());
+            let is = |(token, choices): (&TokenWithSpan, &&str)| {
+                choices.split('|').any(|choice| fits(&token.token, choice))
+            };
+            found.is_some_and(|found| found.iter().zip(&run).all(is))
+        };
+        let last = if number == 0 { 0 } else { tokens.len() };
+        let Some(at) = (0..=last).find(stands) else { return false };
+        tokens = &tokens[at + run.len()..];
+    }
+    true
+}
+
+/// What is said of a statement that did not parse: its error, unless that is of its syntax and it has one of these features.
+pub(super) fn explained(error: SqlError, tokens: impl FnOnce() -> Vec<TokenWithSpan>) -> SqlError {
+    if error.state != SqlState::SYNTAX_ERROR || !error.message.starts_with("syntax error") {
+        return error;
+    }
+    let tokens = tokens();
+    match FEATURES.iter().find(|(pattern, _)| tells(pattern, &tokens)) {
+        Some((_, feature)) => SqlError::unsupported(*feature).at_if(error.position),
+        None => error,
+    }
+}

@@ -1,0 +1,307 @@
+//! What sqlparser does not read, written as something that it does and that means the same.
+
+use sqlparser::ast::Expr;
+use sqlparser::keywords::Keyword;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use super::dialect::subquery::is_word;
+use super::parts::is;
+
+/// The name of the key that DISTINCT behind GROUP BY is written as.
+const DISTINCT_SETS: &str = "distinct sets";
+
+/// Whether a GROUP BY says DISTINCT, and what it groups by.
+pub fn distinct_sets(keys: &[Expr]) -> (bool, &[Expr]) {
+    match keys {
+        [Expr::Identifier(first), rest @ ..] if first.value == DISTINCT_SETS => (true, rest),
+        keys => (false, keys),
+    }
+}
+
+/// Grouping sets within grouping sets are as good as their parts, ALL says what is so anyway, and DISTINCT becomes a first key
+/// ([`distinct_sets`]).
+pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
+    // Parentheses that are open: whether they are those of grouping sets, and whether they are left out.
+    let mut open: Vec<(bool, bool)> = Vec::new();
+    let mut kept: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
+    let mut rest = std::mem::take(tokens).into_iter().peekable();
+    while let Some(token) = rest.next() {
+        let is = |keyword| is_word(&token.token, keyword);
+        let begins_sets = is(Keyword::GROUPING)
+            && rest.peek().is_some_and(|next| is_word(&next.token, Keyword::SETS));
+        if begins_sets {
+            let is_inner = matches!(open.last(), Some((true, _)));
+            let sets = rest.next();
+            if let Some(parenthesis) = rest.next_if(|next| next.token == Token::LParen) {
+                open.push((true, is_inner));
+                if !is_inner {
+                    kept.extend([Some(token), sets, Some(parenthesis)].into_iter().flatten());
+                }
+                continue;
+            }
+            kept.extend([Some(token), sets].into_iter().flatten());
+            continue;
+        }
+        let follows_by = kept.len() > 1
+            && is_word(&kept[kept.len() - 1].token, Keyword::BY)
+            && is_word(&kept[kept.len() - 2].token, Keyword::GROUP);
+        if is(Keyword::ALL) && follows_by {
+            continue;
+        }
+        if is(Keyword::DISTINCT) && follows_by {
+            let mark = [Token::make_word(DISTINCT_SETS, Some('"')), Token::Comma];
+            kept.extend(mark.map(|mark| TokenWithSpan::new(mark, token.span)));
+            continue;
+        }
+        match token.token {
+            Token::LParen => open.push((false, false)),
+            Token::RParen if matches!(open.pop(), Some((_, true))) => continue,
+            _ => {}
+        }
+        kept.push(token);
+    }
+    *tokens = kept;
+}
+
+/// Writes `FETCH FIRST (a + 1) ROWS` as `LIMIT (a + 1) FETCH FIRST ROWS`: sqlparser takes only a constant there.
+pub(super) fn fetched(tokens: &mut Vec<TokenWithSpan>) {
+    let begins = |three: &[TokenWithSpan]| {
+        is(three.first(), Keyword::FETCH)
+            && [Keyword::FIRST, Keyword::NEXT].into_iter().any(|word| is(three.get(1), word))
+            && three[2].token == Token::LParen
+    };
+    if !tokens.windows(3).any(begins) {
+        return;
+    }
+    let written = std::mem::take(tokens);
+    // For each parenthesis that is open, the words that are to follow it.
+    let mut open: Vec<&[TokenWithSpan]> = Vec::new();
+    let mut rest = &written[..];
+    while let Some(token) = rest.first() {
+        let is_count = rest.get(..3).is_some_and(begins);
+        let (words, behind) = rest.split_at(if is_count { 2 } else { 0 });
+        tokens
+            .extend(is_count.then(|| TokenWithSpan::new(Token::make_keyword("LIMIT"), token.span)));
+        tokens.push(behind[0].clone());
+        match behind[0].token {
+            Token::LParen => open.push(words),
+            Token::RParen => tokens.extend_from_slice(open.pop().unwrap_or_default()),
+            _ => {}
+        }
+        rest = &behind[1..];
+    }
+}
+
+/// Writes `SUBSTRING(a SIMILAR b ESCAPE c)` with commas.
+pub(super) fn similar(tokens: &mut [TokenWithSpan]) {
+    for at in 1..tokens.len() {
+        let is_clause = is_word(&tokens[at].token, Keyword::SIMILAR)
+            && !is_word(&tokens[at - 1].token, Keyword::NOT)
+            && tokens.get(at + 1).is_some_and(|next| !is_word(&next.token, Keyword::TO));
+        if !is_clause {
+            continue;
+        }
+        tokens[at].token = Token::Comma;
+        let mut depth = 0usize;
+        for later in &mut tokens[at + 1..] {
+            match &later.token {
+                Token::LParen => depth += 1,
+                Token::RParen if depth == 0 => break,
+                Token::RParen => depth -= 1,
+                token if depth == 0 && is_word(token, Keyword::ESCAPE) => {
+                    later.token = Token::Comma;
+                    break;
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Writes `COLLATION FOR (x)` as the call that it is.
+pub(super) fn collation_for(tokens: &mut Vec<TokenWithSpan>) {
+    let is_it = |three: &[TokenWithSpan]| {
+        is(three.first(), Keyword::COLLATION)
+            && is(three.get(1), Keyword::FOR)
+            && three[2].token == Token::LParen
+    };
+    if !tokens.windows(3).any(is_it) {
+        return;
+    }
+    let written = std::mem::take(tokens);
+    let mut at = 0;
+    while let Some(token) = written.get(at) {
+        let is_call = written.get(at..at + 3).is_some_and(is_it);
+        tokens.push(match is_call {
+            true => TokenWithSpan::new(Token::make_word("pg_collation_for", None), token.span),
+            false => token.clone(),
+        });
+        at += 1 + usize::from(is_call);
+    }
+}
+
+/// Gives a SELECT of no columns a row to read, if it names none: sqlparser takes an empty list only before FROM.
+pub(super) fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
+    use Keyword::*;
+    const BEHIND: [Keyword; 10] =
+        [UNION, INTERSECT, EXCEPT, WHERE, GROUP, HAVING, ORDER, LIMIT, OFFSET, FETCH];
+    // Behind AS it is a column's name, but for the first one: that of CREATE VIEW, say.
+    let first = tokens.iter().position(|token| is(Some(token), SELECT));
+    let is_empty = |tokens: &[TokenWithSpan], at: usize| {
+        let is_name = |before: &TokenWithSpan| {
+            before.token == Token::Period || is(Some(before), AS) && first != Some(at)
+        };
+        let ends = |next: &TokenWithSpan| {
+            next.token == Token::RParen || BEHIND.iter().any(|word| is(Some(next), *word))
+        };
+        is(tokens.get(at), SELECT)
+            && tokens.get(at + 1).is_none_or(ends)
+            && !tokens[..at].last().is_some_and(is_name)
+    };
+    if !(0..tokens.len()).any(|at| is_empty(tokens, at)) {
+        return;
+    }
+    let written = std::mem::take(tokens);
+    for (at, token) in written.iter().enumerate() {
+        tokens.push(token.clone());
+        if is_empty(&written, at) {
+            let [from, values, named] = ["FROM", "VALUES", "AS"].map(Token::make_keyword);
+            let (one, name) =
+                (Token::Number("1".into(), false), Token::make_word("no columns", Some('"')));
+            let (open, close) = (|| Token::LParen, || Token::RParen);
+            let row = [from, open(), values, open(), one, close(), close(), named, name];
+            tokens.extend(row.map(|made| TokenWithSpan::new(made, token.span)));
+        }
+    }
+}
+
+/// Names functions' rows that have columns but no name, `f(…) AS (a int)`, as their functions.
+pub(super) fn unnamed(tokens: &mut Vec<TokenWithSpan>) {
+    const QUERIES: [Keyword; 9] = [
+        Keyword::SELECT,
+        Keyword::VALUES,
+        Keyword::WITH,
+        Keyword::TABLE,
+        Keyword::INSERT,
+        Keyword::UPDATE,
+        Keyword::DELETE,
+        Keyword::MERGE,
+        Keyword::EXECUTE,
+    ];
+    let mut at = 1;
+    while at + 3 < tokens.len() {
+        let is_list = tokens[at - 1].token == Token::RParen
+            && is_word(&tokens[at].token, Keyword::AS)
+            && tokens[at + 1].token == Token::LParen
+            && matches!(&tokens[at + 2].token,
+                Token::Word(word) if !QUERIES.contains(&word.keyword))
+            && matches!(tokens[at + 3].token, Token::Word(_));
+        if is_list && let Some(name) = function_before(tokens, at - 1) {
+            tokens.insert(at + 1, name);
+        }
+        at += 1;
+    }
+}
+
+/// The name of the call that a parenthesis closes.
+fn function_before(tokens: &[TokenWithSpan], close: usize) -> Option<TokenWithSpan> {
+    let mut depth = 0usize;
+    for at in (1..=close).rev() {
+        match tokens[at].token {
+            Token::RParen => depth += 1,
+            Token::LParen => depth -= 1,
+            _ => {}
+        }
+        if depth == 0 {
+            return Some(tokens[at - 1].clone())
+                .filter(|name| matches!(name.token, Token::Word(_)));
+        }
+    }
+    None
+}
+
+/// Writes constants of types that sqlparser does not know, `mood 'ok'`, as casts: `'ok'::mood`.
+pub(super) fn constants(tokens: &mut Vec<TokenWithSpan>) {
+    let first = tokens.iter().find_map(|token| match &token.token {
+        Token::Word(word) => Some(word.keyword),
+        _ => None,
+    });
+    let reads = [
+        Keyword::SELECT,
+        Keyword::VALUES,
+        Keyword::WITH,
+        Keyword::INSERT,
+        Keyword::UPDATE,
+        Keyword::DELETE,
+        Keyword::CREATE,
+    ];
+    if !first.is_some_and(|first| reads.contains(&first)) {
+        return;
+    }
+    let mut at = 1;
+    while at < tokens.len() {
+        let is_name = |token: &Token| {
+            matches!(token, Token::Word(word)
+                if matches!(word.keyword, Keyword::NoKeyword | Keyword::NAME))
+        };
+        let is_constant = matches!(tokens[at].token, Token::SingleQuotedString(_));
+        if is_constant && is_name(&tokens[at - 1].token) {
+            let mut from = at - 1;
+            while from >= 2 && tokens[from - 1].token == Token::Period {
+                from -= 2;
+            }
+            let follows_name = from > 0 && is_name(&tokens[from - 1].token);
+            if !follows_name {
+                let constant = tokens.remove(at);
+                let cast = TokenWithSpan::new(Token::DoubleColon, tokens[from].span);
+                tokens.splice(from..from, [constant, cast]);
+                at += 1;
+            }
+        }
+        at += 1;
+    }
+}
+
+/// Joined tables that a MERGE reads stand in parentheses: its own condition is the last.
+pub(super) fn merged(tokens: &mut Vec<TokenWithSpan>) {
+    if !tokens.first().is_some_and(|first| is_word(&first.token, Keyword::MERGE)) {
+        return;
+    }
+    let (mut depth, mut using, mut on, mut joins) = (0, None, None, false);
+    for (at, token) in tokens.iter().enumerate() {
+        match &token.token {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            _ if depth > 0 => {}
+            word if using.is_none() => {
+                using = is_word(word, Keyword::USING).then_some(at + 1);
+            }
+            word if is_word(word, Keyword::WHEN) => break,
+            word if is_word(word, Keyword::ON) => on = Some(at),
+            word => joins |= is_word(word, Keyword::JOIN) && on.is_none(),
+        }
+    }
+    if let (Some(using), Some(on), true) = (using, on, joins) {
+        let span = tokens[on].span;
+        tokens.insert(on, TokenWithSpan::new(Token::RParen, span));
+        let span = tokens[using].span;
+        tokens.insert(using, TokenWithSpan::new(Token::LParen, span));
+    }
+}
+
+/// `INSERT DEFAULT VALUES`, of a MERGE, as a row that says a default: the other columns have theirs anyway.
+pub(super) fn defaults(tokens: &mut Vec<TokenWithSpan>) {
+    if !tokens.first().is_some_and(|first| is_word(&first.token, Keyword::MERGE)) {
+        return;
+    }
+    let words = [Keyword::INSERT, Keyword::DEFAULT, Keyword::VALUES];
+    let is_it = |found: &[TokenWithSpan]| {
+        found.iter().zip(words).all(|(token, word)| is_word(&token.token, word))
+    };
+    while let Some(at) = tokens.windows(3).position(is_it) {
+        let default = tokens.remove(at + 1);
+        let sign = |token| TokenWithSpan::new(token, default.span);
+        let row = [sign(Token::LParen), default.clone(), sign(Token::RParen)];
+        tokens.splice(at + 2..at + 2, row);
+    }
+}

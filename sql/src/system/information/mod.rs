@@ -1,0 +1,136 @@
+//! `information_schema`: the standard's views. A role sees in them what it has something to do with.
+
+mod constraints;
+mod privileges;
+mod routines;
+mod tables;
+mod types;
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::rights::{Rights, Securable};
+use sql_catalog::descriptor::{ObjectKind, TableDescriptor};
+use sql_catalog::function::EvalContext;
+use sql_catalog::system::is_virtual_schema;
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+
+use super::{Builder, all_tables, text};
+
+/// Columns of a row, by their names.
+type Values = Vec<(&'static str, Datum)>;
+
+/// Rows of a view; none if it is about what is not here, or not noted: foreign tables, or which functions a check calls.
+pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let add = match rows.table.name.as_str() {
+        "information_schema_catalog_name" | "character_sets" => database,
+        "schemata" => schemas,
+        "tables" => tables::tables,
+        "columns" | "column_udt_usage" | "column_domain_usage" => tables::columns,
+        "column_column_usage" => tables::computed_columns,
+        "sequences" => super::sequences::information,
+        "views" => tables::views,
+        "view_table_usage" | "view_column_usage" => tables::read_by_views,
+        "triggers" => tables::triggers,
+        "triggered_update_columns" => tables::triggering_columns,
+        "table_constraints"
+        | "key_column_usage"
+        | "constraint_column_usage"
+        | "constraint_table_usage"
+        | "referential_constraints"
+        | "check_constraints" => constraints::rows,
+        "domains" | "domain_udt_usage" => types::domains,
+        "domain_constraints" => types::domain_checks,
+        "user_defined_types" | "attributes" => types::composites,
+        "element_types" | "data_type_privileges" => types::places,
+        "collations" | "collation_character_set_applicability" => types::collations,
+        "routines" => routines::routines,
+        "parameters" => routines::parameters,
+        "enabled_roles" => privileges::enabled_roles,
+        "applicable_roles" | "administrable_role_authorizations" => privileges::memberships,
+        "table_privileges" | "role_table_grants" => privileges::on_tables,
+        "column_privileges" | "role_column_grants" => privileges::on_columns,
+        "routine_privileges" | "role_routine_grants" => privileges::on_routines,
+        "usage_privileges" | "role_usage_grants" => privileges::to_use,
+        "udt_privileges" | "role_udt_grants" => privileges::on_types,
+        _ => return Ok(()),
+    };
+    add(rows, ctx)
+}
+
+fn yes(value: bool) -> Datum {
+    text(if value { "YES" } else { "NO" })
+}
+
+/// A thing's name in full, in the three columns that begin with a word.
+macro_rules! named {
+    ($word:literal, $ctx:expr, $schema:expr, $name:expr) => {
+        vec![
+            (concat!($word, "_catalog"), text($ctx.catalog.database())),
+            (concat!($word, "_schema"), text(&*$schema)),
+            (concat!($word, "_name"), text(&*$name)),
+        ]
+    };
+}
+use named;
+
+/// The role that asks owns a thing, or may do something with it.
+fn concerns(rows: &Builder<'_>, rights: &Rights, kind: Securable) -> bool {
+    rows.known.own.owns(rights) || !rows.known.own.privileges(rights, kind).is_empty()
+}
+
+/// The tables and views that the role may know of.
+fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    let mut all = all_tables(ctx)?;
+    all.retain(|table| {
+        let is_known = is_virtual_schema(&table.schema)
+            || concerns(rows, &table.rights.own, Securable::Table)
+            || table.rights.parts.values().any(|part| concerns(rows, part, Securable::Column));
+        // Materialized views are none of the standard's.
+        is_known
+            && !matches!(table.object_kind(), ObjectKind::Sequence | ObjectKind::MaterializedView)
+    });
+    Ok(all)
+}
+
+/// The same, as far as a query may want them that names one.
+fn named_relations(
+    rows: &Builder<'_>,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    let mut all = relations(rows, ctx)?;
+    all.retain(|table| {
+        rows.wanted.equal.iter().all(|(column, value)| match (column.as_str(), value) {
+            ("table_name", Datum::Text(name)) => **name == *table.name,
+            ("table_schema", Datum::Text(name)) => **name == *table.schema,
+            _ => true,
+        })
+    });
+    Ok(all)
+}
+
+fn database(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let mut values = named!("default_collate", ctx, "pg_catalog", "C");
+    values.extend([
+        ("catalog_name", text(ctx.catalog.database())),
+        ("character_set_name", text("UTF8")),
+        ("character_repertoire", text("UCS")),
+        ("form_of_use", text("UTF8")),
+    ]);
+    rows.add(&values);
+    Ok(())
+}
+
+fn schemas(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for schema in rows.schemas.clone().into_keys() {
+        let rights = rows.known.schema(&schema);
+        if concerns(rows, &rights, Securable::Schema) || is_virtual_schema(&schema) {
+            rows.add(&[
+                ("catalog_name", text(ctx.catalog.database())),
+                ("schema_name", text(schema)),
+                ("schema_owner", rows.known.owner(&rights)),
+            ]);
+        }
+    }
+    Ok(())
+}

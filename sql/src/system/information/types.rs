@@ -1,0 +1,196 @@
+//! Types: how the views describe one, those that users made, and collations.
+
+use sql_catalog::function::{EvalContext, ParamType};
+use sql_functions::Sizes;
+use sql_values::error::SqlResult;
+use sql_values::types::{DEFAULT_COLLATION, Datum, SqlType, UserType};
+
+use super::{Values, named, relations, routines, yes};
+use crate::system::relations::visible;
+use crate::system::{Builder, all_types, text};
+
+/// `data_type`, and the name of the type itself under each of the words that views have for it.
+pub(super) fn described(ctx: &EvalContext<'_>, ty: SqlType) -> Values {
+    let ty = ty.uncollated();
+    let made = UserType::of(ty.element().filter(|_| matches!(ty, SqlType::Array(_))).unwrap_or(ty));
+    let kind = match ty {
+        SqlType::Array(_) | SqlType::Int2Vector | SqlType::OidVector => "ARRAY".into(),
+        _ if made.is_some() => "USER-DEFINED".into(),
+        _ => ty.base().name(),
+    };
+    described_as(ctx, &kind, made.map_or("pg_catalog", UserType::schema), &ty.typname())
+}
+
+/// The same of what a function takes or gives.
+pub(super) fn described_param(ctx: &EvalContext<'_>, ty: ParamType) -> Values {
+    match ty {
+        ParamType::Exact(ty) => described(ctx, ty),
+        any => described_as(ctx, &any.name(), "pg_catalog", any.name().trim_matches('"')),
+    }
+}
+
+fn described_as(ctx: &EvalContext<'_>, kind: &str, schema: &str, name: &str) -> Values {
+    let kind = vec![("data_type", text(kind))];
+    let names = [
+        named!("udt", ctx, schema, name),
+        named!("type_udt", ctx, schema, name),
+        named!("attribute_udt", ctx, schema, name),
+    ];
+    [kind, names.concat()].concat()
+}
+
+pub(super) fn sizes_of(ty: SqlType) -> Values {
+    let sizes = Sizes::of(ty);
+    let number = |value: Option<i32>| value.map_or(Datum::Null, Datum::Int4);
+    vec![
+        ("character_maximum_length", number(sizes.characters)),
+        ("character_octet_length", number(sizes.octets)),
+        ("numeric_precision", number(sizes.precision)),
+        ("numeric_precision_radix", number(sizes.radix)),
+        ("numeric_scale", number(sizes.scale)),
+        ("datetime_precision", number(sizes.seconds)),
+        ("interval_type", sizes.fields.map_or(Datum::Null, text)),
+    ]
+}
+
+pub(super) fn collation_of(ctx: &EvalContext<'_>, ty: SqlType) -> Values {
+    let found = ty.collation().filter(|known| known.def.oid != DEFAULT_COLLATION);
+    found
+        .map(|known| named!("collation", ctx, known.def.schema, known.def.name))
+        .unwrap_or_default()
+}
+
+pub(super) fn domains(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for ty in all_types(ctx)? {
+        let UserType::Domain(domain) = ty else { continue };
+        let default = domain.default.as_deref().map(|said| ctx.catalog.shown_expression(said));
+        let own = vec![
+            ("domain_default", default.transpose()?.map_or(Datum::Null, text)),
+            ("dtd_identifier", text("1")),
+        ];
+        let (mut name, over) = (named!("domain", ctx, ty.schema(), ty.name()), domain.over);
+        // Here alone PostgreSQL 15 names an array by its elements.
+        name.extend(over.element().map(|_| ("data_type", text(over.base().name()))));
+        rows.add(
+            &[name, own, described(ctx, over), sizes_of(over), collation_of(ctx, over)].concat(),
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn domain_checks(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for ty in all_types(ctx)? {
+        let UserType::Domain(domain) = ty else { continue };
+        for check in domain.checks.iter() {
+            let mut values = named!("constraint", ctx, ty.schema(), check.name);
+            values.extend(named!("domain", ctx, ty.schema(), ty.name()));
+            values.extend([("is_deferrable", yes(false)), ("initially_deferred", yes(false))]);
+            rows.add(&values);
+        }
+    }
+    Ok(())
+}
+
+/// Types of rows, or their attributes.
+pub(super) fn composites(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for ty in all_types(ctx)? {
+        let UserType::Composite(composite) = ty else { continue };
+        if rows.table.name == "user_defined_types" {
+            let mut values = named!("user_defined_type", ctx, ty.schema(), ty.name());
+            values.extend([
+                ("user_defined_type_category", text("STRUCTURED")),
+                ("is_instantiable", yes(true)),
+            ]);
+            rows.add(&values);
+            continue;
+        }
+        for (field, number) in composite.fields.iter().zip(1..) {
+            let mut values = named!("udt", ctx, ty.schema(), ty.name());
+            values.extend([
+                ("attribute_name", text(&*field.name)),
+                ("ordinal_position", Datum::Int4(number)),
+                (
+                    "is_nullable",
+                    yes(!matches!(field.ty, SqlType::Domain(domain) if domain.not_null)),
+                ),
+                ("dtd_identifier", text(number.to_string())),
+                ("is_derived_reference_attribute", yes(false)),
+            ]);
+            let ty = field.ty;
+            rows.add(&[values, described(ctx, ty), sizes_of(ty), collation_of(ctx, ty)].concat());
+        }
+    }
+    Ok(())
+}
+
+/// Every place that has a type; in `element_types`, what those have that are arrays.
+pub(super) fn places(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    let tables = relations(rows, ctx)?;
+    let functions = routines::all(rows, ctx)?;
+    let mut add = |kind: &str, schema: &str, name: &str, number: usize, ty: ParamType| {
+        let mut values = named!("object", ctx, schema, name);
+        values.push(("object_type", text(kind)));
+        match ty {
+            _ if rows.table.name == "data_type_privileges" => {
+                values.push(("dtd_identifier", text(number.to_string())));
+            }
+            ParamType::Exact(ty)
+                if let (Some(element), false) =
+                    (ty.element(), matches!(ty, SqlType::Domain(_))) =>
+            {
+                values.push(("collection_type_identifier", text(number.to_string())));
+                values.push(("dtd_identifier", text(format!("a{number}"))));
+                values.extend([described(ctx, element), collation_of(ctx, ty)].concat());
+            }
+            _ => return,
+        }
+        rows.add(&values);
+    };
+    for table in &tables {
+        for column in visible(table) {
+            add(
+                "TABLE",
+                &table.schema,
+                &table.name,
+                column.id.0.into(),
+                ParamType::Exact(column.ty),
+            );
+        }
+    }
+    for ty in all_types(ctx)? {
+        match ty {
+            UserType::Domain(domain) => {
+                add("DOMAIN", ty.schema(), ty.name(), 1, ParamType::Exact(domain.over))
+            }
+            UserType::Composite(composite) => {
+                for (field, number) in composite.fields.iter().zip(1..) {
+                    add(
+                        "USER-DEFINED TYPE",
+                        ty.schema(),
+                        ty.name(),
+                        number,
+                        ParamType::Exact(field.ty),
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+    for function in &functions {
+        let result = function.result().map(|ty| (ty, 0));
+        for (ty, number) in function.parameters.iter().map(|known| known.ty).zip(1..).chain(result)
+        {
+            add("ROUTINE", &function.schema, &function.specific_name(), number, ty);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn collations(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for (def, _) in ctx.catalog.collations()? {
+        let mut values = named!("collation", ctx, def.schema, def.name);
+        values.extend([("pad_attribute", text("NO PAD")), ("character_set_name", text("UTF8"))]);
+        rows.add(&values);
+    }
+    Ok(())
+}

@@ -1,0 +1,175 @@
+//! Encodings. Texts are UTF-8; what comes or goes in an encoding with one byte for each character is converted.
+
+use std::borrow::Cow;
+use std::sync::OnceLock;
+
+use crate::error::{SqlError, SqlResult, SqlState};
+
+/// How bytes become characters.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    /// They are UTF-8.
+    Same,
+    /// A part of ISO 8859: controls from 0x80 to 0x9f, and above them what this has.
+    Iso(&'static encoding_rs::Encoding),
+    /// A code page, in which the web's standard fills gaps with controls.
+    Page(&'static encoding_rs::Encoding),
+    /// Nothing is converted.
+    Absent,
+}
+
+/// PostgreSQL's, in the order of their numbers: name, other names without signs, kind.
+#[rustfmt::skip]
+static ALL: [(&str, &str, Kind); 42] = {
+    use Kind::{Absent, Iso, Page, Same};
+    use encoding_rs as web;
+    [
+        ("SQL_ASCII", "", Same),
+        ("EUC_JP", "", Absent),
+        ("EUC_CN", "", Absent),
+        ("EUC_KR", "", Absent),
+        ("EUC_TW", "", Absent),
+        ("EUC_JIS_2004", "", Absent),
+        ("UTF8", "unicode", Same),
+        ("MULE_INTERNAL", "", Absent),
+        ("LATIN1", "iso88591", Iso(&web::WINDOWS_1252_INIT)),
+        ("LATIN2", "iso88592", Iso(&web::ISO_8859_2_INIT)),
+        ("LATIN3", "iso88593", Iso(&web::ISO_8859_3_INIT)),
+        ("LATIN4", "iso88594", Iso(&web::ISO_8859_4_INIT)),
+        ("LATIN5", "iso88599", Iso(&web::WINDOWS_1254_INIT)),
+        ("LATIN6", "iso885910", Iso(&web::ISO_8859_10_INIT)),
+        ("LATIN7", "iso885913", Iso(&web::ISO_8859_13_INIT)),
+        ("LATIN8", "iso885914", Iso(&web::ISO_8859_14_INIT)),
+        ("LATIN9", "iso885915", Iso(&web::ISO_8859_15_INIT)),
+        ("LATIN10", "iso885916", Iso(&web::ISO_8859_16_INIT)),
+        ("WIN1256", "windows1256", Page(&web::WINDOWS_1256_INIT)),
+        ("WIN1258", "windows1258 abc tcvn tcvn5712 vscii", Page(&web::WINDOWS_1258_INIT)),
+        ("WIN866", "windows866 alt", Page(&web::IBM866_INIT)),
+        ("WIN874", "windows874", Page(&web::WINDOWS_874_INIT)),
+        ("KOI8R", "koi8", Page(&web::KOI8_R_INIT)),
+        ("WIN1251", "windows1251 win", Page(&web::WINDOWS_1251_INIT)),
+        ("WIN1252", "windows1252", Page(&web::WINDOWS_1252_INIT)),
+        ("ISO_8859_5", "", Iso(&web::ISO_8859_5_INIT)),
+        ("ISO_8859_6", "", Iso(&web::ISO_8859_6_INIT)),
+        ("ISO_8859_7", "", Iso(&web::ISO_8859_7_INIT)),
+        ("ISO_8859_8", "", Iso(&web::ISO_8859_8_INIT)),
+        ("WIN1250", "windows1250", Page(&web::WINDOWS_1250_INIT)),
+        ("WIN1253", "windows1253", Page(&web::WINDOWS_1253_INIT)),
+        ("WIN1254", "windows1254", Page(&web::WINDOWS_1254_INIT)),
+        // The web's tables of this and of KOI8-U are not PostgreSQL's.
+        ("WIN1255", "windows1255", Absent),
+        ("WIN1257", "windows1257", Page(&web::WINDOWS_1257_INIT)),
+        ("KOI8U", "", Absent),
+        ("SJIS", "shiftjis mskanji win932 windows932", Absent),
+        ("BIG5", "win950 windows950", Absent),
+        ("GBK", "win936 windows936", Absent),
+        ("UHC", "win949 windows949", Absent),
+        ("GB18030", "", Absent),
+        ("JOHAB", "", Absent),
+        ("SHIFT_JIS_2004", "", Absent),
+    ]
+};
+
+/// The characters of the bytes from 0x80 on.
+type Upper = [Option<char>; 128];
+
+/// One of PostgreSQL's encodings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Encoding(usize);
+
+impl Encoding {
+    /// That of texts.
+    pub const UTF8: Encoding = Encoding(6);
+
+    /// By any of its names, whatever their case and signs.
+    pub fn named(name: &str) -> Option<Encoding> {
+        let plain = |name: &str| {
+            let letters = name.chars().filter(char::is_ascii_alphanumeric);
+            letters.collect::<String>().to_ascii_lowercase()
+        };
+        let name = plain(name);
+        let is_it = |(own, others, _): &(&str, &str, Kind)| {
+            plain(own) == name || others.split_whitespace().any(|other| other == name)
+        };
+        ALL.iter().position(is_it).map(Encoding)
+    }
+
+    /// By its number.
+    pub fn numbered(number: i32) -> Option<Encoding> {
+        usize::try_from(number).ok().filter(|at| *at < ALL.len()).map(Encoding)
+    }
+
+    /// Its number in the catalog.
+    pub fn number(self) -> i32 {
+        self.0 as i32
+    }
+
+    /// Its name.
+    pub fn name(self) -> &'static str {
+        ALL[self.0].0
+    }
+
+    /// 0A000 unless texts can be converted from and to it.
+    pub fn check(self) -> SqlResult<()> {
+        self.upper().map(drop)
+    }
+
+    /// None if there is nothing to convert.
+    fn upper(self) -> SqlResult<Option<&'static Upper>> {
+        static TABLES: [OnceLock<Upper>; ALL.len()] = [const { OnceLock::new() }; ALL.len()];
+        let (web, has_controls) = match ALL[self.0].2 {
+            Kind::Same => return Ok(None),
+            Kind::Iso(web) => (web, true),
+            Kind::Page(web) => (web, false),
+            Kind::Absent => return Err(SqlError::unsupported(format!("encoding {}", self.name()))),
+        };
+        let of_byte = |byte: u8| match byte {
+            ..0xa0 if has_controls => Some(char::from(byte)),
+            _ => {
+                let byte = [byte];
+                let text = web.decode_without_bom_handling_and_without_replacement(&byte)?;
+                text.chars().next().filter(|found| !found.is_control())
+            }
+        };
+        let make = || std::array::from_fn(|at| of_byte(0x80 + at as u8));
+        Ok(Some(TABLES[self.0].get_or_init(make)))
+    }
+
+    /// Bytes in this encoding as bytes of UTF-8, three for one at most. What claims to be UTF-8 already is not looked at. 22P05 for a
+    /// byte that stands for nothing.
+    pub fn decode(self, bytes: &[u8]) -> SqlResult<Cow<'_, [u8]>> {
+        let Some(upper) = self.upper()? else { return Ok(Cow::Borrowed(bytes)) };
+        let character = |byte: &u8| match byte.checked_sub(0x80) {
+            None => Ok(char::from(*byte)),
+            Some(at) => {
+                upper[usize::from(at)].ok_or_else(|| untranslatable(&[*byte], self, Self::UTF8))
+            }
+        };
+        Ok(Cow::Owned(bytes.iter().map(character).collect::<SqlResult<String>>()?.into_bytes()))
+    }
+
+    /// A text in this encoding. 22P05 for a character that it has not.
+    pub fn encode(self, text: &str) -> SqlResult<Cow<'_, [u8]>> {
+        let Some(upper) = self.upper()? else { return Ok(Cow::Borrowed(text.as_bytes())) };
+        let byte = |character: char| {
+            if character.is_ascii() {
+                return Ok(character as u8);
+            }
+            let at = upper.iter().position(|known| *known == Some(character));
+            let missing = || untranslatable(character.to_string().as_bytes(), Self::UTF8, self);
+            at.map(|at| 0x80 + at as u8).ok_or_else(missing)
+        };
+        text.chars().map(byte).collect()
+    }
+}
+
+fn untranslatable(bytes: &[u8], from: Encoding, to: Encoding) -> SqlError {
+    let bytes: Vec<String> = bytes.iter().map(|byte| format!("{byte:#04x}")).collect();
+    let text = format!(
+        "character with byte sequence {} in encoding \"{}\" has no equivalent in encoding \"{}\"",
+        bytes.join(" "),
+        from.name(),
+        to.name()
+    );
+    SqlError::new(SqlState::UNTRANSLATABLE_CHARACTER, text)
+}

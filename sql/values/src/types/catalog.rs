@@ -1,0 +1,83 @@
+//! Texts that the catalog has types of their own for: `pg_node_tree`, an expression, which is SQL here; `aclitem`, what a role has
+//! from another, `ann=r*w/bob`.
+
+use super::definition::{Codec, Collation, Form, TypeDef};
+use super::text::invalid_syntax;
+use super::{Datum, SqlType, string, wire};
+use crate::error::SqlResult;
+
+pub(super) static PG_NODE_TREE: TypeDef = TypeDef {
+    category: 'Z',
+    collation: Collation::Default,
+    functions: [
+        (195, "pg_node_tree_in"),
+        (196, "pg_node_tree_out"),
+        (197, "pg_node_tree_recv"),
+        (198, "pg_node_tree_send"),
+    ],
+    examples: &["1", "a + 1"],
+    ..TypeDef::base(SqlType::PgNodeTree, 194, "pg_node_tree", Form::Text, string::CODEC)
+};
+
+pub(super) static ACLITEM: TypeDef = TypeDef {
+    array_oid: 1034,
+    len: 12,
+    functions: [(1031, "aclitemin"), (1032, "aclitemout"), (0, ""), (0, "")],
+    examples: &["=X/root", "root=r*w/root"],
+    ..TypeDef::base(SqlType::AclItem, 1033, "aclitem", Form::Text, ACL_CODEC)
+};
+
+const ACL_CODEC: Codec = Codec {
+    parse: |_, text, _| checked(text),
+    receive: |_, bytes, _| checked(wire::checked_text(bytes)?),
+    ..string::CODEC
+};
+
+fn checked(text: &str) -> SqlResult<Datum> {
+    AclItem::of(text).map(|_| Datum::text(text)).ok_or_else(|| invalid_syntax("aclitem", text))
+}
+
+/// The parts of an `aclitem`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AclItem {
+    /// Who has it; empty for everybody.
+    pub grantee: String,
+    /// From whom.
+    pub grantor: String,
+    /// Letters of privileges, and whether they may be given on.
+    pub privileges: Vec<(char, bool)>,
+}
+
+impl AclItem {
+    /// None if the text is not one.
+    pub fn of(text: &str) -> Option<AclItem> {
+        let (grantee, rest) = role(text)?;
+        let (letters, rest) = rest.strip_prefix('=')?.split_once('/')?;
+        let (grantor, rest) = role(rest)?;
+        let mut privileges: Vec<(char, bool)> = Vec::new();
+        for letter in letters.chars() {
+            match letter {
+                '*' => privileges.last_mut()?.1 = true,
+                _ if privileges.iter().any(|(known, _)| *known == letter) => return None,
+                _ => privileges.push(("arwdDxtXUCTcsA".contains(letter).then_some(letter)?, false)),
+            }
+        }
+        (rest.is_empty() && !grantor.is_empty()).then_some(AclItem { grantee, grantor, privileges })
+    }
+}
+
+/// A name, in quotes or not, and what follows it.
+fn role(text: &str) -> Option<(String, &str)> {
+    let Some(mut rest) = text.strip_prefix('"') else {
+        let (name, rest) = text.split_at(text.find(['=', '/']).unwrap_or(text.len()));
+        return Some((name.to_owned(), rest));
+    };
+    let mut name = String::new();
+    loop {
+        let (part, behind) = rest.split_once('"')?;
+        name.push_str(part);
+        let Some(more) = behind.strip_prefix('"') else { return Some((name, behind)) };
+        name.push('"');
+        rest = more;
+    }
+}
