@@ -81,6 +81,13 @@ impl Expression {
         }
     }
 
+    /// True iff it has `width_bucket` of two bounds in it (E2).
+    fn has_buckets(&self) -> bool {
+        let Expression::Call(callable, arguments, _) = self else { return false };
+        matches!(&callable.how, How::Function(name) if name == "width_bucket" && arguments.len() == 4)
+            || arguments.iter().any(Expression::has_buckets)
+    }
+
     /// As text, over the table, or with constants in the place of a row's columns.
     fn text(&self, row: Option<usize>) -> String {
         match self {
@@ -224,10 +231,7 @@ impl Answer {
         let is_excused = match self {
             Answer::Error(state, _) if state == "22008" => of.gives() == "interval",
             Answer::Error(_, what) => what.ends_with("not recognized"),
-            Answer::Value(_) => {
-                matches!(of, Expression::Call(Callable { how: How::Function(name), takes, .. }, ..)
-                    if name == "width_bucket" && takes.len() == 4)
-            }
+            Answer::Value(_) => of.has_buckets(),
         };
         is_excused || of.is_nested() && (is_error(self) || is_error(other))
     }

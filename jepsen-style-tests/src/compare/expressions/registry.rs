@@ -28,7 +28,9 @@ pub(super) enum How {
 const OWN: &[(&str, &str)] = &[
     // Of the catalog, the session and the machine: the oids of one mean nothing to the other.
     ("pg_", ""),
+    ("_pg_", ""),
     ("has_", ""),
+    ("acl", ""),
     ("current_", ""),
     ("inet_client_", ""),
     ("inet_server_", ""),
