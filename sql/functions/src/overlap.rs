@@ -13,9 +13,11 @@ use super::{EvalContext, Function, ParamType};
 fn span(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<[Option<i64>; 2]> {
     let end = |value: &Datum| match value {
         Datum::Time(at) | Datum::Timestamp(at) | Datum::TimestampTz(at) => Some(*at),
-        Datum::Packed(..) => {
-            TimeTz::of(value).map(|time| time.micros - i64::from(time.east) * SECOND)
-        }
+        // In the order of the type: of two that are the same in UTC, the eastern one first. No offset has 18 bits.
+        Datum::Packed(..) => TimeTz::of(value).map(|time| {
+            let east = i64::from(time.east);
+            ((time.micros - east * SECOND) << 18) - east
+        }),
         _ => None,
     };
     let start = args.get(at).and_then(end);

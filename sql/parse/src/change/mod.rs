@@ -77,7 +77,7 @@ pub use sequence::{
 };
 pub use split_at::SplitAt;
 pub use trigger::{AlterTrigger, CreateTrigger, DropTrigger, Triggers};
-pub use view::{CreateTableAs, CreateView, DropView, Refresh, ViewCheck, view_options};
+pub use view::{CreateTableAs, CreateView, DropView, Refresh, Switches, ViewCheck, view_options};
 pub use zone::{ConfigureZone, RangesOf, ZoneValue};
 
 use super::cursor::Cursor;

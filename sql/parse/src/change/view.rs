@@ -31,8 +31,11 @@ pub struct CreateView {
     /// WITH CHECK OPTION.
     pub check: Option<ViewCheck>,
     /// WITH (security_barrier, security_invoker).
-    pub options: Vec<(String, bool)>,
+    pub options: Switches,
 }
+
+/// Options of a view that are on or off, by their names.
+pub type Switches = Vec<(String, bool)>;
 
 /// What WITH CHECK OPTION says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -266,9 +269,7 @@ pub(super) fn option_list(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, Str
 }
 
 /// What options say of a view: its check, and its switches. 22023 for one that views have not.
-pub fn view_options(
-    said: &[(String, String)],
-) -> SqlResult<(Option<ViewCheck>, Vec<(String, bool)>)> {
+pub fn view_options(said: &[(String, String)]) -> SqlResult<(Option<ViewCheck>, Switches)> {
     Ok((check_option(said)?, switches(said)?))
 }
 
@@ -289,7 +290,7 @@ fn check_option(said: &[(String, String)]) -> SqlResult<Option<ViewCheck>> {
 }
 
 /// A view's options that are switches; 22023 for what is none of its options.
-fn switches(said: &[(String, String)]) -> SqlResult<Vec<(String, bool)>> {
+fn switches(said: &[(String, String)]) -> SqlResult<Switches> {
     let mut switches = Vec::new();
     for (name, value) in said.iter().filter(|(name, _)| name != "check_option") {
         if !matches!(name.as_str(), "security_barrier" | "security_invoker") {
