@@ -60,6 +60,14 @@ pub trait SessionState: Sync {
     fn node_started(&self) -> Option<i64> {
         None
     }
+    /// The client's statement that runs, as `pg_stat_activity` shows it.
+    fn statement(&self) -> Option<String> {
+        None
+    }
+    /// How many triggers are being called, each within the one before.
+    fn trigger_depth(&self) -> i32 {
+        0
+    }
     /// What `setseed` seeds.
     fn generator(&self) -> Option<&Generator> {
         None

@@ -18,7 +18,7 @@ pub enum LooksUp {
 }
 
 /// How the names of functions begin that are PostgreSQL's `pg_…` and yet about no object.
-const ABOUT_NONE: [&str; 7] = [
+const ABOUT_NONE: [&str; 8] = [
     "pg_advisory",
     "pg_try_advisory",
     "pg_sleep",
@@ -26,6 +26,7 @@ const ABOUT_NONE: [&str; 7] = [
     "pg_backend_pid",
     "pg_current_",
     "pg_is_in_",
+    "pg_trigger_depth",
 ];
 
 /// Those that are about objects, and do not say so by how their names begin or end.

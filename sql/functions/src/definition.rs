@@ -1,16 +1,16 @@
-//! What the catalog says of things beyond their rows: rules, what can be written, what an index can do, what a thing is called.
+//! What the catalog says of things beyond their rows: rules, what can be written, what an index can do.
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, TableKind};
-use sql_catalog::system::{checked_table, default_oid, rule_oid};
+use sql_catalog::descriptor::{TableDescriptor, TableId, TableKind};
+use sql_catalog::system::{checked_table, rule_oid};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::Datum;
 
 use super::describe::always_null;
 use super::signature::*;
-use super::system::{always_false, qualified, reg_name, relation, table_of_text};
+use super::system::{always_false, relation, table_of_text};
 use super::{EvalContext, Function};
 
 /// UTF-8, and how many bytes a character of it has at most.
@@ -33,7 +33,10 @@ fn tablespace_location(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 }
 
 /// The view whose rule this is.
-fn view_of_rule(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<Arc<TableDescriptor>>> {
+pub(super) fn view_of_rule(
+    ctx: &EvalContext<'_>,
+    oid: u32,
+) -> SqlResult<Option<Arc<TableDescriptor>>> {
     let Some((table, _)) = checked_table(oid) else { return Ok(None) };
     let view = ctx.catalog.table_by_id(TableId(table))?;
     Ok(view.filter(|view| view.view.is_some() && rule_oid(view) == oid))
@@ -115,100 +118,6 @@ fn replica_identity(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(primary.map_or(Datum::Null, |index| Datum::Oid(index.oid)))
 }
 
-/// A relation with what it is.
-fn described(ctx: &EvalContext<'_>, table: &TableDescriptor) -> SqlResult<String> {
-    let kind = match &table.kind {
-        TableKind::Sequence(_) => "sequence",
-        TableKind::View => "view",
-        _ if table.view.is_some() => "materialized view",
-        _ => "table",
-    };
-    Ok(format!("{kind} {}", qualified(ctx, table, &table.name)?))
-}
-
-/// The column of a default.
-fn of_default(table: &TableDescriptor, oid: u32) -> Option<ColumnId> {
-    let mut columns = table.columns.iter();
-    columns.find(|column| default_oid(table, column.id) == oid).map(|column| column.id)
-}
-
-fn constraint_described(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
-    let said = |name: &str, table: &TableDescriptor| {
-        Ok(Some(format!("constraint {} on {}", quoted_identifier(name), described(ctx, table)?)))
-    };
-    if let Some((table, number)) = checked_table(oid) {
-        let Some(table) = ctx.catalog.table_by_id(TableId(table))? else { return Ok(None) };
-        return match table.checks.get(number) {
-            Some(check) => said(&check.name, &table),
-            None => Ok(None),
-        };
-    }
-    for (schema, _) in ctx.catalog.schemas() {
-        for table in ctx.catalog.tables(&schema)? {
-            if let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid) {
-                return said(&key.name, &table);
-            }
-            if let Some(index) = table.indexes.iter().find(|i| i.oid == oid && i.constraint) {
-                return said(&index.name, &table);
-            }
-        }
-    }
-    Ok(None)
-}
-
-/// What an address in `pg_depend` is: the oids of catalog and object, and a column's number.
-fn describe(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (class, object, column) = (oid(args, 0)?, oid(args, 1)?, int(args, 2)?);
-    let prefixed = |what: &str, name: Option<String>| name.map(|name| format!("{what} {name}"));
-    let column_of = |table: &TableDescriptor, is: &dyn Fn(ColumnId) -> bool| {
-        let column = table.columns.iter().find(|column| is(column.id));
-        column.map(|column| quoted_identifier(&column.name))
-    };
-    let text = match class {
-        // pg_class
-        1259 => match relation(ctx, object)? {
-            None => None,
-            Some((table, Some(at))) => {
-                Some(format!("index {}", qualified(ctx, &table, &table.indexes[at].name)?))
-            }
-            Some((table, None)) if column == 0 => Some(described(ctx, &table)?),
-            Some((table, None)) => match column_of(&table, &|id| i64::from(id.0) == column) {
-                Some(name) => Some(format!("column {name} of {}", described(ctx, &table)?)),
-                None => None,
-            },
-        },
-        // pg_type, pg_namespace, pg_proc
-        1247 => prefixed("type", reg_name(ctx, SqlType::RegType, object)?),
-        2615 => prefixed("schema", reg_name(ctx, SqlType::RegNamespace, object)?),
-        1255 => prefixed("function", reg_name(ctx, SqlType::RegProc, object)?),
-        // pg_constraint
-        2606 => constraint_described(ctx, object)?,
-        // pg_rewrite
-        2618 => match view_of_rule(ctx, object)? {
-            Some(view) => Some(format!("rule _RETURN on {}", described(ctx, &view)?)),
-            None => None,
-        },
-        // pg_attrdef
-        2604 => {
-            let table = checked_table(object & !0x3ff).map(|(table, _)| TableId(table));
-            let table = table.map(|table| ctx.catalog.table_by_id(table)).transpose()?.flatten();
-            let column = table.as_ref().and_then(|table| {
-                let id = of_default(table, object)?;
-                Some((table, column_of(table, &|column| column == id)?))
-            });
-            match column {
-                Some((table, column)) => {
-                    let table = described(ctx, table)?;
-                    Some(format!("default value for column {column} of {table}"))
-                }
-                None => None,
-            }
-        }
-        _ => None,
-    };
-    Ok(text.map_or(Datum::Null, Datum::text))
-}
-
 /// No table has policies.
 fn row_security_of_name(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     table_of_text(ctx, text(args, 0)?).map(|_| Datum::Bool(false))
@@ -227,7 +136,6 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3298, "row_security_active", &[OID], BOOL, always_false).stable(),
     scalar(3299, "row_security_active", &[TEXT], BOOL, row_security_of_name).stable(),
     scalar(3415, "pg_get_statisticsobjdef", &[OID], TEXT, always_null).stable(),
-    scalar(3537, "pg_describe_object", &[OID, OID, INT4], TEXT, describe).stable(),
     scalar(3778, "pg_tablespace_location", &[OID], TEXT, tablespace_location).stable(),
     scalar(3842, "pg_relation_is_updatable", &[REGCLASS, BOOL], INT4, is_updatable).stable(),
     scalar(3843, "pg_column_is_updatable", &[REGCLASS, INT2, BOOL], BOOL, is_column_updatable).stable(),

@@ -16,7 +16,7 @@ use super::signature::*;
 use super::{EvalContext, Function};
 
 /// The bytes of a text or of bytes.
-fn data(args: &[Datum], at: usize) -> SqlResult<&[u8]> {
+pub(super) fn data(args: &[Datum], at: usize) -> SqlResult<&[u8]> {
     match args.get(at) {
         Some(Datum::Bytea(bytes)) => Ok(bytes),
         _ => text(args, at).map(str::as_bytes),

@@ -21,7 +21,6 @@ mod trigonometry;
 mod aggregate;
 mod backtrack;
 mod binary;
-mod cipher;
 mod comparable;
 mod encoding;
 mod extension;
@@ -45,6 +44,7 @@ mod pattern;
 mod regexp;
 mod regs;
 
+mod pgcrypto;
 mod picture;
 
 mod format;
@@ -93,6 +93,7 @@ mod partition;
 
 mod sequence;
 
+mod address;
 mod advisory;
 mod session;
 

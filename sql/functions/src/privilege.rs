@@ -273,6 +273,50 @@ fn language(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     usage_of_all(args, true, authority.is_superuser)
 }
 
+/// Of what only superusers have privileges on, since none can be granted: one of these words is asked for.
+fn superusers_alone(
+    authority: &Authority,
+    args: &[Datum],
+    words: &[&str],
+    exists: bool,
+) -> SqlResult<Datum> {
+    for part in text(args, 1)?.split(',').map(str::trim) {
+        let lower = part.to_ascii_lowercase();
+        if !words.contains(&lower.strip_suffix(" with grant option").unwrap_or(&lower)) {
+            return Err(unrecognized(part));
+        }
+    }
+    Ok(if exists { Datum::Bool(authority.is_superuser) } else { Datum::Null })
+}
+
+fn undefined(what: &str, name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("{what} \"{name}\" does not exist"))
+}
+
+fn tablespace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (authority, args) = asked(ctx, args, 2)?;
+    let exists = match args.first() {
+        Some(Datum::Text(name)) if matches!(&**name, "pg_default" | "pg_global") => true,
+        Some(Datum::Text(name)) => return Err(undefined("tablespace", name)),
+        _ => matches!(oid(args, 0)?, 1663 | 1664),
+    };
+    superusers_alone(&authority, args, &["create"], exists)
+}
+
+/// There are no servers, and no wrappers of foreign data.
+fn foreign<const IS_SERVER: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (authority, args) = asked(ctx, args, 2)?;
+    if let Some(Datum::Text(name)) = args.first() {
+        return Err(undefined(if IS_SERVER { "server" } else { "foreign-data wrapper" }, name));
+    }
+    superusers_alone(&authority, args, &["usage"], false)
+}
+
+fn parameter(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (authority, args) = asked(ctx, args, 2)?;
+    superusers_alone(&authority, args, &["set", "alter system"], true)
+}
+
 fn has_role(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
     let role = role_at(ctx, args, 0)?;
@@ -338,12 +382,30 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2271, "has_schema_privilege", &[OID, OID, TEXT], BOOL, schema).stable(),
     scalar(2272, "has_schema_privilege", &[TEXT, TEXT], BOOL, schema).stable(),
     scalar(2273, "has_schema_privilege", &[OID, TEXT], BOOL, schema).stable(),
+    scalar(2390, "has_tablespace_privilege", &[NAME, TEXT, TEXT], BOOL, tablespace).stable(),
+    scalar(2391, "has_tablespace_privilege", &[NAME, OID, TEXT], BOOL, tablespace).stable(),
+    scalar(2392, "has_tablespace_privilege", &[OID, TEXT, TEXT], BOOL, tablespace).stable(),
+    scalar(2393, "has_tablespace_privilege", &[OID, OID, TEXT], BOOL, tablespace).stable(),
+    scalar(2394, "has_tablespace_privilege", &[TEXT, TEXT], BOOL, tablespace).stable(),
+    scalar(2395, "has_tablespace_privilege", &[OID, TEXT], BOOL, tablespace).stable(),
     scalar(2705, "pg_has_role", &[NAME, NAME, TEXT], BOOL, has_role).stable(),
     scalar(2706, "pg_has_role", &[NAME, OID, TEXT], BOOL, has_role).stable(),
     scalar(2707, "pg_has_role", &[OID, NAME, TEXT], BOOL, has_role).stable(),
     scalar(2708, "pg_has_role", &[OID, OID, TEXT], BOOL, has_role).stable(),
     scalar(2709, "pg_has_role", &[NAME, TEXT], BOOL, has_role).stable(),
     scalar(2710, "pg_has_role", &[OID, TEXT], BOOL, has_role).stable(),
+    scalar(3000, "has_foreign_data_wrapper_privilege", &[NAME, TEXT, TEXT], BOOL, foreign::<false>).stable(),
+    scalar(3001, "has_foreign_data_wrapper_privilege", &[NAME, OID, TEXT], BOOL, foreign::<false>).stable(),
+    scalar(3002, "has_foreign_data_wrapper_privilege", &[OID, TEXT, TEXT], BOOL, foreign::<false>).stable(),
+    scalar(3003, "has_foreign_data_wrapper_privilege", &[OID, OID, TEXT], BOOL, foreign::<false>).stable(),
+    scalar(3004, "has_foreign_data_wrapper_privilege", &[TEXT, TEXT], BOOL, foreign::<false>).stable(),
+    scalar(3005, "has_foreign_data_wrapper_privilege", &[OID, TEXT], BOOL, foreign::<false>).stable(),
+    scalar(3006, "has_server_privilege", &[NAME, TEXT, TEXT], BOOL, foreign::<true>).stable(),
+    scalar(3007, "has_server_privilege", &[NAME, OID, TEXT], BOOL, foreign::<true>).stable(),
+    scalar(3008, "has_server_privilege", &[OID, TEXT, TEXT], BOOL, foreign::<true>).stable(),
+    scalar(3009, "has_server_privilege", &[OID, OID, TEXT], BOOL, foreign::<true>).stable(),
+    scalar(3010, "has_server_privilege", &[TEXT, TEXT], BOOL, foreign::<true>).stable(),
+    scalar(3011, "has_server_privilege", &[OID, TEXT], BOOL, foreign::<true>).stable(),
     scalar(3012, "has_column_privilege", &[NAME, TEXT, TEXT, TEXT], BOOL, column).stable(),
     scalar(3013, "has_column_privilege", &[NAME, TEXT, INT2, TEXT], BOOL, column).stable(),
     scalar(3014, "has_column_privilege", &[NAME, OID, TEXT, TEXT], BOOL, column).stable(),
@@ -368,4 +430,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3141, "has_type_privilege", &[OID, OID, TEXT], BOOL, of_type).stable(),
     scalar(3142, "has_type_privilege", &[TEXT, TEXT], BOOL, of_type).stable(),
     scalar(3143, "has_type_privilege", &[OID, TEXT], BOOL, of_type).stable(),
+    scalar(6205, "has_parameter_privilege", &[NAME, TEXT, TEXT], BOOL, parameter).stable(),
+    scalar(6206, "has_parameter_privilege", &[OID, TEXT, TEXT], BOOL, parameter).stable(),
+    scalar(6207, "has_parameter_privilege", &[TEXT, TEXT], BOOL, parameter).stable(),
 ];

@@ -5,16 +5,17 @@ use std::sync::LazyLock;
 use sql_catalog::function::{Builtins, Function, Registry};
 
 use super::{
-    acl, advisory, aggregate, arguments, arithmetic, array, binary, bit, cast, cipher, comparable,
+    acl, address, advisory, aggregate, arguments, arithmetic, array, binary, bit, cast, comparable,
     comparison, datetime, definition, describe, encoding, enumeration, extension, format, hash,
     image, integral, io, json, lsn, macaddr, money, names, network, notify, numeric, operators,
-    ordered_set, overlap, partition, past, privilege, random, range, regexp, regs, relation_size,
-    routine, sequence, server, session, similar, size, snapshot, spread, standard, statistics,
-    system, template, text, timetz, transition, trigger, trigonometry, unicode, window,
+    ordered_set, overlap, partition, past, pgcrypto, privilege, random, range, regexp, regs,
+    relation_size, routine, sequence, server, session, similar, size, snapshot, spread, standard,
+    statistics, system, template, text, timetz, transition, trigger, trigonometry, unicode, window,
 };
 
 static FAMILIES: &[&[Function]] = &[
     acl::FUNCTIONS,
+    address::FUNCTIONS,
     advisory::FUNCTIONS,
     aggregate::FUNCTIONS,
     arithmetic::FUNCTIONS,
@@ -22,7 +23,6 @@ static FAMILIES: &[&[Function]] = &[
     binary::FUNCTIONS,
     bit::FUNCTIONS,
     cast::FUNCTIONS,
-    cipher::FUNCTIONS,
     comparable::FUNCTIONS,
     comparison::FUNCTIONS,
     datetime::FUNCTIONS,
@@ -46,6 +46,7 @@ static FAMILIES: &[&[Function]] = &[
     overlap::FUNCTIONS,
     partition::FUNCTIONS,
     past::FUNCTIONS,
+    pgcrypto::FUNCTIONS,
     privilege::FUNCTIONS,
     random::FUNCTIONS,
     range::CONSTRUCTORS,

@@ -8,6 +8,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::naming::{routine_called, schema_oid, split_name, type_called, written_function};
 use super::signature::*;
+use super::system::{reg_missing, reg_oid};
 use super::{EvalContext, Function, ParamType};
 
 /// A name with types in parentheses behind it, taken apart.
@@ -25,7 +26,8 @@ fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, V
         let known = ParamType::named(&ty.to_lowercase()).map(ParamType::oid);
         let found = match known {
             Some(oid) => oid,
-            None => ctx.catalog.type_named(ty).map_err(|e| SqlError { position: None, ..e })?.oid(),
+            None => reg_oid(ctx, SqlType::RegType, ty)?
+                .ok_or_else(|| reg_missing(ctx, SqlType::RegType, ty))?,
         };
         Ok(Some(found))
     });

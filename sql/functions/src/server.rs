@@ -31,6 +31,14 @@ fn started(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.session.node_started().map_or(Datum::Null, Datum::TimestampTz))
 }
 
+fn query(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(ctx.session.statement().map_or(Datum::Null, Datum::text))
+}
+
+fn trigger_depth(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(Datum::Int4(ctx.session.trigger_depth()))
+}
+
 fn words(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(keywords().iter().map(|keyword| {
         let category = match keyword.category {
@@ -69,6 +77,7 @@ fn type_names(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(315, "pg_jit_available", &[], BOOL, always_false).volatile(),
+    scalar(817, "current_query", &[], TEXT, query).volatile(),
     scalar(1349, "oidvectortypes", &[OIDVECTOR], TEXT, type_names).stable(),
     set(1686, "pg_get_keywords", &[], RECORD, words, &["word", "catcode", "barelabel", "catdesc", "baredesc"])
         .columns(&[SqlType::Text, SqlType::InternalChar, SqlType::Bool, SqlType::Text, SqlType::Text]).stable(),
@@ -80,6 +89,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2199, "inet_server_port", &[], INT4, port::<false>).stable(),
     scalar(2560, "pg_postmaster_start_time", &[], TIMESTAMPTZ, started).stable(),
     scalar(2999, "pg_relation_filenode", &[REGCLASS], OID, file_node).stable(),
+    scalar(3163, "pg_trigger_depth", &[], INT4, trigger_depth).stable(),
     scalar(3800, "pg_current_logfile", &[], TEXT, always_null).volatile(),
     scalar(3820, "pg_last_wal_receive_lsn", &[], PG_LSN, always_null).volatile(),
     scalar(3821, "pg_last_wal_replay_lsn", &[], PG_LSN, always_null).volatile(),

@@ -19,6 +19,7 @@ use crate::catalog::store::schema_exists;
 use crate::ddl;
 use crate::work::Work;
 use crate::work::authority::{Acting, Who};
+use crate::work::routines::Depth;
 use crate::work::transaction::{Open, State};
 
 /// Attempts of a statement that cannot be serialized.
@@ -265,7 +266,7 @@ impl Session {
             listening: &self.listening,
             temporary: self.temporary.as_ref(),
             arguments: None,
-            calls: 0,
+            calls: Depth::default(),
         })
     }
 

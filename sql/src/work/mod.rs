@@ -55,7 +55,7 @@ use crate::system::SystemTables;
 use advisory::{SessionAdvisory, StatementAdvisory};
 use authority::{Acting, Who, denied};
 use engine::{PlanKey, Shape, SqlEngine};
-use routines::StatementRoutines;
+use routines::{Depth, StatementRoutines};
 use sequences::{SessionSequences, StatementSequences, all_states};
 use sinks::{Collected, Named, append_names};
 use transaction::{Open, Outer};
@@ -97,6 +97,7 @@ struct Asked<'a> {
     generator: &'a Generator,
     /// Of the session's connection.
     number: i32,
+    trigger_depth: i32,
     notes: Mutex<&'a mut Notes>,
 }
 
@@ -130,6 +131,14 @@ impl SessionState for Asked<'_> {
 
     fn addresses(&self) -> Option<Addresses> {
         self.engine.activities.find(self.number)?.addresses()
+    }
+
+    fn statement(&self) -> Option<String> {
+        Some(self.engine.activities.find(self.number)?.query)
+    }
+
+    fn trigger_depth(&self) -> i32 {
+        self.trigger_depth
     }
 
     fn node_started(&self) -> Option<i64> {
@@ -188,7 +197,7 @@ pub(crate) struct Work<'a> {
     /// Of a function's statements: by what names they may use their parameters.
     pub(crate) arguments: Option<Arc<Arguments>>,
     /// Calls of functions that it is run by.
-    pub(crate) calls: usize,
+    pub(crate) calls: Depth,
 }
 
 impl Work<'_> {
@@ -543,6 +552,7 @@ impl Work<'_> {
             listening: self.listening,
             generator: self.generator,
             number: self.number,
+            trigger_depth: self.calls.triggers,
             notes: Mutex::new(&mut open.notes),
         };
         let context = ExecContext {

@@ -74,14 +74,27 @@ pub(crate) fn is_row(ty: SqlType) -> bool {
     matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record)
 }
 
-/// 54001 for a call within too many others.
-pub(super) fn check_depth(calls: usize) -> SqlResult<()> {
-    if calls < MAX_CALLS {
-        return Ok(());
+/// How many calls are under way, each within the one before.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Depth {
+    all: usize,
+    /// Those of triggers' functions.
+    pub(super) triggers: i32,
+}
+
+impl Depth {
+    /// With one more. 54001 if that is too many.
+    pub(super) fn deeper(self, is_trigger: bool) -> SqlResult<Depth> {
+        if self.all < MAX_CALLS {
+            return Ok(Depth {
+                all: self.all + 1,
+                triggers: self.triggers + i32::from(is_trigger),
+            });
+        }
+        let text = "stack depth limit exceeded";
+        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text)
+            .detail(format!("A function was called within {MAX_CALLS} others.")))
     }
-    let text = "stack depth limit exceeded";
-    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text)
-        .detail(format!("A function was called within {MAX_CALLS} others.")))
 }
 
 /// What a statement's calls are run with. Its parts are a session's, as [`Work`] has them.
@@ -100,7 +113,7 @@ pub(super) struct StatementRoutines<'a> {
     pub(super) temporary: Option<&'a TemporarySchema>,
     pub(super) outer: Outer<'a>,
     /// Calls that the statement is run by.
-    pub(super) calls: usize,
+    pub(super) calls: Depth,
     /// The tables that the statement is about.
     pub(super) tables: &'a [(TableId, u64)],
     /// What they have left behind, since there was one.
@@ -143,7 +156,7 @@ impl StatementRoutines<'_> {
     }
 
     async fn run(&self, txn: &mut Txn, called: Called<'_>) -> SqlResult<Vec<Datum>> {
-        check_depth(self.calls)?;
+        let calls = self.calls.deeper(matches!(called, Called::Trigger(..)))?;
         let known = self.inner.lock().unwrap_or_else(PoisonError::into_inner).take();
         let mut inner = known.unwrap_or_else(|| Open::within(self.engine, &self.outer));
         let mut gates = Gates::default();
@@ -174,7 +187,7 @@ impl StatementRoutines<'_> {
                 listening: self.listening,
                 temporary: self.temporary,
                 arguments: None,
-                calls: self.calls + 1,
+                calls,
             };
             match called {
                 Ok(call) => work.run_written(call).await,

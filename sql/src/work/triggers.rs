@@ -22,7 +22,6 @@ use sql_values::stack::Roomy;
 use sql_values::types::Datum;
 
 use super::Work;
-use super::routines::check_depth;
 
 /// `suppress_redundant_updates_trigger`, the only one that is built in.
 const SUPPRESS: u32 = 1_291;
@@ -150,14 +149,14 @@ impl Work<'_> {
 
     /// Calls a trigger's function between statements.
     async fn call_trigger(&mut self, firing: &Firing<'_>) -> SqlResult<()> {
-        check_depth(self.calls)?;
+        let (around, within) = (self.calls, self.calls.deeper(true)?);
         // T1.
         let own = self.open.constraints.fork();
         let outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
-        self.calls += 1;
+        self.calls = within;
         let done = self.run_trigger(firing).await;
-        self.calls -= 1;
+        self.calls = around;
         self.arguments = arguments;
         let own = std::mem::replace(&mut self.open.constraints, outside);
         self.open.constraints.join(own);

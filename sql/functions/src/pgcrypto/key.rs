@@ -1,0 +1,210 @@
+//! Public and secret keys of OpenPGP, by RSA and ElGamal (RFC 4880, 5.5), and the key of a message under one (5.1, 13.1).
+
+use num_bigint::BigUint;
+use sha1::{Digest, Sha1};
+use sql_values::error::SqlResult;
+use sql_values::types::Datum;
+
+use super::packet::{Algorithm, Derivation, Reader, checksum, feed_back, number, packet, tag};
+use super::{corrupt, failed, random_bytes};
+use crate::EvalContext;
+use crate::signature::*;
+
+/// Of algorithms: the two numbers of RSA that may encrypt, and ElGamal's.
+const RSA: [u8; 2] = [1, 2];
+const ELGAMAL: u8 = 16;
+/// Units of a statement's work that a power is, at the least.
+const POWER_WORK: usize = 100_000;
+
+/// A subkey that is for encryption.
+pub(super) struct Key {
+    id: [u8; 8],
+    algorithm: u8,
+    /// Of RSA `n`, `e`; of ElGamal `p`, `g`, `y`.
+    public: Vec<BigUint>,
+    /// What follows them in the packet of a secret key.
+    secret: Vec<u8>,
+}
+
+impl Key {
+    /// None if it is only for signatures.
+    fn read(body: &[u8]) -> SqlResult<Option<Key>> {
+        let mut from = Reader(body);
+        if from.byte()? != 4 {
+            return Err(failed("Only V4 key packets are supported"));
+        }
+        from.take(4)?;
+        let algorithm = from.byte()?;
+        let count = match algorithm {
+            _ if RSA.contains(&algorithm) => 2,
+            ELGAMAL => 3,
+            3 | 17 => return Ok(None),
+            _ => return Err(failed("Unknown public-key encryption algorithm")),
+        };
+        let public = (0..count).map(|_| from.number()).collect::<SqlResult<Vec<_>>>()?;
+        let open = &body[..body.len() - from.0.len()];
+        let print = Sha1::new()
+            .chain_update([0x99])
+            .chain_update((open.len() as u16).to_be_bytes())
+            .chain_update(open)
+            .finalize();
+        let id = *print.last_chunk().ok_or_else(corrupt)?;
+        // Also so that nothing is divided by zero.
+        if public[0].bits() < 64 {
+            return Err(failed("Public key too short"));
+        }
+        Ok(Some(Key { id, algorithm, public, secret: from.0.to_vec() }))
+    }
+
+    /// The one among the packets of a key; secret or public, if that is said.
+    pub(super) fn among(
+        ctx: &EvalContext<'_>,
+        packets: &[u8],
+        is_secret: Option<bool>,
+    ) -> SqlResult<Key> {
+        let (mut from, mut has_main, mut found) = (Reader(packets), false, None);
+        while let Some((tag, body)) = from.packet(ctx)? {
+            match (tag, is_secret) {
+                (tag::PUBLIC_KEY | tag::SECRET_KEY, _)
+                    if std::mem::replace(&mut has_main, true) =>
+                {
+                    return Err(failed("Several keys given - pgcrypto does not handle keyring"));
+                }
+                (tag::PUBLIC_SUBKEY, Some(true)) => {
+                    return Err(failed("Cannot decrypt with public key"));
+                }
+                (tag::SECRET_SUBKEY, Some(false)) => {
+                    return Err(failed("Refusing to encrypt with secret key"));
+                }
+                (tag::PUBLIC_SUBKEY | tag::SECRET_SUBKEY, _) => {
+                    let Some(key) = Key::read(&body)? else { continue };
+                    if found.replace(key).is_some() {
+                        return Err(failed("Several subkeys not supported"));
+                    }
+                }
+                _ => {}
+            }
+        }
+        found.ok_or_else(|| failed("No encryption key found"))
+    }
+
+    /// Of RSA `d`, of ElGamal `x`: the first of the secret numbers.
+    fn exponent(&self, ctx: &EvalContext<'_>, password: Option<&[u8]>) -> SqlResult<BigUint> {
+        let mut from = Reader(&self.secret);
+        let usage = from.byte()?;
+        let numbers = match (usage, password) {
+            (0, _) => from.0.to_vec(),
+            (254 | 255, None) => return Err(failed("Need password for secret key")),
+            (254 | 255, Some(password)) => {
+                let algorithm = Algorithm::numbered(from.byte()?)?;
+                let cipher = algorithm.with(&Derivation::read(&mut from)?.key(
+                    ctx,
+                    password,
+                    algorithm.key,
+                )?)?;
+                let (vector, mut numbers) = (from.take(cipher.size())?, from.0.to_vec());
+                feed_back(ctx, &*cipher, vector, &mut numbers, false)?;
+                numbers
+            }
+            _ => return Err(failed("Corrupt key packet")),
+        };
+        let is_whole = match usage {
+            254 => numbers
+                .split_last_chunk::<20>()
+                .is_some_and(|(all, hash)| Sha1::digest(all)[..] == *hash),
+            _ => numbers.split_last_chunk().is_some_and(|(all, sum)| checksum(all) == *sum),
+        };
+        if is_whole { Reader(&numbers).number() } else { Err(corrupt()) }
+    }
+
+    fn power(
+        &self,
+        ctx: &EvalContext<'_>,
+        base: &BigUint,
+        exponent: &BigUint,
+    ) -> SqlResult<BigUint> {
+        ctx.spend(POWER_WORK)?;
+        Ok(base.modpow(exponent, &self.public[0]))
+    }
+
+    /// The packet that tells the key of a message to who has the secret of this one.
+    pub(super) fn wrap(
+        &self,
+        ctx: &EvalContext<'_>,
+        algorithm: Algorithm,
+        key: &[u8],
+    ) -> SqlResult<Vec<u8>> {
+        let (modulus, told) =
+            (&self.public[0], [&[0, algorithm.number][..], key, &checksum(key)].concat());
+        let size = modulus.bits().div_ceil(8) as usize;
+        let padding = size.checked_sub(2 + told.len()).filter(|padding| *padding >= 8);
+        let padding = padding.ok_or_else(|| failed("Public key too short"))?;
+        let padding = (0..padding).map(|_| 1 + ((ctx.random)() % 255) as u8);
+        let padded = BigUint::from_bytes_be(
+            &[2].into_iter().chain(padding).chain(told).collect::<Vec<u8>>(),
+        );
+        let numbers = match &self.public[1..] {
+            [g, y] => {
+                let k = BigUint::from_bytes_be(&random_bytes(ctx, size - 1));
+                [
+                    number(&self.power(ctx, g, &k)?),
+                    number(&(self.power(ctx, y, &k)? * padded % modulus)),
+                ]
+                .concat()
+            }
+            _ => number(&self.power(ctx, &padded, &self.public[1])?),
+        };
+        Ok(packet(tag::PUBLIC_SESSION_KEY, &[&[3], &self.id, &[self.algorithm], &numbers]))
+    }
+
+    /// The cipher and the key of a message, from the body of such a packet.
+    pub(super) fn unwrap(
+        &self,
+        ctx: &EvalContext<'_>,
+        body: &[u8],
+        password: Option<&[u8]>,
+    ) -> SqlResult<(Algorithm, Vec<u8>)> {
+        let (exponent, modulus) = (self.exponent(ctx, password)?, &self.public[0]);
+        let mut from = Reader(body);
+        let (version, id, algorithm) = (from.byte()?, from.take(8)?, from.byte()?);
+        if id != self.id && id != [0; 8] || (algorithm == ELGAMAL) != (self.algorithm == ELGAMAL) {
+            return Err(failed("Wrong key"));
+        }
+        let padded = match self.algorithm {
+            _ if version != 3 || exponent >= *modulus => return Err(corrupt()),
+            ELGAMAL => {
+                self.power(ctx, &from.number()?, &(modulus - 1u8 - exponent))? * from.number()?
+                    % modulus
+            }
+            _ => self.power(ctx, &from.number()?, &exponent)?,
+        };
+        let padded = padded.to_bytes_be();
+        let end =
+            padded.iter().position(|byte| *byte == 0).filter(|end| *end > 8 && padded[0] == 2);
+        match end.and_then(|end| padded[end + 1..].split_last_chunk()) {
+            Some(([algorithm, key @ ..], sum)) if checksum(key) == *sum => {
+                Ok((Algorithm::numbered(*algorithm)?, key.to_vec()))
+            }
+            _ => Err(failed("Wrong key")),
+        }
+    }
+}
+
+/// `pgp_key_id`: of a key, or of the one that a message is for.
+pub(super) fn id(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let (packets, shown) = (bytes(args, 0)?, |id: &[u8]| {
+        id.iter().map(|byte| format!("{byte:02X}")).collect::<String>()
+    });
+    let mut from = Reader(packets);
+    Ok(Datum::text(loop {
+        match from.packet(ctx)? {
+            Some((tag::MARKER, _)) => {}
+            Some((tag::SYMMETRIC_SESSION_KEY, _)) => break "SYMKEY".to_owned(),
+            Some((tag::PUBLIC_SESSION_KEY, body)) => match body.get(1..9).ok_or_else(corrupt)? {
+                [0, 0, 0, 0, 0, 0, 0, 0] => break "ANYKEY".to_owned(),
+                id => break shown(id),
+            },
+            _ => break shown(&Key::among(ctx, packets, None)?.id),
+        }
+    }))
+}
