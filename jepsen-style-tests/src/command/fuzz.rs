@@ -6,8 +6,10 @@ use std::time::Duration;
 use anyhow::Context;
 use jepsen_style_tests::fuzz::{self, MEMORY_MAX, Watch};
 
-/// Who computes for so long at one conversation does not come to an end.
-const STUCK: Duration = Duration::from_secs(60);
+/// Who computes for so long at one conversation is told that its time has passed.
+const LATE: Duration = Duration::from_secs(10);
+/// Who was told so often does not come to an end.
+const STUCK: u32 = 6;
 
 #[derive(clap::Args)]
 pub(crate) struct Fuzz {
@@ -24,19 +26,22 @@ pub(crate) struct Fuzz {
 
 /// Has the conversations. True iff the node took them all well.
 pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
-    let watch = Watch::default();
+    let watch = Arc::new(Watch::default());
     let watched = Arc::downgrade(&watch);
     std::thread::spawn(move || {
-        let mut last = u64::MAX;
+        let (mut last, mut told) = (u64::MAX, 0);
         loop {
-            std::thread::sleep(STUCK);
+            pass(LATE);
             let Some(watch) = watched.upgrade() else { return };
-            let (number, bytes) = watch.lock().unwrap_or_else(PoisonError::into_inner).clone();
-            if number == last && !bytes.is_empty() {
+            let (number, bytes) = watch.said.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            (last, told) = (number, if number == last && !bytes.is_empty() { told + 1 } else { 0 });
+            if told > STUCK {
                 println!("conversation {number} does not end\n    {}", bytes.escape_ascii());
                 std::process::exit(1);
+            } else if told > 0 {
+                println!("conversation {number} computes for long: its statement's time passes");
+                watch.is_late.notify_waiters();
             }
-            last = number;
         }
     });
     let run = fuzz::Run { seed: fuzz.seed, first: fuzz.first, messages: fuzz.messages };
@@ -47,6 +52,22 @@ pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
     let peak = peak_memory()?;
     println!("{} MB of memory at most", peak >> 20);
     Ok(outcome.complaints.is_empty() && peak <= MEMORY_MAX)
+}
+
+/// Waits until the main thread has had so long, without what it has waited for a processor: on a busy machine that may be nearly all.
+fn pass(time: Duration) {
+    let queued = || {
+        let figures = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
+        Duration::from_nanos(
+            figures.split(' ').nth(1).and_then(|nanos| nanos.parse().ok()).unwrap_or(0),
+        )
+    };
+    let mut left = time;
+    while !left.is_zero() {
+        let before = queued();
+        std::thread::sleep(left);
+        left = queued().saturating_sub(before).min(left);
+    }
 }
 
 /// The most that this process had resident, in bytes.

@@ -1,10 +1,14 @@
 //! What a client could say: messages of PostgreSQL's protocol in any order, mostly well-formed.
 
+use std::time::Duration;
+
 use kv::env::Rng;
 
 use super::texts::Texts;
 use crate::rng::SeedRng;
 
+/// The `statement_timeout` that a conversation begins with.
+pub(super) const STATEMENT_TIME: Duration = Duration::from_secs(5);
 const PROTOCOL: u32 = 196_608;
 /// Requests for encryption, and to cancel something.
 const OTHERS: [u32; 3] = [80_877_103, 80_877_104, 80_877_102];
@@ -20,7 +24,11 @@ fn framed(tag: u8, body: &[u8]) -> Vec<u8> {
 }
 
 fn startup() -> Vec<u8> {
-    let body = [&PROTOCOL.to_be_bytes()[..], b"user\0root\0database\0defaultdb\0\0"].concat();
+    let said = format!(
+        "user\0root\0database\0defaultdb\0statement_timeout\0{}\0\0",
+        STATEMENT_TIME.as_millis()
+    );
+    let body = [&PROTOCOL.to_be_bytes()[..], said.as_bytes()].concat();
     [&(body.len() as u32 + 4).to_be_bytes()[..], &body].concat()
 }
 

@@ -12,7 +12,8 @@
 //!   ([`decoders`]).
 //! - Z5. All of it stays within [`MEMORY_MAX`] of memory.
 //!
-//! Time is simulated: who computes for ever is seen from outside, by [`Watch`].
+//! Time is simulated, and stands still while the node computes. Who computes for long is seen from outside, by [`Watch`]: then its
+//! `statement_timeout` is made to pass, and it has to stop. Some random statements are joins of billions of rows.
 
 #![expect(
     clippy::disallowed_methods,
@@ -25,12 +26,13 @@ mod texts;
 
 use std::fmt;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use kv::engine::Engine;
 use kv::ids::NodeId;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::Notify;
 use tokio::task::LocalSet;
 
 use crate::rng::SeedRng;
@@ -51,7 +53,13 @@ const COMPLAINTS_MAX: usize = 20;
 const NODE: NodeId = NodeId(1);
 
 /// What is being said, for whoever watches from outside.
-pub type Watch = Arc<Mutex<(u64, Vec<u8>)>>;
+#[derive(Default)]
+pub struct Watch {
+    /// The number of the conversation, and its bytes.
+    pub said: Mutex<(u64, Vec<u8>)>,
+    /// Is told when that has taken long.
+    pub is_late: Notify,
+}
 
 /// What to say.
 #[derive(Clone, Debug)]
@@ -127,7 +135,7 @@ async fn world(
     // A fresh cluster takes a moment to serve.
     let mut is_ready = false;
     for _ in 0..100 {
-        let said = talk(&cluster, &opening).await;
+        let said = talk(&cluster, &opening, watch).await;
         is_ready = said.as_ref().is_ok_and(|said| said.errors.is_empty() && said.completed > 0);
         if is_ready {
             break;
@@ -143,11 +151,11 @@ async fn world(
         }
         let rng = SeedRng::stream(run.seed, "fuzz", number);
         let (bytes, count) = messages::conversation(&rng, &texts);
-        *watch.lock().unwrap_or_else(PoisonError::into_inner) = (number, bytes.clone());
+        *watch.said.lock().unwrap_or_else(PoisonError::into_inner) = (number, bytes.clone());
         outcome.conversations += 1;
         outcome.messages += count;
         let shown = || bytes.escape_ascii().to_string();
-        match talk(&cluster, &bytes).await {
+        match talk(&cluster, &bytes, watch).await {
             Ok(said) => {
                 outcome.errors += said.errors.len() as u64;
                 outcome.completed += said.completed;
@@ -185,7 +193,7 @@ struct Said {
 }
 
 /// Says all of it, hears what the node says, and waits until it hangs up.
-async fn talk(cluster: &Cluster, bytes: &[u8]) -> Result<Said, String> {
+async fn talk(cluster: &Cluster, bytes: &[u8], watch: &Watch) -> Result<Said, String> {
     let pipe = cluster.dial(NODE).await.ok_or("the node is down")?;
     let (mut hears, mut says) = tokio::io::split(pipe);
     let speak = async {
@@ -195,7 +203,18 @@ async fn talk(cluster: &Cluster, bytes: &[u8]) -> Result<Said, String> {
     };
     let mut heard = Vec::new();
     let both = async { tokio::join!(speak, hears.read_to_end(&mut heard)) };
-    match tokio::time::timeout(PATIENCE, both).await {
+    let hurry = async {
+        loop {
+            watch.is_late.notified().await;
+            tokio::time::advance(messages::STATEMENT_TIME).await;
+        }
+    };
+    let done = tokio::select! {
+        biased;
+        done = tokio::time::timeout(PATIENCE, both) => done,
+        never = hurry => never,
+    };
+    match done {
         Ok((_, Ok(_))) => understand(&heard),
         Ok((_, Err(error))) => Err(format!("the connection breaks: {error}")),
         Err(_) => Err("the node does not hang up".into()),

@@ -14,6 +14,7 @@ use sql_values::stack::roomy;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
+use super::subquery::rows_only;
 use crate::bind::fold_call;
 
 /// Simplifies all expressions of a plan.
@@ -37,6 +38,15 @@ pub(crate) fn constants(node: &mut Node, facts: &Facts<'_>) -> SqlResult<()> {
 fn subqueries(expr: &mut Expr, facts: &Facts<'_>) -> SqlResult<()> {
     if let Expr::Subquery { kind, plan, .. } = expr {
         let exists = matches!(kind, SubqueryKind::Exists);
+        let below = match &**plan {
+            Node::Project(node::Project { input, .. }) => input,
+            plan => plan,
+        };
+        // Its first row answers it: to order them would take all.
+        if exists && !std::ptr::eq(rows_only(below), below) {
+            let input = Box::new(rows_only(below).clone());
+            **plan = Node::Project(node::Project { input, exprs: Vec::new() });
+        }
         match &mut **plan {
             // Nobody reads the columns of EXISTS.
             Node::Project(node::Project { input, .. }) if exists => {

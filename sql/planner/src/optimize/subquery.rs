@@ -119,7 +119,7 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
 }
 
 /// A plan of which only the number of rows counts, or whether there are any: without projections and orders.
-fn rows_only(plan: &Node) -> &Node {
+pub(super) fn rows_only(plan: &Node) -> &Node {
     let mut plan = plan;
     while let Node::Project(node::Project { input, .. })
     | Node::Sort(node::Sort { input, limit: None, .. })
