@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The schema of a large table changes under eight writers, in three real processes: an index is built by a node that is killed half-way, a column is
-# added and dropped, one gets another type, and a foreign key is added while what it refers to is deleted. The writers try nothing again.
+# added and dropped, one gets another type, a foreign key is added while what it refers to is deleted, and the rows get another primary key. The writers try nothing again.
 #
 # Needs a release build of meridian, psql and pgbench 15 or later.
 #     cargo build --release -p meridian && jepsen-style-tests/online_schema.sh [ROWS]
@@ -73,6 +73,7 @@ step 'a column with a value for each row' ask 'ALTER TABLE crate ADD COLUMN labe
 step 'it is dropped' ask 'ALTER TABLE crate DROP COLUMN label'
 step 'another type' ask 'ALTER TABLE crate ALTER COLUMN size TYPE text'
 step 'a foreign key' ask 'ALTER TABLE crate ADD FOREIGN KEY (rack) REFERENCES rack'
+step 'another primary key' ask 'ALTER TABLE crate DROP CONSTRAINT crate_pkey, ADD PRIMARY KEY (id, rack)'
 
 whole='count(*), sum(weight), sum(id::bigint * (weight + 1))'
 by_index="SELECT $whole FROM crate WHERE weight BETWEEN 0 AND 1000000"

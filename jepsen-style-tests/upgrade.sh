@@ -4,8 +4,8 @@
 #
 # Needs a release build of meridian, one of an earlier commit, psql and pgbench 15 or later.
 #     cargo build --release -p meridian && jepsen-style-tests/upgrade.sh EARLIER_BINARY
-# Prints the longest transaction of each step. Exits with 0 if that is below ten seconds, no transaction has failed, and exactly
-# those are there that were acknowledged. Takes a minute.
+# Prints the longest transaction of each step. Exits with 0 if that is below ten seconds, no transaction has failed, exactly
+# those are there that were acknowledged, and what the earlier build has kept of expressions means the same to every node at every step. Takes a minute.
 set -euo pipefail
 earlier=$(realpath "${1:?the binary of an earlier build}")
 . "$(dirname "$0")/nodes.sh"
@@ -19,18 +19,30 @@ restart() {
     wait "${pids[$node]}"
     start "$node" && await serves "$node"
 }
+kept() {
+    PGPORT=$((port + $1)) ask "BEGIN; INSERT INTO kept (a) VALUES (3); SELECT * FROM shown WHERE twice(a) = 6; ROLLBACK"
+    PGPORT=$((port + $1)) ask 'INSERT INTO kept (a) VALUES (-1)' 2>&1 | grep -c kept_a_check || true
+}
 # Every node in turn becomes this binary.
 roll() {
     meridian=$2
     for node in 1 2 3; do
         PGPORT=$((port + node % 3 + 1))
         step "node $node to the $1 build" restart
+        for asked in 1 2 3; do
+            [ "$(kept "$asked")" = "$meant" ] || fail "node $asked says $(kept "$asked") instead of $meant"
+        done
     done
 }
 
 meridian=$earlier
 start 1 && start 2 && start 3 && await are_whole_without 0
 pgbench -i -I dtpG -q >"$work/out" 2>&1 || fail "$(cat "$work/out")"
+ask "CREATE FUNCTION twice(n int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 2 * n'"
+ask "CREATE TABLE kept (a int CHECK (twice(a) > 0), b int DEFAULT twice(2), c int GENERATED ALWAYS AS (twice(a)) STORED); CREATE INDEX ON kept (twice(a))"
+ask "CREATE VIEW shown AS SELECT *, twice(b), 'kept'::regclass AS own FROM kept; INSERT INTO kept (a) SELECT generate_series(1, 200)"
+ask 'ALTER TABLE kept ADD COLUMN d serial'
+meant=$'3|4|6|8|kept\n3|4|6|8|kept\n1'
 heading
 roll later "$this"
 roll earlier "$earlier"

@@ -228,6 +228,8 @@ mutants! {
     SerializableInName "serializable-in-name" Keys 10;
     /// An index keeps what rows had before they were updated (breaks W8 of `sql_exec::write`).
     IndexEntryStays "index-entry-stays" Sql 10;
+    /// A row that is deleted keeps what it has got for its table's next form (breaks F3 of `ddl::transition`).
+    NextFormKeepsRow "next-form-keeps-row" Sql 30;
     /// An UPDATE does not look whether a unique key is taken (breaks W2 of `sql_exec::write`).
     UniqueKeyTaken "unique-key-taken" Sql 30;
     /// Who refers to a row does not lock it (breaks R2 of `work::constraints`).

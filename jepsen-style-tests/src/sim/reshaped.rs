@@ -1,4 +1,4 @@
-//! A table of a thousand rows that is written to while jobs go through it, and its columns change.
+//! A table of a thousand rows that is written to while jobs go through it, and its columns and its key change.
 //!
 //! Its rows refer to those of another, with a foreign key or without, and clients delete those whether anything refers to them or not. The
 //! nodes that run the jobs crash like any other.
@@ -7,6 +7,7 @@
 //! - H2. While the foreign key is said to be valid, no row refers to nothing.
 //! - H3. With all healed, the jobs that are left come to their ends: both can be had.
 //! - H4. Each row has a value of its own in a serial column that was added, and a weight whatever its type has become.
+//! - H5. It has the rows of a twin that the same statements write to, and whose schema nobody touches.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,7 +33,7 @@ const CHECK_EVERY: u64 = 50;
 pub(super) const REFUSALS: &[&str] = &["23503", "55006", "42710"];
 
 /// The tables of a seed. Where a batch has a few keys, each key of a change takes a round trip: a thousand rows would take minutes there.
-pub(super) fn creation(seed: u64) -> [String; 5] {
+pub(super) fn creation(seed: u64) -> [String; 7] {
     let rows = if settings::txn_config(seed).batch_requests < 100 { ROWS / 5 } else { ROWS };
     [
         "CREATE TABLE IF NOT EXISTS rack (id INT PRIMARY KEY)",
@@ -42,6 +43,8 @@ pub(super) fn creation(seed: u64) -> [String; 5] {
         &format!(
             "INSERT INTO crate SELECT g, g % 50, g FROM generate_series(0, {rows} - 1) g ON CONFLICT DO NOTHING"
         ),
+        "CREATE TABLE IF NOT EXISTS twin (id INT PRIMARY KEY, weight INT NOT NULL)",
+        "INSERT INTO twin SELECT id, weight FROM crate ON CONFLICT DO NOTHING",
     ]
     .map(str::to_owned)
 }
@@ -50,21 +53,27 @@ const RESTOCK: &str = "INSERT INTO rack SELECT generate_series(0, 49) ON CONFLIC
 const INDEX: &str = "CREATE INDEX IF NOT EXISTS crate_heavy ON crate ((weight % 7))";
 const KEY: &str = "ALTER TABLE crate ADD CONSTRAINT crate_rack FOREIGN KEY (rack) REFERENCES rack";
 const NO_KEY: &str = "ALTER TABLE crate DROP CONSTRAINT IF EXISTS crate_rack";
-const BY_INDEX: &str = "SELECT id, weight::bigint FROM crate WHERE weight % 7 BETWEEN 0 AND 6";
+const BY_INDEX: &str =
+    "SELECT id::bigint, weight::bigint FROM crate WHERE weight % 7 BETWEEN 0 AND 6";
 /// By an index that is built anew when its column gets another type.
-const BY_WEIGHT: &str = "SELECT id, weight::bigint FROM crate WHERE weight BETWEEN 0 AND 100000";
+const BY_WEIGHT: &str =
+    "SELECT id::bigint, weight::bigint FROM crate WHERE weight BETWEEN 0 AND 100000";
 
 /// What is done to the schema, in this order.
-pub(super) const CHANGES: [&str; 9] = [
+pub(super) const CHANGES: [&str; 12] = [
     "ALTER TABLE crate ALTER COLUMN weight TYPE BIGINT",
     "ALTER TABLE crate ALTER COLUMN weight TYPE INT",
     INDEX,
     KEY,
     "ALTER TABLE crate ADD COLUMN IF NOT EXISTS label SERIAL",
-    // With that index, in its statement's transaction.
+    // With what that index computes.
     "ALTER TABLE crate ALTER COLUMN weight TYPE SMALLINT",
+    // A crate's rack follows from its id, so both are keys.
+    "ALTER TABLE crate DROP CONSTRAINT crate_pkey, ADD PRIMARY KEY (id, rack)",
     NO_KEY,
+    "ALTER TABLE crate ALTER COLUMN id TYPE INT USING id + 0",
     "DROP INDEX IF EXISTS crate_heavy",
+    "ALTER TABLE crate DROP CONSTRAINT crate_pkey, ADD PRIMARY KEY (id), ALTER COLUMN weight TYPE INT",
     "ALTER TABLE crate DROP COLUMN IF EXISTS label",
 ];
 
@@ -92,15 +101,17 @@ async fn turn(link: &mut Link) -> Result<(), Trouble> {
         return check(link).await;
     }
     let (id, rack) = (link.roll(ROWS) as i32, link.roll(RACKS) as i32);
-    let (text, value) = match link.roll(6) {
-        0 => ("UPDATE crate SET weight = weight + 1 WHERE id = $1", id),
-        1 => ("DELETE FROM crate WHERE id = $1", id),
+    let both = |text: &str| {
+        format!("WITH other AS ({}) {}", text.replace("{}", "twin"), text.replace("{}", "crate"))
+    };
+    let text = match link.roll(6) {
+        0 => both("UPDATE {} SET weight = weight + 1 WHERE id = $1"),
+        1 => both("DELETE FROM {} WHERE id = $1"),
         // To where a job has been.
-        2 => ("UPDATE crate SET id = -id WHERE id = $1", id),
-        3 => (
-            "INSERT INTO crate (id, rack, weight) VALUES ($1::int + 1000, $1::int % 50, $1::int)",
-            id,
-        ),
+        2 => both("UPDATE {} SET id = -id WHERE id = $1"),
+        3 => "WITH other AS (INSERT INTO twin VALUES ($1::int + 1000, $1::int)) \
+              INSERT INTO crate (id, rack, weight) VALUES ($1::int + 1000, $1::int % 50, $1::int)"
+            .to_owned(),
         4 => {
             link.run("DELETE FROM rack WHERE id = $1", &[Param::Int(rack)]).await?;
             tokio::time::sleep(REST / 4).await;
@@ -108,14 +119,16 @@ async fn turn(link: &mut Link) -> Result<(), Trouble> {
         }
         _ => return link.run(RESTOCK, &[]).await.map(drop),
     };
-    link.run(text, &[Param::Int(value)]).await.map(drop)
+    link.run(&text, &[Param::Int(id)]).await.map(drop)
 }
 
-/// H1, H2 and H4.
+/// H1, H2, H4 and H5.
 async fn check(link: &mut Link) -> Result<(), Trouble> {
     link.begin().await?;
-    let table = link.run("SELECT id, weight::bigint FROM crate ORDER BY id", &[]).await?.rows;
+    let table =
+        link.run("SELECT id::bigint, weight::bigint FROM crate ORDER BY 1", &[]).await?.rows;
     let indexes = [link.run(BY_INDEX, &[]).await?.rows, link.run(BY_WEIGHT, &[]).await?.rows];
+    let twin = link.run("SELECT id::bigint, weight::bigint FROM twin", &[]).await?.rows;
     // Of a column that may not be there.
     let labels = "SELECT l FROM (SELECT to_jsonb(c) -> 'label' AS l FROM crate c) labels WHERE l IS NOT NULL \
                   GROUP BY l HAVING count(*) > 1 OR l = 'null'";
@@ -123,11 +136,12 @@ async fn check(link: &mut Link) -> Result<(), Trouble> {
         .run(&format!("SELECT count(*) FROM ({labels}) wrong HAVING count(*) > 0"), &[])
         .await?
         .rows;
-    let orphans = "SELECT id FROM crate c WHERE NOT EXISTS (SELECT FROM rack r WHERE r.id = c.rack) \
+    let orphans = "SELECT id::bigint FROM crate c WHERE NOT EXISTS (SELECT FROM rack r WHERE r.id = c.rack) \
                    AND EXISTS (SELECT FROM pg_constraint WHERE conname = 'crate_rack' AND convalidated)";
     let orphans = link.run(orphans, &[]).await?.rows;
     link.commit().await?;
     indexes.into_iter().for_each(|index| link.compare_index("crate", &table, index));
+    link.compare_index("crate (its twin, to be exact)", &table, twin);
     if !labels.is_empty() {
         link.complain(format!("{labels:?} labels of crates are NULL, or there twice"));
     }

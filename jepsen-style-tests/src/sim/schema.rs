@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use sql::catalog::descriptor::database::DatabaseId;
-use sql::catalog::descriptor::{IndexId, PRIMARY_INDEX, TableId};
+use sql::catalog::descriptor::{FIRST_INDEX, IndexId, TableId};
 use sql::row::{encode_key_datum, index_prefix};
 use sql::types::{Datum, SqlType};
 
@@ -15,7 +15,7 @@ use crate::sim::cluster::Cluster;
 use crate::sql_client;
 
 /// The index that CREATE INDEX makes.
-const SECOND_INDEX: IndexId = IndexId(PRIMARY_INDEX.0 + 1);
+const SECOND_INDEX: IndexId = IndexId(FIRST_INDEX.0 + 1);
 
 /// Tables in which ranges are split.
 const SPLIT: [&str; 6] = ["register", "account", "pair", "sweep_0", "list", "item"];
@@ -81,18 +81,18 @@ pub(super) fn split_keys(
     let int = |value: i32| (SqlType::Int4, Datum::Int4(value));
     let balance = (SqlType::Int8, Datum::Int8(100));
     vec![
-        key(pair, PRIMARY_INDEX, &[int(1)]),
-        key(register, PRIMARY_INDEX, &[int(3)]),
-        key(register, PRIMARY_INDEX, &[int(7)]),
-        key(account, PRIMARY_INDEX, &[int(4)]),
+        key(pair, FIRST_INDEX, &[int(1)]),
+        key(register, FIRST_INDEX, &[int(3)]),
+        key(register, FIRST_INDEX, &[int(7)]),
+        key(account, FIRST_INDEX, &[int(4)]),
         key(account, SECOND_INDEX, &[]),
         key(account, SECOND_INDEX, &[int(0), balance]),
         key(account, SECOND_INDEX, &[int(1)]),
-        key(pair, PRIMARY_INDEX, &[int(0), int(2)]),
-        key(swept, PRIMARY_INDEX, &[int(sweep::MIDDLE as i32)]),
-        key(swept, PRIMARY_INDEX, &[int(2)]),
-        key(list, PRIMARY_INDEX, &[int(10)]),
+        key(pair, FIRST_INDEX, &[int(0), int(2)]),
+        key(swept, FIRST_INDEX, &[int(sweep::MIDDLE as i32)]),
+        key(swept, FIRST_INDEX, &[int(2)]),
+        key(list, FIRST_INDEX, &[int(10)]),
         key(list, SECOND_INDEX, &[]),
-        key(item, PRIMARY_INDEX, &[int(8), int(3)]),
+        key(item, FIRST_INDEX, &[int(8), int(3)]),
     ]
 }

@@ -28,7 +28,7 @@ use view::ViewDescriptor;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TableId(pub u32);
 
-/// An index's number within its table. 1 is the primary index.
+/// An index's number within its table, which its keys begin with. Never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct IndexId(pub u32);
 
@@ -36,8 +36,8 @@ pub struct IndexId(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ColumnId(pub u16);
 
-/// The primary index's number.
-pub const PRIMARY_INDEX: IndexId = IndexId(1);
+/// The number of a new table's primary index. Rows that a job gives another key move to another: see [`TableDescriptor::primary_id`].
+pub const FIRST_INDEX: IndexId = IndexId(1);
 
 /// Where a table's rows come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ pub struct TableDescriptor {
     pub name: String,
     /// Where its rows come from.
     pub kind: TableKind,
-    /// Columns in order of their numbers; dropped ones are gone, their numbers stay free.
+    /// Columns in order of their numbers, and those of a transition behind them; dropped ones are gone, their numbers stay free.
     pub columns: Vec<ColumnDescriptor>,
     /// Indexes, the primary one first. A stored table always has one; without a declared primary key it is over a
     /// hidden column.
@@ -342,7 +342,7 @@ impl TableDescriptor {
             rights: TableRights::default(),
             roles: None,
             next_column: 1,
-            next_index: PRIMARY_INDEX.0,
+            next_index: FIRST_INDEX.0,
         }
     }
 
@@ -362,9 +362,45 @@ impl TableDescriptor {
         self.columns.iter().position(|column| column.id == id)
     }
 
-    /// True iff a column that is generated keeps the value that a row has, if it has one: see [`layout::Becomes::Column`].
+    /// What a column is to users: its name; of a hidden one the expression that an index is over, or the column that it carries.
+    pub fn shown_name<'t>(&'t self, column: &'t ColumnDescriptor) -> &'t str {
+        match (self.layout.carrier(column.id), &column.generated) {
+            (Some(carrier), _) => &carrier.shown,
+            (None, Some(expression)) if column.hidden => expression,
+            (None, _) => &column.name,
+        }
+    }
+
+    /// True iff a column that is generated keeps the value that a row has, if it has one: it carries a default.
     pub fn is_generated_once(&self, column: &ColumnDescriptor) -> bool {
-        self.layout.is_filling(column.id) && column.default.is_some()
+        self.layout.carrier(column.id).is_some() && column.default.is_some()
+    }
+
+    /// The number of the index that has the rows.
+    pub fn primary_id(&self) -> IndexId {
+        self.primary().map_or(FIRST_INDEX, |index| index.id)
+    }
+
+    /// The index whose keys the entries of another tell, and which is its own: the primary one, or the one that rows are moving to.
+    pub fn primary_for(&self, index: &IndexDescriptor) -> Option<&IndexDescriptor> {
+        let moves = self.layout.transition.as_ref().is_some_and(|transition| transition.moves_rows);
+        match moves && self.building.iter().any(|building| building.id == index.id) {
+            true => self.building.first(),
+            false => self.primary(),
+        }
+    }
+
+    /// True iff the entries of an index are whole rows.
+    pub fn holds_rows(&self, index: &IndexDescriptor) -> bool {
+        self.primary_for(index).is_some_and(|primary| primary.id == index.id)
+    }
+
+    /// The foreign keys that users have been told of: not those that a transition is on its way to.
+    pub fn declared_foreign_keys(&self) -> impl Iterator<Item = &ForeignKeyDescriptor> {
+        let pending = self.layout.transition.as_ref().map(|transition| &transition.foreign_keys);
+        self.foreign_keys
+            .iter()
+            .filter(move |key| !pending.is_some_and(|all| all.contains(&key.oid)))
     }
 
     /// The primary index. Virtual tables have none.

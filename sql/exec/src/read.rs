@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::family::Asked;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{IndexSpan, RowLock, WaitPolicy, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
@@ -39,9 +39,9 @@ impl How {
     }
 
     /// The entries of an index: they need their rows' locks, not their own.
-    pub(crate) fn of_entries(self, index: &IndexDescriptor) -> Self {
+    pub(crate) fn of_entries(self, table: &TableDescriptor, index: &IndexDescriptor) -> Self {
         match self {
-            How::Locked(_) if index.id != PRIMARY_INDEX => How::Plain,
+            How::Locked(_) if !table.holds_rows(index) => How::Plain,
             how => how,
         }
     }
@@ -214,7 +214,7 @@ pub(crate) async fn rows_of(
     how: How,
     run: &mut Run<'_>,
 ) -> SqlResult<Rows> {
-    if index.id == PRIMARY_INDEX {
+    if table.holds_rows(index) {
         return Ok(entries);
     }
     let keys = entries.iter().map(|(key, value)| store::row_key(table, index, key, value));
@@ -245,7 +245,7 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
         return Ok(None);
     };
     let named = |error| of_table(error, &table.name);
-    let Some(entry) = point(key, how.of_entries(index), run).await.map_err(named)? else {
+    let Some(entry) = point(key, how.of_entries(table, index), run).await.map_err(named)? else {
         return Ok(None);
     };
     let entries = [entry].into_iter().collect();

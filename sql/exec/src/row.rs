@@ -30,7 +30,7 @@ pub use buckets::in_buckets;
 pub use key::{decode_key_datum, encode_key_datum};
 pub(crate) use ordered::steps;
 use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
-use sql_catalog::descriptor::{IndexDescriptor, IndexId, PRIMARY_INDEX, TableDescriptor, TableId};
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableId};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 pub(crate) use value::{Value, Wanted, decode_passing, encode_passing, missing};
@@ -160,14 +160,18 @@ fn append_columns(
     Ok(has_null)
 }
 
-fn primary(table: &TableDescriptor) -> SqlResult<&IndexDescriptor> {
-    table.primary().ok_or_else(|| SqlError::internal("a stored table has no primary index"))
+fn primary<'t>(table: &'t TableDescriptor, of: &IndexDescriptor) -> SqlResult<&'t IndexDescriptor> {
+    table.primary_for(of).ok_or_else(|| SqlError::internal("a stored table has no primary index"))
 }
 
-/// The key of a row: one datum a column of the table, in its order.
-pub fn primary_key(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
-    let mut out = index_prefix(table.place(), PRIMARY_INDEX);
-    let (start, index) = (out.len(), primary(table)?);
+/// The key of a row in an index that holds rows: one datum a column of the table, in its order.
+pub fn primary_key(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    row: &[Datum],
+) -> SqlResult<Bytes> {
+    let mut out = index_prefix(table.place(), index.id);
+    let start = out.len();
     append_columns(&mut out, table, index, row)?;
     buckets::insert(&mut out, start, index);
     Ok(out.into())
@@ -186,7 +190,7 @@ pub fn index_entry(
     let mut value = vec![VALUE_VERSION];
     // NULLs differ from each other: a unique entry with one is told apart by its row, like any that is not unique.
     let to = if index.unique && !has_null { &mut value } else { &mut key };
-    append_columns(to, table, primary(table)?, row)?;
+    append_columns(to, table, primary(table, index)?, row)?;
     Ok((key.into(), value.into()))
 }
 
@@ -223,10 +227,11 @@ pub fn primary_key_of_entry(
     if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
         return Err(corrupted("an index entry does not tell its row"));
     }
-    let mut out = index_prefix(table.place(), PRIMARY_INDEX);
+    let primary = primary(table, index)?;
+    let mut out = index_prefix(table.place(), primary.id);
     let start = out.len();
     out.extend_from_slice(suffix);
-    buckets::insert(&mut out, start, primary(table)?);
+    buckets::insert(&mut out, start, primary);
     Ok(out.into())
 }
 

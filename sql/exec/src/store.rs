@@ -1,7 +1,7 @@
 //! Rows of tables as entries of indexes: what operators need of [`crate::row`], by one name for all indexes.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{LockStrength, RowLock, WaitPolicy};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -39,8 +39,8 @@ pub struct Entry {
 
 /// A row's entry in an index.
 pub fn entry(table: &TableDescriptor, index: &IndexDescriptor, row: &[Datum]) -> SqlResult<Entry> {
-    if index.id == PRIMARY_INDEX {
-        let (key, value) = (row::primary_key(table, row)?, row::encode_row(table, row)?);
+    if table.holds_rows(index) {
+        let (key, value) = (row::primary_key(table, index, row)?, row::encode_row(table, row)?);
         return Ok(Entry { key, value, exclusive: is_exclusive(table, index, row) });
     }
     let (key, value) = row::index_entry(table, index, row)?;
@@ -53,9 +53,9 @@ pub(crate) fn entry_key(
     index: &IndexDescriptor,
     row: &[Datum],
 ) -> SqlResult<Bytes> {
-    match index.id {
-        PRIMARY_INDEX => row::primary_key(table, row),
-        _ => row::index_entry(table, index, row).map(|(key, _)| key),
+    match table.holds_rows(index) {
+        true => row::primary_key(table, index, row),
+        false => row::index_entry(table, index, row).map(|(key, _)| key),
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) fn constraint_definition(
                 let expr = ctx.catalog.shown_over(&table, &check.expr, pretty)?;
                 return Ok(Some(format!("CHECK ({expr}){}", not_valid(check.validated))));
             }
-            if let Some(key) = table.foreign_keys.iter().find(|key| key.oid == oid) {
+            if let Some(key) = table.declared_foreign_keys().find(|key| key.oid == oid) {
                 return foreign_key_definition(ctx, &table, key).map(Some);
             }
         }

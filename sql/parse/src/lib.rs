@@ -37,7 +37,6 @@ mod source;
 mod cursor;
 mod query;
 mod refused;
-mod relation;
 
 mod script;
 
@@ -48,6 +47,7 @@ mod portal;
 mod shown;
 
 mod calls;
+mod relation;
 
 pub mod procedural;
 
@@ -68,7 +68,9 @@ pub use control::*;
 use cursor::Cursor;
 pub use parts::{ALL_FIELDS, VARIADIC};
 pub use place::Overriding;
-pub use relation::{relation_name, with_column_renamed, with_relations};
+pub use relation::{
+    Numbering, query_with_relations, relation_name, with_column_renamed, with_relations,
+};
 pub use respell::distinct_sets;
 pub use rows_from::ROWS_FROM;
 pub use script::Script;

@@ -4,77 +4,79 @@ use std::ops::ControlFlow;
 
 use sql_values::error::SqlResult;
 use sqlparser::ast::{
-    self, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Value,
+    self, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Value, Visit,
 };
 
 use crate::Name;
 use crate::name::{fold, fold_text, parts};
 use crate::place::Places;
+use crate::shown::{Edits, edited};
 use crate::source::Source;
 
 /// Functions whose first argument is a relation.
 const TAKE_RELATIONS: [&str; 3] = ["nextval", "currval", "setval"];
 
+/// The oid of the relation that a text names, if it is to be kept by that.
+pub type Numbering<'a> = &'a mut dyn FnMut(&str) -> Option<u32>;
+
 /// The expression with the oids of relations in the place of their names, as far as `oid` knows them:
 /// `nextval('16385'::regclass)`.
-pub fn with_relations(text: &str, oid: &mut dyn FnMut(&str) -> Option<u32>) -> SqlResult<String> {
+pub fn with_relations(text: &str, oid: Numbering<'_>) -> SqlResult<String> {
     if !text.contains('\'') {
         return Ok(text.to_owned());
     }
-    let parsed = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    let mut expr = (*parsed).clone();
-    let mut changed = false;
-    let _: ControlFlow<()> = ast::visit_expressions_mut(&mut expr, |part| {
-        match part {
-            Expr::Function(call) => changed |= in_call(call, oid),
-            Expr::Cast { expr: input, data_type, .. } if is_regclass(data_type) => {
-                if let Some(cast) = cast_of(input, oid) {
-                    *part = cast;
-                    changed = true;
-                }
-            }
-            _ => {}
+    let tree = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
+    Ok(numbered(text, &*tree, &Places::of(text, 0), oid))
+}
+
+/// The same of a query.
+pub fn query_with_relations(text: &str, oid: Numbering<'_>) -> SqlResult<String> {
+    let query = crate::parse_query(text)?;
+    Ok(numbered(text, &*query.ast, &query.places, oid))
+}
+
+fn numbered(text: &str, tree: &impl Visit, places: &Places, oid: Numbering<'_>) -> String {
+    const CAST: &str = "::regclass";
+    let mut edits = Edits::new();
+    let _: ControlFlow<()> = ast::visit_expressions(tree, |part| {
+        if let Some((Expr::Value(value), is_cast)) = relation_in(part)
+            && let Value::SingleQuotedString(name) = &value.value
+            && let (Some(from), Some(to)) = (places.at(value.span.start), places.at(value.span.end))
+            && let Some(oid) = oid(name)
+        {
+            // It is known again by these very letters.
+            let has_them = is_cast && text[places.byte_of(text, to)..].starts_with(CAST);
+            edits.insert(from, (to, format!("'{oid}'{}", if has_them { "" } else { CAST })));
         }
         ControlFlow::Continue(())
     });
-    // What names nothing stays as it was written.
-    Ok(if changed { expr.to_string() } else { text.to_owned() })
+    edited(text, &edits)
 }
 
-fn in_call(call: &mut ast::Function, oid: &mut dyn FnMut(&str) -> Option<u32>) -> bool {
-    let takes = parts(&call.name)
-        .is_ok_and(|name| name.last().is_some_and(|n| TAKE_RELATIONS.contains(&n.as_str())));
-    let FunctionArguments::List(list) = &mut call.args else { return false };
-    match list.args.first_mut() {
-        Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(first))) if takes => {
-            match cast_of(first, oid) {
-                Some(cast) => *first = cast,
-                None => return false,
-            }
-            true
+/// What an expression takes for a relation, and whether by `::`.
+fn relation_in(expr: &Expr) -> Option<(&Expr, bool)> {
+    match expr {
+        Expr::Cast { kind, expr, data_type, .. } if is_regclass(data_type) => {
+            Some((expr, *kind == CastKind::DoubleColon))
         }
-        _ => false,
+        Expr::Function(ast::Function { name, args: FunctionArguments::List(list), .. }) => {
+            let takes = TAKE_RELATIONS.contains(&parts(name).ok()?.last()?.as_str());
+            match list.args.first() {
+                Some(FunctionArg::Unnamed(FunctionArgExpr::Expr(first))) if takes => {
+                    Some((first, false))
+                }
+                _ => None,
+            }
+        }
+        _ => None,
     }
-}
-
-/// A text as a relation's oid, if it is one.
-fn cast_of(text: &Expr, oid: &mut dyn FnMut(&str) -> Option<u32>) -> Option<Expr> {
-    let Expr::Value(value) = text else { return None };
-    let Value::SingleQuotedString(name) = &value.value else { return None };
-    let oid = Value::SingleQuotedString(oid(name)?.to_string());
-    let name = ast::ObjectName(vec![ast::ObjectNamePart::Identifier(ast::Ident::new("regclass"))]);
-    Some(Expr::Cast {
-        kind: CastKind::DoubleColon,
-        expr: Box::new(Expr::Value(oid.into())),
-        data_type: DataType::Custom(name, Vec::new()),
-        format: None,
-    })
 }
 
 fn is_regclass(ty: &DataType) -> bool {
     match ty {
         DataType::Regclass => true,
-        DataType::Custom(name, _) => parts(name).is_ok_and(|parts| parts == ["regclass"]),
+        DataType::Custom(name, _) => parts(name)
+            .is_ok_and(|parts| parts == ["regclass"] || parts == ["pg_catalog", "regclass"]),
         _ => false,
     }
 }

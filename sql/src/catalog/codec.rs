@@ -16,8 +16,8 @@ use sql_catalog::descriptor::foreign_key::{
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
 use sql_catalog::descriptor::view::{CheckOption, ViewDescriptor, ViewName};
 use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, Identity, IndexDescriptor, IndexId,
-    Object, ObjectKind, OnCommit, PRIMARY_INDEX, Persistence, TableDescriptor, TableId, TableKind,
+    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, FIRST_INDEX, Identity, IndexDescriptor,
+    IndexId, Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId, TableKind,
 };
 use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -66,6 +66,8 @@ const VERSION_13: u8 = 13;
 const VERSION_14: u8 = 14;
 /// The same of a table whose rows lie otherwise than its columns say.
 const VERSION_15: u8 = 15;
+/// The same of one in a transition, or whose rows have moved to another index than its first.
+const VERSION_16: u8 = 16;
 
 #[derive(Clone, PartialEq, Message)]
 struct Table {
@@ -578,6 +580,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         table.columns.iter().map(|column| column.ty).chain(table.user_type().map(UserType::ty));
     let layout = encode_layout(&table.layout);
     let version = match () {
+        () if table.layout.transition.is_some() || table.primary_id() != FIRST_INDEX => VERSION_16,
         () if layout.is_some() => VERSION_15,
         () if table.maintained().any(|index| index.buckets > 0) => VERSION_14,
         () if table.collation().is_some() || types.any(has_collation) => VERSION_13,
@@ -726,7 +729,7 @@ fn encode_index(index: &IndexDescriptor) -> Index {
         constraint: index.constraint,
         key: key.collect(),
         deferral: number_of(&DEFERRALS, &index.deferral),
-        primary: index.primary && index.id != PRIMARY_INDEX,
+        primary: index.primary && index.id != FIRST_INDEX,
         partial: index.partial,
         include: numbers(&index.include),
         buckets: index.buckets.into(),
@@ -851,7 +854,7 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         unique: index.unique,
         constraint: index.constraint,
         // Before version 4 the rows lay in the order of the primary key, if there was one.
-        primary: index.primary || (index.constraint && index.id == PRIMARY_INDEX.0),
+        primary: index.primary || (index.constraint && index.id == FIRST_INDEX.0),
         deferral: numbered(&DEFERRALS, index.deferral)?,
         key: key.collect::<SqlResult<_>>()?,
         other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
@@ -866,7 +869,7 @@ fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
 
 /// See [`encode_table`].
 pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(VERSION_15, bytes)?;
+    let table: Table = decode_up_to(VERSION_16, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
         let ty = with_collation(

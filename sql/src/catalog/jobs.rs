@@ -77,9 +77,26 @@ pub(crate) enum Task {
     /// The same of the foreign key with this oid.
     #[prost(uint32, tag = "22")]
     ForeignKey(u32),
-    /// Gives the rows the column of this number, which is being filled.
+    /// Of builds that knew no transitions: gave the rows the column of this number. Whoever takes it over takes it back.
     #[prost(uint32, tag = "23")]
     Column(u32),
+    /// Brings the rows to the table's next form.
+    #[prost(message, tag = "24")]
+    Transition(Alteration),
+}
+
+/// What is left to do of an ALTER TABLE, in this order.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Alteration {
+    /// Rows are written.
+    #[prost(bool, tag = "1")]
+    pub(crate) writes: bool,
+    /// Rows are looked at.
+    #[prost(bool, tag = "2")]
+    pub(crate) validates: bool,
+    /// The statement runs.
+    #[prost(string, tag = "3")]
+    pub(crate) text: String,
 }
 
 /// A check has no oid: one that has taken another's name is told from it by what it says.
@@ -104,7 +121,7 @@ pub(crate) struct Job {
     #[prost(uint32, tag = "3")]
     pub(crate) table: u32,
     /// None: one that this build does not know, and leaves to others.
-    #[prost(oneof = "Task", tags = "20, 21, 22, 23")]
+    #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24")]
     pub(crate) task: Option<Task>,
     /// The constraint came with the job, and goes if that fails.
     #[prost(bool, tag = "4")]
@@ -122,6 +139,11 @@ pub(crate) struct Job {
     /// The time zone of its statement.
     #[prost(string, optional, tag = "15")]
     pub(crate) time_zone: Option<String>,
+    /// Its `DateStyle` and `IntervalStyle`.
+    #[prost(string, optional, tag = "16")]
+    pub(crate) date_style: Option<String>,
+    #[prost(string, optional, tag = "17")]
+    pub(crate) interval_style: Option<String>,
     #[prost(enumeration = "Status", tag = "9")]
     pub(crate) status: i32,
     /// A random number of the runner's (J2).
@@ -170,6 +192,8 @@ pub(crate) struct Failure {
     table: Option<String>,
     #[prost(string, optional, tag = "7")]
     constraint: Option<String>,
+    #[prost(string, optional, tag = "8")]
+    column: Option<String>,
 }
 
 /// What a job is found by.
@@ -188,17 +212,42 @@ impl Job {
         DatabaseId(self.database).place(TableId(self.table))
     }
 
+    /// True iff its next portion is written, and not only looked at.
+    pub(crate) fn writes(&self) -> bool {
+        matches!(
+            self.task,
+            Some(
+                Task::Index(_)
+                    | Task::Column(_)
+                    | Task::Transition(Alteration { writes: true, .. })
+            )
+        )
+    }
+
+    /// It has come so far. Through the rows that it writes, it may have to look at them from the first on.
+    pub(crate) fn advance(&mut self, progress: Progress) {
+        self.progress = match &mut self.task {
+            Some(Task::Transition(left))
+                if progress.is_through && left.writes && left.validates =>
+            {
+                left.writes = false;
+                Progress::default()
+            }
+            _ => progress,
+        };
+    }
+
     pub(crate) fn has_ended(&self) -> bool {
         matches!(self.status(), Status::Succeeded | Status::Failed | Status::Canceled)
     }
 
     /// Why it has not succeeded, or will not.
     pub(crate) fn error(&self) -> Option<SqlError> {
-        let Failure { state, message, detail, hint, schema, table, constraint } =
+        let Failure { state, message, detail, hint, schema, table, constraint, column } =
             self.error.clone()?;
         let state = kept(format!("the state {state}"), state);
         let state = state.map_or(SqlState::INTERNAL_ERROR, |state| SqlState(state));
-        let object = ErrorObject { schema, table, constraint, ..ErrorObject::default() };
+        let object = ErrorObject { schema, table, constraint, column, ..ErrorObject::default() };
         let object = (object != ErrorObject::default()).then(|| Box::new(object));
         Some(SqlError { detail, hint, object, ..SqlError::new(state, message) })
     }
@@ -206,7 +255,7 @@ impl Job {
     /// It is to be taken back, for this reason.
     pub(crate) fn fail(&mut self, error: &SqlError) {
         let cut = |text: &String| cut_bytes(text, MAX_TEXT).to_owned();
-        let ErrorObject { schema, table, constraint, .. } =
+        let ErrorObject { schema, table, constraint, column, .. } =
             error.object.as_deref().cloned().unwrap_or_default();
         self.set_status(Status::Reverting);
         self.error = Some(Failure {
@@ -217,6 +266,7 @@ impl Job {
             schema,
             table,
             constraint,
+            column,
         });
     }
 

@@ -26,7 +26,14 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
         relations.into_iter().map(|id| keys::used(table.database, TableId(id), table.id, column.id))
     });
     let names = table.view.iter().flat_map(|view| &view.names);
-    let viewed = names.map(|name| keys::viewed(table.database, name.table, table.id));
+    let texts = table
+        .view
+        .iter()
+        .map(|view| &view.query)
+        .chain(table.checks.iter().map(|check| &check.expr));
+    let viewed =
+        names.map(|name| name.table).chain(texts.flat_map(|text| relations_in(text)).map(TableId));
+    let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
     // Of a view they are what its query gives.
     let own = table.columns.iter().filter(|_| table.view.is_none()).map(|column| column.ty);
     let types = table.routines.iter().flat_map(RoutineDescriptor::types).chain(own);
@@ -78,7 +85,8 @@ pub(crate) async fn users(
     Ok(links.iter().filter_map(|link| keys::used_in(link)).collect())
 }
 
-/// The views that read a table, or another view; the functions that take or give its rows, and the tables with columns of them.
+/// The views that read a table, or another view; the functions that take or give its rows, and the tables with columns of them, or
+/// with checks that name it.
 pub(crate) async fn views(txn: &mut Txn, table: TablePlace) -> SqlResult<Vec<TableId>> {
     let links = scan(txn, keys::all_viewed(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::viewed_in(link)).collect())

@@ -837,7 +837,9 @@ fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
     let named = |kind, name: &str, oid| {
         ((table.schema.clone(), name.to_owned()), Object { kind, oid, table: table.id })
     };
-    let indexes = table.maintained().filter(|index| !index.name.is_empty());
+    // Those of a transition get their names at its end.
+    let building = table.building.iter().filter(|_| table.layout.transition.is_none());
+    let indexes = table.indexes.iter().chain(building).filter(|index| !index.name.is_empty());
     let indexes = indexes.map(|index| named(ObjectKind::Index, &index.name, index.oid));
     indexes.chain([named(table.object_kind(), &table.name, table.id.0)]).collect()
 }

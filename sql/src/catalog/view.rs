@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::routine::group_name;
+use sql_catalog::descriptor::sequence::with_names;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{TableDescriptor, TableId, collation_name};
 use sql_catalog::{CatalogView, system};
@@ -150,10 +151,6 @@ impl StatementCatalog<'_> {
     fn called(&self, view: &ViewDescriptor, name: &Name) -> Option<Called> {
         let known = view.named(name.schema.as_deref(), &name.name)?;
         let table = self.table_by_id(known.table).ok()??;
-        let is_visible = self
-            .table(None, &table.name)
-            .is_ok_and(|found| found.is_some_and(|f| f.id == table.id));
-        let own = quoted_identifier(&table.name);
         let visible = table.columns.iter().filter(|column| !column.hidden);
         let columns = visible.map(|column| {
             let before = known.columns.iter().find(|(id, _)| *id == column.id);
@@ -163,12 +160,23 @@ impl StatementCatalog<'_> {
         let columns = columns.filter(|_| is_renamed).map(|(before, _)| quoted_identifier(before));
         Some(Called {
             alias: (table.name != name.name).then(|| quoted_identifier(&name.name)),
-            name: match is_visible {
-                true => own,
-                false => format!("{}.{own}", quoted_identifier(&table.schema)),
-            },
+            name: self.relation_called(&table),
             columns: columns.collect(),
         })
+    }
+
+    /// A relation's name, with its schema where it is not found without.
+    fn relation_called(&self, table: &TableDescriptor) -> String {
+        let own = quoted_identifier(&table.name);
+        match self.table(None, &table.name) {
+            Ok(Some(found)) if found.id == table.id => own,
+            _ => format!("{}.{own}", quoted_identifier(&table.schema)),
+        }
+    }
+
+    /// A text that is kept, with names for the oids of relations.
+    fn with_names(&self, text: &str) -> String {
+        with_names(text, |oid| Some(self.relation_called(&*self.table_by_id(TableId(oid)).ok()??)))
     }
 
     /// What a type that users made is called now, if that is known.
@@ -345,22 +353,24 @@ impl CatalogView for StatementCatalog<'_> {
     fn shown_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let Some(definition) = &view.view else { return Ok(None) };
         if let Ok(shown) = sql_planner::shown_view(view, pretty, &self.for_printing()) {
-            return Ok(Some(shown));
+            return Ok(Some(self.with_names(&shown)));
         }
         // What the printer does not know stays as it was written.
         let table = &mut |name: &Name| self.called(definition, name);
         let shown =
             sql_parse::shown_query(&definition.query, table, &mut |name| self.type_called(name));
-        shown.map(Some)
+        Ok(Some(self.with_names(&shown?)))
     }
 
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
-        let text = sql_parse::with_types(text, &mut |name| self.type_called(name))?;
+        let text =
+            sql_parse::with_types(&self.with_names(text), &mut |name| self.type_called(name))?;
         sql_parse::with_calls(&text, &mut |name| self.function_called(name))
     }
 
     fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
-        sql_planner::shown_expression(table, text, pretty, &self.for_printing()).ok()
+        let shown = sql_planner::shown_expression(table, text, pretty, &self.for_printing());
+        Some(self.with_names(&shown.ok()?))
     }
 
     fn type_named(&self, text: &str) -> SqlResult<SqlType> {

@@ -1,6 +1,6 @@
 //! ALTER TABLE ADD CONSTRAINT and DROP CONSTRAINT, upon rows that are there.
 
-use sql_catalog::descriptor::{CheckDescriptor, IndexDescriptor, IndexId, PRIMARY_INDEX};
+use sql_catalog::descriptor::{CheckDescriptor, IndexDescriptor, IndexId};
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, ConstraintSpec};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -14,12 +14,12 @@ use super::{Table, about, notice, quoted};
 use crate::work::Work;
 
 /// 23514 for rows that are there.
-pub(super) fn violated(table: &Table, check: &CheckDescriptor) -> SqlError {
+pub(super) fn violated(table: &Table, check: &str) -> SqlError {
     let text = format!(
-        "check constraint \"{}\" of relation \"{}\" is violated by some row",
-        check.name, table.name
+        "check constraint \"{check}\" of relation \"{}\" is violated by some row",
+        table.name
     );
-    SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(table, None, Some(&check.name)))
+    SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(table, None, Some(check)))
 }
 
 impl Work<'_> {
@@ -65,9 +65,13 @@ impl Work<'_> {
         table: &Table,
         check: &CheckDescriptor,
     ) -> SqlResult<()> {
+        if let Some(rehearsal) = self.rehearsal(table.id) {
+            rehearsal.checks.push(check.name.clone());
+            return Ok(());
+        }
         let text =
             format!("select 1 from only {} where not ({}) limit 1", quoted(table), check.expr);
-        if self.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, check)) }
+        if self.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, &check.name)) }
     }
 
     /// ADD PRIMARY KEY: the rows move from their hidden key to the declared one. A deferrable key is an index beside it.
@@ -97,7 +101,7 @@ impl Work<'_> {
             }
             None => self.free_name(old, &[], "pkey", &[]).await?,
         };
-        let index = IndexDescriptor::new(PRIMARY_INDEX, primary.oid, name, key);
+        let index = IndexDescriptor::new(primary.id, primary.oid, name, key);
         let mut index = key_constraint(constraint, index);
         if !index.unique {
             for name in columns {
@@ -205,7 +209,8 @@ impl Work<'_> {
     pub(super) async fn drop_primary_key(&mut self, old: &Table) -> SqlResult<()> {
         check_none_is_built(old)?;
         let mut table = (**old).clone();
-        table.indexes[0] = hidden_primary(&mut table, self.allocate(1).await?);
+        let hidden = hidden_primary(&mut table, self.allocate(1).await?);
+        table.indexes[0] = IndexDescriptor { id: old.primary_id(), ..hidden };
         let values = self.values_of_rows(old, &table)?;
         self.rewrite(old, &table, values).await?;
         self.put_table(old, table)

@@ -1,13 +1,15 @@
 //! ALTER TABLE: its actions one after the other, each upon what the one before left.
 
 use sql_catalog::descriptor::family::KeyOf;
-use sql_catalog::descriptor::{CheckDescriptor, ObjectKind, TableDescriptor};
+use sql_catalog::descriptor::{
+    CheckDescriptor, ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor,
+};
 use sql_exec::row::encode_datum;
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, AlterTable, ColumnSpec, ConstraintSpec};
 use sql_plan::{Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::column_type::{are_kept, is_widening};
 use super::create::add_column;
@@ -20,6 +22,7 @@ use super::{
 };
 use crate::catalog::jobs::{NamedCheck, Task};
 use crate::work::Work;
+use crate::work::rehearsal::Origin;
 use crate::work::sinks::Collected;
 
 /// Longest default that is kept with the table for rows of before; a longer one is written to each.
@@ -82,6 +85,12 @@ fn writes_rows(action: &AlterAction) -> bool {
     }
 }
 
+/// The default of a domain, or of the nearest that it is over and that has one.
+fn default_of_domain(ty: SqlType) -> Option<&'static str> {
+    let SqlType::Domain(domain) = ty.uncollated() else { return None };
+    domain.default.as_deref().or_else(|| default_of_domain(domain.over))
+}
+
 impl Work<'_> {
     /// ALTER TABLE.
     async fn alter_table(&mut self, alter: &AlterTable) -> SqlResult<Done> {
@@ -108,11 +117,24 @@ impl Work<'_> {
                 _ => self.stored_table(&alter.name).await?,
             },
         };
+        let old = self.begin_change(found.id).await?;
+        self.check_none_is_validated(old.id).await?;
+        self.open.alone &= old.family.children.is_empty();
+        if let Some(notices) = Box::pin(self.alter_by_transition(&old, alter)).await? {
+            return Ok((tag(), notices));
+        }
+        Ok((tag(), self.take_actions(&old, alter).await?))
+    }
+
+    /// The actions of ALTER TABLE upon a table that is ready to be changed.
+    pub(super) async fn take_actions(
+        &mut self,
+        found: &Table,
+        alter: &AlterTable,
+    ) -> SqlResult<Vec<Notice>> {
         let mut notices = Vec::new();
         // Together they are one change.
-        self.open.alone &= alter.actions.len() == 1 && found.family.children.is_empty();
-        self.begin_change(found.id).await?;
-        self.check_none_is_validated(found.id).await?;
+        self.open.alone &= alter.actions.len() == 1;
         for action in &alter.actions {
             let old = self.begin_change(found.id).await?;
             self.check_family(&old, action, alter.only).await?;
@@ -136,8 +158,8 @@ impl Work<'_> {
                 }
             }
         }
-        self.renew_rows(&found).await?;
-        Ok((tag(), notices))
+        self.renew_rows(found).await?;
+        Ok(notices)
     }
 
     /// ALTER of a relation that is no table.
@@ -396,6 +418,9 @@ impl Work<'_> {
     }
 
     pub(super) async fn check_no_nulls(&mut self, table: &Table, name: &str) -> SqlResult<()> {
+        if self.rehearsal(table.id).is_some() {
+            return Ok(());
+        }
         let (target, column) = (quoted(table), quote(name));
         // Of a composite value IS NULL asks each field.
         let text =
@@ -403,7 +428,7 @@ impl Work<'_> {
         if self.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
     }
 
-    /// ADD COLUMN. Rows that are there have the default of now; if every one has its own, it is written to each, by a job if they are many.
+    /// ADD COLUMN. Rows that are there have the default of now; if every one has its own, it is written to each.
     pub(super) async fn alter_add_column(
         &mut self,
         old: &Table,
@@ -419,7 +444,15 @@ impl Work<'_> {
         // Nullable until the rows have their values.
         check_spec(&table, spec)?;
         add_column(&mut table, &ColumnSpec { not_null: false, ..spec.clone() })?;
-        self.generate(&mut table, spec).await?;
+        let id = ColumnId(old.next_column);
+        let prepared = self.rehearsal(old.id).and_then(|notes| notes.prepared(id)).cloned();
+        match (&prepared, table.columns.last_mut()) {
+            // It has its sequence since its job began.
+            (Some(carrier), Some(column)) if !spec.generated.is_empty() => {
+                (column.default, column.identity) = (carrier.default.clone(), carrier.identity);
+            }
+            _ => self.generate(&mut table, spec).await?,
+        }
         self.keep_defaults(&mut table).await?;
         self.check_generated(&table).await?;
         let is_generated = !spec.generated.is_empty();
@@ -428,26 +461,45 @@ impl Work<'_> {
         }
         self.put_table(old, table.clone())?;
         self.check_expressions(&table).await?;
+        // A domain may have a default, or refuse NULL.
+        let is_domain = matches!(spec.ty.uncollated(), SqlType::Domain(_))
+            && self.has_more_rows_than(old, 0).await?;
         let constant = match () {
             () if spec.computed.is_some() => None,
-            () if spec.default.is_some() || is_generated => self.constant_default(&table).await?,
+            () if spec.default.is_some() || is_generated || is_domain => {
+                self.constant_default(&table).await?
+            }
             () => Some(Datum::Null),
         };
+        // What was found of the rows is about the value of then.
+        let constant =
+            constant.map(|now| prepared.and_then(|carrier| carrier.missing).unwrap_or(now));
         let has_nulls = constant.as_ref().is_none_or(Datum::is_null);
-        if let Some(value) = constant {
-            if let Some(column) = table.columns.last_mut().filter(|_| !value.is_null()) {
-                column.missing = Some(value);
-                let old = self.begin_change(old.id).await?;
-                self.put_table(&old, table)?;
+        let column = table.columns.last_mut().ok_or_else(|| SqlError::internal("no column"))?;
+        column.missing = constant.clone().filter(|value| !value.is_null());
+        let default = column
+            .default
+            .as_deref()
+            .or(default_of_domain(column.ty))
+            .filter(|_| column.generated.is_none());
+        let column = ColumnDescriptor { default: default.map(str::to_owned), ..column.clone() };
+        if let Some(rehearsal) = self.rehearsal(old.id) {
+            if spec.not_null && constant == Some(Datum::Null) {
+                // It has rows: no job has to find that out.
+                return Err(contains_null(old, &spec.name));
             }
-        } else if constraints.is_empty()
-            && old.building.is_empty()
-            && self.is_for_a_job(old).await?
-        {
-            let old = self.begin_change(old.id).await?;
-            return self.fill_new(&old, spec.not_null || is_generated).await;
-        } else {
+            let text = column.generated.as_deref().or(column.default.as_deref()).unwrap_or("NULL");
+            let origin = match constant {
+                Some(_) => Origin::Constant,
+                None => Origin::New(Box::new(spec.clone())),
+            };
+            rehearsal.note(old, &column, text, origin)?;
+        } else if constant.is_none() {
             self.fill_column(old, &spec.name).await?;
+        }
+        if column.missing.is_some() {
+            let old = self.begin_change(old.id).await?;
+            self.put_table(&old, table)?;
         }
         // A constraint of it is part of the same change.
         self.open.alone = false;

@@ -18,8 +18,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::layout::Filling;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
+use sql_catalog::descriptor::layout::{MARK, Transition};
+use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_exec::{OrSql, Row, row, store};
 use sql_plan::Plan;
 use sql_plan::{Expr, Node, node};
@@ -29,7 +29,7 @@ use txn::db::{Txn, TxnOptions};
 
 use super::alter::violated;
 use super::rows::{contains_null, duplicated};
-use super::{Table, column, fill};
+use super::{Table, column};
 use crate::catalog::jobs::{Job, NamedCheck, Progress, Task};
 use crate::work::Work;
 use crate::work::sinks::Collected;
@@ -38,7 +38,8 @@ use crate::work::sinks::Collected;
 fn gone(job: &Job) -> SqlError {
     let text = match job.task {
         Some(Task::Index(_)) => "the index was dropped while it was being built",
-        Some(Task::Column(_)) => "the column was dropped while it was being filled",
+        Some(Task::Column(_)) => "the job was begun by an earlier build: run its statement again",
+        Some(Task::Transition(_)) => "the table was dropped while it was being altered",
         _ => "the constraint was dropped while it was being validated",
     };
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
@@ -47,10 +48,11 @@ fn gone(job: &Job) -> SqlError {
 /// The next rows of a job, so many at most: their keys and values, and how far it has come with them.
 async fn next_rows(
     txn: &mut Txn,
+    table: &TableDescriptor,
     job: &Job,
     count: usize,
 ) -> SqlResult<(Vec<(Bytes, Bytes)>, Progress)> {
-    let span = row::index_span(job.place(), PRIMARY_INDEX);
+    let span = row::index_span(table.place(), table.primary_id());
     let start = job.progress.next.clone().unwrap_or(span.start);
     let rows = txn.scan(start, span.end, count).await.or_sql()?;
     let progress = Progress {
@@ -82,36 +84,75 @@ impl Work<'_> {
         Ok(rows.0)
     }
 
-    /// Gives the next rows what a job is about: their entries in an index, or a column with the indexes over it (U2).
+    /// Gives the next rows what a job is about: their entries in an index, or what the table's next form needs (U2).
     pub(crate) async fn write_portion(&mut self, job: &Job, count: usize) -> SqlResult<Progress> {
         // Beside the transaction: rows that come between these are none of its business.
-        let (found, progress) =
-            next_rows(&mut self.engine.db.begin(TxnOptions::default()), job, count).await?;
+        let mut beside = self.engine.db.begin(TxnOptions::default());
         let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
-        let filling = filling_of(job, &table);
-        let (indexes, columns) = match (building_of(job, &table), filling) {
+        let (found, progress) = next_rows(&mut beside, &table, job, count).await?;
+        let transition = transition_of(job, &table);
+        let (indexes, columns): (_, Vec<_>) = match (building_of(job, &table), transition) {
             (Some(at), _) => {
                 let key = table.building[at].key.iter().map(|(id, _)| *id);
                 (&table.building[at..=at], key.collect())
             }
-            (None, Some(filling)) => (&table.building[..], vec![filling.column]),
+            (None, Some(transition)) => {
+                (&table.building[..], carriers(transition).chain([MARK]).collect())
+            }
             (None, None) => return Err(gone(job)),
         };
         let keys: Vec<Bytes> = found.into_iter().map(|(key, _)| key).collect();
         let found = self.open.txn.get_many_for_update(&keys).await.or_sql()?;
         let rows = found.iter().flatten().map(|value| row::decode_row(&table, value));
-        let rows = self.with_computed(&table, &columns, rows.collect::<SqlResult<_>>()?).await?;
-        if let Some(filling) = filling
-            && let Some(at) = table.position(filling.column)
-            && table.columns[at].not_null
-            && rows.iter().any(|row| row[at].is_null())
+        let mut rows = rows.collect::<SqlResult<Vec<Row>>>()?;
+        rows.retain(|row| transition.is_none_or(|transition| transition.is_due(row)));
+        if let (Some(computed), Some(primary)) =
+            (self.computed(&table, &columns, &rows).await?, table.primary())
         {
-            return Err(contains_null(&table, fill::name_of(&table, filling)));
+            rows = computed;
+            for row in &rows {
+                let entry = store::entry(&table, primary, row)?;
+                self.open.txn.put(entry.key, entry.value).or_sql()?;
+            }
+        }
+        if let Some(transition) = transition {
+            self.check_next_form(&table, transition, &rows).await?;
         }
         for index in indexes {
             self.put_entries(&table, index, &rows).await?;
         }
         Ok(progress)
+    }
+
+    /// 23502 or 23514 if a row, with its carriers, is not as the table's next form demands.
+    async fn check_next_form(
+        &mut self,
+        table: &Table,
+        transition: &Transition,
+        rows: &[Row],
+    ) -> SqlResult<()> {
+        for at in transition.not_null.iter().filter_map(|id| table.position(*id)) {
+            if rows.iter().any(|row| row[at].is_null()) {
+                return Err(contains_null(table, table.shown_name(&table.columns[at])));
+            }
+        }
+        for (name, condition) in &transition.checks {
+            if !self.all_satisfy(table, condition, rows).await? {
+                return Err(violated(table, name));
+            }
+        }
+        Ok(())
+    }
+
+    async fn all_satisfy(
+        &mut self,
+        table: &Table,
+        condition: &str,
+        rows: &[Row],
+    ) -> SqlResult<bool> {
+        let condition = self.bind_condition(condition, table).await?;
+        let (input, predicate) = (values(table, rows), Expr::Not(Box::new(condition)));
+        Ok(self.rows_of(Node::Filter(node::Filter { input, predicate })).await?.is_empty())
     }
 
     /// Writes the entries of rows that are locked (U3).
@@ -121,8 +162,6 @@ impl Work<'_> {
         index: &IndexDescriptor,
         rows: &[Row],
     ) -> SqlResult<()> {
-        // One that is to take another's place is over a hidden column.
-        let known = table.indexes.iter().find(|known| known.oid == index.oid).unwrap_or(index);
         let (mut entries, mut exclusive) = (BTreeMap::new(), Vec::new());
         for row in rows {
             let entry = store::entry(table, index, row)?;
@@ -130,7 +169,7 @@ impl Work<'_> {
                 exclusive.push(entry.key.clone());
             }
             if entries.insert(entry.key, (entry.value, row)).is_some() {
-                return Err(duplicated(table, known, row));
+                return Err(duplicated(table, index, row));
             }
         }
         let txn = &mut self.open.txn;
@@ -139,64 +178,70 @@ impl Work<'_> {
             if let (Some(found), Some((value, row))) = (found, entries.get(key))
                 && found != *value
             {
-                return Err(duplicated(table, known, row));
+                return Err(duplicated(table, index, row));
             }
         }
         entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()
     }
 
-    /// Rows with those of these columns that are hidden and generated, written so: those of before lack them.
-    async fn with_computed(
+    /// Rows with those of these columns that are hidden and generated, each computed from the row with those before it. None if there is
+    /// nothing to compute.
+    async fn computed(
         &mut self,
         table: &Table,
         columns: &[ColumnId],
-        rows: Vec<Row>,
-    ) -> SqlResult<Vec<Row>> {
-        let mut exprs = self.values_of_rows(table, table)?;
-        let mut computes = false;
+        rows: &[Row],
+    ) -> SqlResult<Option<Vec<Row>>> {
+        let mut computed: Option<Vec<Row>> = None;
         for at in columns.iter().filter_map(|id| table.position(*id)) {
             let column = &table.columns[at];
-            if let Some(text) = column.generated.as_ref().filter(|_| column.hidden) {
-                let value = self.generated_value(table, text, &column.name, column.ty).await?;
-                exprs[at] = as_generated(table, at, value);
-                computes = true;
-            }
+            let Some(text) = column.generated.as_ref().filter(|_| column.hidden) else { continue };
+            let value =
+                self.generated_value(table, text, table.shown_name(column), column.ty).await?;
+            let all = computed.get_or_insert_with(|| rows.to_vec());
+            let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
+            let found = self.rows_of(Node::Project(node::Project { input, exprs })).await?;
+            all.iter_mut()
+                .zip(found.into_iter().flatten())
+                .for_each(|(row, value)| row[at] = value);
         }
-        let Some(primary) = table.primary().filter(|_| computes && !rows.is_empty()) else {
-            return Ok(rows);
-        };
-        let rows = self
-            .rows_of(Node::Project(node::Project { input: values(table, &rows), exprs }))
-            .await?;
-        for row in &rows {
-            let entry = store::entry(table, primary, row)?;
-            self.open.txn.put(entry.key, entry.value).or_sql()?;
-        }
-        Ok(rows)
+        Ok(computed)
     }
 
-    /// Looks at the next rows for a job's constraint, in a transaction that reads the job's time (U4).
+    /// Looks at the next rows for a job's constraints, in a transaction that reads the job's time (U4).
     pub(crate) async fn validate_portion(
         &mut self,
         job: &Job,
         count: usize,
     ) -> SqlResult<Progress> {
         let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
-        let (found, progress) = next_rows(&mut self.open.txn, job, count).await?;
+        let (found, progress) = next_rows(&mut self.open.txn, &table, job, count).await?;
         let rows = found.iter().map(|(_, value)| row::decode_row(&table, value));
         let rows = rows.collect::<SqlResult<Vec<Row>>>()?;
+        if let Some(transition) = transition_of(job, &table) {
+            // Rows that were written have been looked at then.
+            if transition.mark.is_none() {
+                let computed =
+                    self.computed(&table, &carriers(transition).collect::<Vec<_>>(), &rows).await?;
+                self.check_next_form(&table, transition, computed.as_ref().unwrap_or(&rows))
+                    .await?;
+            }
+            for key in
+                table.foreign_keys.iter().filter(|key| transition.foreign_keys.contains(&key.oid))
+            {
+                self.check_referring(&table, key, &rows).await?;
+            }
+            return Ok(progress);
+        }
         match constraint_of(job, &table).ok_or_else(|| gone(job))? {
             Constraint::ForeignKey(at) => {
                 self.check_referring(&table, &table.foreign_keys[at], &rows).await?
             }
             Constraint::Check(at) => {
-                let condition = self.bind_condition(&table.checks[at].expr, &table).await?;
-                let (input, predicate) = (values(&table, &rows), Expr::Not(Box::new(condition)));
-                if !self.rows_of(Node::Filter(node::Filter { input, predicate })).await?.is_empty()
-                {
+                if !self.all_satisfy(&table, &table.checks[at].expr, &rows).await? {
                     return Err(match not_null_of(job) {
                         Some(column) => contains_null(&table, column),
-                        None => violated(&table, &table.checks[at]),
+                        None => violated(&table, &table.checks[at].name),
                     });
                 }
             }
@@ -212,11 +257,11 @@ impl Work<'_> {
         }
     }
 
-    /// A job is through the rows: its index or its column is there for queries, its constraint is valid.
+    /// A job is through the rows: its index is there for queries, its constraint is valid, its table has the next form.
     pub(crate) async fn complete_job(&mut self, job: &Job) -> SqlResult<()> {
         let old = self.change_for(job).await?.ok_or_else(|| gone(job))?;
-        if let Some(filling) = filling_of(job, &old) {
-            return self.complete_filling(&old, filling).await;
+        if let Some(Task::Transition(left)) = &job.task {
+            return self.complete_transition(&old, &left.text).await;
         }
         let mut table = (*old).clone();
         match (building_of(job, &old), constraint_of(job, &old)) {
@@ -241,8 +286,8 @@ impl Work<'_> {
             return Ok(());
         }
         let Some(old) = self.change_for(job).await? else { return Ok(()) };
-        if let Some(filling) = filling_of(job, &old) {
-            return self.revert_filling(&old, filling.column).await;
+        if let Some(Task::Column(_) | Task::Transition(_)) = job.task {
+            return self.revert_transition(&old).await;
         }
         match (building_of(job, &old), constraint_of(job, &old)) {
             (Some(at), _) => self.remove_index(&old, old.building[at].id).await,
@@ -269,9 +314,12 @@ fn building_of(job: &Job, table: &TableDescriptor) -> Option<usize> {
     table.building.iter().position(|index| job.task == Some(Task::Index(index.id.0)))
 }
 
-fn filling_of<'t>(job: &Job, table: &'t TableDescriptor) -> Option<&'t Filling> {
-    let is_its = |filling: &&Filling| job.task == Some(Task::Column(filling.column.0.into()));
-    table.layout.filling.as_ref().filter(is_its)
+fn transition_of<'t>(job: &Job, table: &'t TableDescriptor) -> Option<&'t Transition> {
+    table.layout.transition.as_deref().filter(|_| matches!(job.task, Some(Task::Transition(_))))
+}
+
+fn carriers(transition: &Transition) -> impl Iterator<Item = ColumnId> {
+    transition.carriers.iter().map(|carrier| carrier.column)
 }
 
 /// The column for whose NOT NULL a job's check stands.
@@ -284,7 +332,7 @@ fn not_null_of(job: &Job) -> Option<&str> {
 
 fn constraint_of(job: &Job, table: &TableDescriptor) -> Option<Constraint> {
     match job.task.as_ref()? {
-        Task::Index(_) | Task::Column(_) => None,
+        Task::Index(_) | Task::Column(_) | Task::Transition(_) => None,
         Task::Check(named) => {
             let mut checks = table.checks.iter();
             checks

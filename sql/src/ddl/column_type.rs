@@ -2,21 +2,22 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::{ColumnId, Deferral, TableDescriptor};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, Deferral, TableDescriptor};
+use sql_catalog::function::{Body, Volatility};
 use sql_parse::SequenceOption;
 use sql_plan::Expr;
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::SqlType;
+use sql_values::types::{Form, SqlType, TextStyle};
 
 use super::create::columns_in;
-use super::fill::may_be_converted;
 use super::generated::{check_identity_type, sequence_in};
 use super::index::check_ordered;
 use super::rows::check_none_is_built;
 use super::{Table, column, column_name, quote};
 use crate::catalog::links;
 use crate::work::Work;
+use crate::work::rehearsal::Origin;
 
 /// Values of one type are those of the other as they are stored, and none of them is refused.
 pub(super) fn are_kept(from: SqlType, to: SqlType) -> bool {
@@ -40,12 +41,40 @@ pub(super) fn is_widening(from: SqlType, to: SqlType) -> bool {
     matches!((from, to), (Int2, Int4 | Int8) | (Int4, Int8))
 }
 
+/// From an integer to a type that has the same number, or refuses it.
+fn stays_equal(from: SqlType, to: SqlType) -> bool {
+    let is_integer = |ty| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
+    is_integer(from) && (is_integer(to) || matches!(to, SqlType::Numeric(None | Some((_, 0..)))))
+}
+
+/// True iff it does not matter in whose session a value is computed, given the time zone and the style of texts.
+fn is_anybodys(value: &Expr) -> bool {
+    let is_moment = |ty: SqlType| {
+        matches!(
+            ty.form(),
+            Form::Date | Form::Time | Form::Timestamp | Form::TimestampTz | Form::Interval
+        )
+    };
+    !value.any(&mut |part| match part {
+        Expr::Call { function, args, ty } if function.volatility != Volatility::Immutable => {
+            let is_random = function.volatility == Volatility::Volatile && args.is_empty();
+            let is_of_time =
+                !args.is_empty() && args.iter().map(Expr::ty).chain([*ty]).any(is_moment);
+            !(part.is_immutable()
+                || matches!(function.body, Body::Scalar(_)) && (is_random || is_of_time))
+        }
+        // Names are looked up by the search path.
+        Expr::Cast { input, ty, .. } => input.ty().holds_names() || ty.holds_names(),
+        _ => false,
+    })
+}
+
 fn mismatch(text: String) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
 impl Work<'_> {
-    /// ALTER COLUMN … TYPE: every row is written anew, unless its value is the same in both types; by a job where that can be (`fill`).
+    /// ALTER COLUMN … TYPE: every row is written anew, unless its value is the same in both types.
     pub(super) async fn set_type(
         &mut self,
         old: &Table,
@@ -92,13 +121,20 @@ impl Work<'_> {
         let at = table.position(id).unwrap_or_default();
         table.columns[at].ty = ty;
         if using.is_none() && are_kept(from, ty) {
+            self.note_conversion(old, &table.columns[at], None, &value, Origin::Same).await?;
             return self.put_table(old, table);
         }
         let is_computed_with = self.is_computed_with(old, id).await?;
         // USING may say no more than what would be done without it.
-        let is_widened = is_widening(from, ty)
-            && !is_computed_with
+        let is_plain = (is_widening(from, ty) || stays_equal(from, ty))
             && value == self.generated_value(old, &quote(name), name, ty).await?;
+        let is_widened = is_plain && is_widening(from, ty) && !is_computed_with;
+        let origin = match (is_widened, is_plain) {
+            (true, _) => Origin::Same,
+            (false, true) => Origin::Equal,
+            (false, false) => Origin::Other,
+        };
+        self.note_conversion(old, &table.columns[at], using, &value, origin).await?;
         if is_widened {
             table.layout.is_widened = true;
             table.columns[at].missing = found.missing.clone().map(|value| ty.adopt(value));
@@ -106,17 +142,6 @@ impl Work<'_> {
             check_none_is_built(old)?;
             self.check_none_is_validated(old.id).await?;
             table.columns[at].missing = None;
-            // By F2 of `fill`.
-            if !is_computed_with
-                && value.is_immutable()
-                && may_be_converted(old, found)
-                && self.is_for_a_job(old).await?
-            {
-                // What is wrong with the table as it will be is found now.
-                self.put_retyped(old, &table, name).await?;
-                let value = self.kept_expression(using.unwrap_or(&quote(name))).await?;
-                return self.fill_converted(old, &table.columns[at], value).await;
-            }
             let mut values = self.values_of_rows(old, &table)?;
             values[at] = value;
             self.renew_expressions(&mut table, at, &mut values).await?;
@@ -135,6 +160,29 @@ impl Work<'_> {
             }
         }
         Ok(())
+    }
+
+    /// In a rehearsal: a column becomes this one, with the values of USING or its own.
+    async fn note_conversion(
+        &mut self,
+        old: &Table,
+        column: &ColumnDescriptor,
+        using: Option<&str>,
+        value: &Expr,
+        origin: Origin,
+    ) -> SqlResult<()> {
+        if self.rehearsal(old.id).is_none() {
+            return Ok(());
+        }
+        let text = self.kept_expression(using.unwrap_or(&quote(&column.name))).await?;
+        let style = self.settings.present().style;
+        // Any number of extra digits gives the shortest text that is exact.
+        let is_usual =
+            TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT;
+        let Some(rehearsal) = self.rehearsal(old.id) else { return Ok(()) };
+        rehearsal.is_beyond_jobs |= !(value.is_immutable() || is_usual && is_anybodys(value));
+        let converted = ColumnDescriptor::new(column.id, &column.name, column.ty);
+        rehearsal.note(old, &converted, &text, origin)
     }
 
     /// Puts a table in which a column has another type. 42804 if its default does not fit that.
@@ -167,11 +215,7 @@ impl Work<'_> {
     }
 
     /// 0A000 if a view reads a column.
-    pub(super) async fn check_type_unviewed(
-        &mut self,
-        table: &Table,
-        id: ColumnId,
-    ) -> SqlResult<()> {
+    async fn check_type_unviewed(&mut self, table: &Table, id: ColumnId) -> SqlResult<()> {
         let name = column_name(table, id);
         for view in links::views(&mut self.open.txn, table.place()).await? {
             let open = &mut *self.open;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, Object,
-    ObjectKind, OnCommit, PRIMARY_INDEX, Persistence, TableDescriptor, TableId, TableKind,
+    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, FIRST_INDEX, IndexDescriptor, IndexId,
+    Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId, TableKind,
 };
 use sql_catalog::system;
 use sql_parse::{ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Lasting, Name};
@@ -191,7 +191,7 @@ impl Work<'_> {
         if declared.next().is_some() {
             return Err(several_primary_keys(table));
         }
-        table.next_index = PRIMARY_INDEX.0 + 1;
+        table.next_index = FIRST_INDEX.0 + 1;
         let oid = self.allocate(1).await?;
         let Some((constraint, columns)) = primary else {
             let index = hidden_primary(table, oid);
@@ -213,7 +213,7 @@ impl Work<'_> {
             None => self.free_name(table, &[], "pkey", std::slice::from_ref(&table.name)).await?,
         };
         let mut index =
-            key_constraint(constraint, IndexDescriptor::new(PRIMARY_INDEX, oid, name, key));
+            key_constraint(constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key));
         if !index.unique {
             // Rows need a key that none has twice at any time.
             let hidden = hidden_primary(table, self.allocate(1).await?);
@@ -380,6 +380,6 @@ pub(super) fn hidden_primary(table: &mut TableDescriptor, oid: u32) -> IndexDesc
         hidden: true,
         ..ColumnDescriptor::new(id, name, SqlType::Uuid)
     });
-    let index = IndexDescriptor::new(PRIMARY_INDEX, oid, "", vec![(id, false)]);
+    let index = IndexDescriptor::new(FIRST_INDEX, oid, "", vec![(id, false)]);
     IndexDescriptor { unique: true, ..index }
 }

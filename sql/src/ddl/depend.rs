@@ -4,18 +4,24 @@
 //!   depends on it is in the way (2BP01), and goes with CASCADE, which is told.
 //! - P2. What is named together is dropped together: one is never in the way of another.
 
+use std::sync::Arc;
+
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::sequence::SequenceOwner;
+use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
-use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor, TableId, TableKind};
+use sql_catalog::descriptor::{
+    ColumnDescriptor, ColumnId, IndexId, TableDescriptor, TableId, TableKind,
+};
 use sql_catalog::function::Callable;
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_plan::{Expr, Node};
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::identifier::quoted_identifier;
 use sql_values::stack::roomy;
+use sql_values::types::UserType;
 
 use super::create::columns_in;
 use super::routine::shown;
@@ -100,7 +106,10 @@ impl Thing {
                 let kind = table.object_kind().keyword().to_ascii_lowercase();
                 let name = match table.user_type() {
                     Some(ty) => named(table, &ty.ty().name()),
-                    None => named(table, crate::work::authority::name_in_errors(table)),
+                    None => named(
+                        table,
+                        &quoted_identifier(crate::work::authority::name_in_errors(table)),
+                    ),
                 };
                 return format!("{kind} {name}");
             }
@@ -123,6 +132,7 @@ impl Thing {
                 Some(index) => format!("index {}", named(table, &index.name)),
                 None => String::new(),
             },
+            Part::Check(check) if table.is_type() => format!("constraint {check}"),
             Part::Check(check) => format!("constraint {check} on table {of}"),
             Part::Trigger(oid) => {
                 let name = trigger(table, *oid).map_or("", |trigger| trigger.name.as_str());
@@ -369,6 +379,13 @@ impl Work<'_> {
             for check in &user.checks {
                 add(Part::Check(check.name.clone()), &Some(check.expr.clone()));
             }
+            if let Some(UserType::Domain(domain)) = user.user_type() {
+                for check in domain.checks.iter() {
+                    add(Part::Check(check.name.to_string()), &Some(check.expr.to_string()));
+                }
+                // As in PostgreSQL, it is the domain that depends on what its default calls.
+                add(Part::Default(ColumnId(0)), &domain.default.as_deref().map(str::to_owned));
+            }
         }
         for (table, trigger) in conditions {
             if self.trigger_reads(&table, &trigger, oid).await?.1 {
@@ -385,11 +402,25 @@ impl Work<'_> {
         }
         for (table, part, text) in texts {
             let expression = sql_parse::parse_expression(&text)?;
+            let over = match table.user_type() {
+                Some(UserType::Domain(domain)) => {
+                    let value = ColumnDescriptor::new(ColumnId(1), "value", domain.over);
+                    Arc::new(
+                        TableDescriptor::new(table.id, &table.schema, "", TableKind::Stored)
+                            .with_columns(vec![value]),
+                    )
+                }
+                _ => table.clone(),
+            };
             let bind = |environment: &Environment<'_>| {
-                bind::bind_any(&expression, &table, &looking(environment))
+                bind::bind_any(&expression, &over, &looking(environment))
             };
             if calls(&self.bind_with(&[], bind).await?, oid) {
-                found.push((Thing::Part(table, part), true));
+                let is_whole = table.is_type() && matches!(part, Part::Default(_));
+                found.push((
+                    if is_whole { Thing::Relation(table) } else { Thing::Part(table, part) },
+                    true,
+                ));
             }
         }
         Ok(found)
@@ -415,6 +446,13 @@ impl Work<'_> {
                 let own = view.columns.iter().filter(|column| column.ty.holds(rows));
                 let column = |id| (Thing::Part(view.clone(), Part::Column(id)), true);
                 found.extend(own.map(|own| column(own.id)));
+                let checks = view
+                    .checks
+                    .iter()
+                    .filter(|check| relations_in(&check.expr).contains(&table.id.0));
+                found.extend(checks.map(|check| {
+                    (Thing::Part(view.clone(), Part::Check(check.name.clone())), true)
+                }));
                 continue;
             }
             if view.kind != TableKind::Routines {
@@ -595,7 +633,14 @@ impl Work<'_> {
                 table.columns.retain(|column| column.id != *id);
                 table.rights.parts.remove(&id.0.into());
             }
-            Part::Check(name) => table.checks.retain(|check| check.name != *name),
+            Part::Check(name) => match old.user_type() {
+                Some(UserType::Domain(domain)) => {
+                    let mut domain = domain.clone();
+                    domain.checks.to_mut().retain(|check| check.name != *name);
+                    return self.put_type(&old, UserType::Domain(domain.kept()?), None).await;
+                }
+                _ => table.checks.retain(|check| check.name != *name),
+            },
             Part::Trigger(oid) => {
                 table.triggers.retain(|trigger| trigger.oid != *oid);
                 comments::forget(&mut self.open.txn, self.engine.database, *oid).await?;

@@ -239,14 +239,7 @@ impl Work<'_> {
         let mut table = (*old).clone();
         table.foreign_keys.push(key.clone());
         self.put_table(&old, table)?;
-        let old_target = self.follow_change(target.id).await?;
-        let mut target = (*old_target).clone();
-        target.references.push(ReferenceDescriptor {
-            oid: key.oid,
-            table: old.id,
-            columns: key.target_columns.clone(),
-        });
-        self.put_table(&old_target, target)?;
+        self.enter_reference(old.id, &key).await?;
         if is_left {
             self.leave_job(&old, &key.name, Task::ForeignKey(key.oid), true).await?;
         } else if key.validated && !is_new {
@@ -259,6 +252,22 @@ impl Work<'_> {
             return Ok(());
         }
         Box::pin(self.fit_below(target_id, &mut Vec::new())).await
+    }
+
+    /// The table that a foreign key refers to comes to know of it.
+    pub(super) async fn enter_reference(
+        &mut self,
+        table: TableId,
+        key: &ForeignKeyDescriptor,
+    ) -> SqlResult<()> {
+        let old = self.follow_change(key.target).await?;
+        let mut target = (*old).clone();
+        target.references.push(ReferenceDescriptor {
+            oid: key.oid,
+            table,
+            columns: key.target_columns.clone(),
+        });
+        self.put_table(&old, target)
     }
 
     /// Where either table has partitions, the key has parts that would all have to follow the job.
@@ -275,6 +284,13 @@ impl Work<'_> {
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
         let target = target.ok_or_else(|| SqlError::internal("a foreign key to no table"))?;
         check_types(&key.name, (table, &key.columns), (&target, &key.target_columns))?;
+        for side in [table.id, target.id] {
+            if let Some(rehearsal) = self.rehearsal(side) {
+                rehearsal.foreign_keys.push((table.id, key.oid));
+                rehearsal.is_beyond_jobs |= table.is_partitioned() || target.is_partitioned();
+                return Ok(());
+            }
+        }
         let of = |table: &TableDescriptor, alias: &str, ids: &[ColumnId]| -> Vec<String> {
             let column = |id: &ColumnId| format!("{alias}.{}", quote(column_name(table, *id)));
             ids.iter().map(column).collect()

@@ -1,11 +1,9 @@
 //! Columns whose values a sequence gives: serial types, identity, and what ALTER COLUMN does about the latter.
 
-use std::collections::BTreeMap;
-
 use sql_catalog::descriptor::sequence::{SequenceOwner, bounds_of, relations_in};
 use sql_catalog::descriptor::{ColumnId, Identity, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
-use sql_parse::{Generated, IdentityChange, Name, SequenceOption};
+use sql_parse::{Generated, IdentityChange, SequenceOption};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, UserType};
@@ -131,25 +129,7 @@ impl Work<'_> {
             _ => ty.base().name(),
         };
         let text = &sql_parse::spelled_default(text, ty, &name)?;
-        let text = &self.with_schemas(text).await?;
-        let mut names = Vec::new();
-        sql_parse::with_relations(text, &mut |name| {
-            names.push(name.to_owned());
-            None
-        })?;
-        if names.is_empty() {
-            return Ok(text.to_owned());
-        }
-        let mut known = BTreeMap::new();
-        for text in names {
-            let Some(name) = sql_parse::relation_name(&text) else { continue };
-            if let Some(table) = self.find_table(&Name { position: None, ..name }).await?
-                && table.sequence().is_some()
-            {
-                known.insert(text, table.id.0);
-            }
-        }
-        sql_parse::with_relations(text, &mut |name| known.get(name).copied())
+        self.with_schemas(text).await
     }
 
     /// The same of all columns of a table that is about to be written.

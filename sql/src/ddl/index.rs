@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, ObjectKind, PRIMARY_INDEX,
-    TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, ObjectKind, TableDescriptor,
+    TableId,
 };
 use sql_parse::{CreateIndex, Drop, DropIndex, Name};
 use sql_planner::bind::{self, Environment};
@@ -289,7 +289,7 @@ impl Work<'_> {
             let old = self.begin_change(found.id).await?;
             let index = old.maintained().find(|known| known.id == index.id);
             let index = index.ok_or_else(|| undefined_object(name.name.clone()))?;
-            if index.constraint || index.id == PRIMARY_INDEX {
+            if index.constraint || index.id == old.primary_id() {
                 let text = format!(
                     "cannot drop index {0} because constraint {0} on table {1} requires it",
                     index.name, old.name
@@ -315,7 +315,7 @@ impl Work<'_> {
 
     /// Removes an index; its entries go behind the commit.
     pub(super) async fn remove_index(&mut self, old: &Table, id: IndexId) -> SqlResult<()> {
-        if id == PRIMARY_INDEX {
+        if id == old.primary_id() {
             return self.drop_primary_key(old).await;
         }
         // Its parts in partitions go with it.

@@ -1,16 +1,19 @@
 //! Which changes leave a job behind (`catalog::jobs`), and PAUSE JOB, RESUME JOB, CANCEL JOB.
 
-use sql_catalog::descriptor::layout::{Becomes, Filling};
 use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_parse::{CancelJob, PauseJob, ResumeJob};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
+use sql_values::types::cut_bytes;
 
 use super::{Done, Run, undefined_object};
 use crate::catalog::jobs::{self, Job, NamedCheck, Status, Task};
 use crate::work::Work;
 use crate::work::authority::denied;
+
+/// Bytes of a statement that SHOW JOBS has.
+const MAX_DESCRIPTION: usize = 1_024;
 
 impl Run for PauseJob {
     const NAME: &str = "PAUSE JOB";
@@ -71,7 +74,7 @@ impl Work<'_> {
         Ok(self.open.alone && !table.is_temporary() && self.has_many_rows(table).await?)
     }
 
-    /// Leaves a job about the index, constraint or column of a name, which the statement waits for when it has been committed. If it `adds` that,
+    /// Leaves a job about a table, or its index, constraint or column of a name, which the statement waits for when it has been committed. If it `adds` that,
     /// a job that fails takes it away again.
     pub(super) async fn leave_job(
         &mut self,
@@ -82,13 +85,9 @@ impl Work<'_> {
     ) -> SqlResult<()> {
         let [schema, of, name] =
             [table.schema.as_str(), table.name.as_str(), name].map(quoted_identifier);
-        let is_new = |filling: &Filling| matches!(filling.becomes, Becomes::Column(_));
-        let description = match task {
+        let description = match &task {
             Task::Index(_) => format!("CREATE INDEX {name} ON {schema}.{of}"),
-            Task::Column(_) if table.layout.filling.as_ref().is_some_and(is_new) => {
-                format!("ALTER TABLE {schema}.{of} ADD COLUMN {name}")
-            }
-            Task::Column(_) => format!("ALTER TABLE {schema}.{of} ALTER COLUMN {name} TYPE"),
+            Task::Transition(left) => cut_bytes(&left.text, MAX_DESCRIPTION).to_owned(),
             Task::Check(NamedCheck { not_null: Some(_), .. }) => {
                 format!("ALTER TABLE {schema}.{of} ALTER COLUMN {name} SET NOT NULL")
             }
@@ -106,6 +105,8 @@ impl Work<'_> {
             user: self.who.name(self.settings.present()).to_owned(),
             search_path: self.settings.get("search_path"),
             time_zone: self.settings.get("TimeZone"),
+            date_style: self.settings.get("DateStyle"),
+            interval_style: self.settings.get("IntervalStyle"),
             created: self.time,
             modified: self.time,
             ..Job::default()
@@ -114,14 +115,18 @@ impl Work<'_> {
         jobs::put(&mut self.open.txn, &job).or_sql()
     }
 
-    /// 55006 while a constraint of a table is being validated, or a column filled: what the job finds has to be about the table as it is.
+    /// 55006 while a constraint of a table is being validated, or it is in a transition: what the job finds has to be about the table as it is.
     pub(super) async fn check_none_is_validated(&mut self, table: TableId) -> SqlResult<()> {
+        // Its statement has asked, or is that job's own.
+        if self.rehearsal(table).is_some() {
+            return Ok(());
+        }
         let all = jobs::of_table(&mut self.open.txn, table).await?;
         let Some(job) = all.iter().find(|job| !matches!(job.task, Some(Task::Index(_)))) else {
             return Ok(());
         };
         let text = match job.task {
-            Some(Task::Column(_)) => "a column of the table is being filled",
+            Some(Task::Column(_) | Task::Transition(_)) => "the table is being altered",
             _ => "a constraint of the table is being validated",
         };
         Err(SqlError::new(SqlState::OBJECT_IN_USE, text)

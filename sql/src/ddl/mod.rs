@@ -3,9 +3,9 @@
 //!
 //! A change is part of its transaction: it is visible there at once, and gone if that is rolled back. What is dropped is
 //! deleted behind the commit, in the background (`catalog::debris`); a column that is added with a constant default
-//! touches no row, nor does an integer that gets wider; where a table has many rows, an index is built, a constraint is validated and a column is
-//! filled by a job while others write (`backfill`, `fill`), if the change is a statement by itself. In a block that is done in the block's
-//! transaction. This and a new primary key are bounded by what a transaction may write: beyond, 54000.
+//! touches no row, nor does an integer that gets wider; where a table has many rows, a job goes through them while others write (`backfill`,
+//! `transition`), if the change is a statement by itself. In a block that is done in the block's transaction, and bounded by what a
+//! transaction may write: beyond, 54000.
 //!
 //! - D1. A table that this transaction did not create is changed only behind its closed gate (`catalog::lease`).
 //! - D2. Rows are read after the gate, so none that was written by the old descriptor is missed.
@@ -28,7 +28,6 @@ mod drop;
 mod drop_operator;
 mod enumeration;
 mod extension;
-mod fill;
 mod foreign_key;
 mod generated;
 mod grant;
@@ -36,6 +35,7 @@ mod index;
 mod inherit;
 mod job;
 mod like;
+mod next_form;
 mod owner;
 mod partition;
 mod parts;
@@ -48,6 +48,7 @@ mod sequence;
 mod split_at;
 mod temporary;
 mod texts;
+mod transition;
 mod trigger;
 mod types;
 mod view;
@@ -147,7 +148,7 @@ impl Work<'_> {
 
     /// The next version of a table becomes what this transaction sees.
     fn put_table(&mut self, old: &TableDescriptor, new: TableDescriptor) -> SqlResult<()> {
-        fill::check_none_is_filled(old, &new)?;
+        transition::check_none_is_under_way(old, &new)?;
         self.open.catalog.update(&mut self.open.txn, old, new)
     }
 
@@ -243,8 +244,7 @@ fn shown_key(
 ) -> String {
     let (mut names, mut shown) = (Vec::new(), Vec::new());
     for (at, value) in columns.filter_map(|id| table.position(id)).zip(values) {
-        let column = &table.columns[at];
-        names.push(column.generated.as_deref().filter(|_| column.hidden).unwrap_or(&column.name));
+        names.push(table.shown_name(&table.columns[at]));
         shown.push(value.to_text(table.columns[at].ty, &TextFormat::UTC));
     }
     format!("Key ({})=({})", names.join(", "), shown.join(", "))

@@ -1,12 +1,10 @@
-//! What changes of the schema do to rows.
+//! What changes of the schema do to rows in their own transactions. In a rehearsal none of it is done (`transition`).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{
-    ColumnDescriptor, Deferral, IndexDescriptor, PRIMARY_INDEX, TableDescriptor,
-};
+use sql_catalog::descriptor::{ColumnDescriptor, Deferral, IndexDescriptor, TableDescriptor};
 use sql_exec::row;
 use sql_exec::store;
 use sql_exec::{Execution, OrSql, Row};
@@ -53,9 +51,16 @@ impl Work<'_> {
 
     /// More than are worth more than one transaction.
     pub(super) async fn has_many_rows(&mut self, table: &TableDescriptor) -> SqlResult<bool> {
-        let span = row::index_span(table.place(), PRIMARY_INDEX);
-        let rows = self.open.txn.scan(span.start, span.end, FEW + 1).await.or_sql()?;
-        Ok(rows.len() > FEW)
+        self.has_more_rows_than(table, FEW).await
+    }
+
+    pub(super) async fn has_more_rows_than(
+        &mut self,
+        table: &TableDescriptor,
+        count: usize,
+    ) -> SqlResult<bool> {
+        let span = row::index_span(table.place(), table.primary_id());
+        Ok(self.open.txn.scan(span.start, span.end, count + 1).await.or_sql()?.len() > count)
     }
 
     /// Deletes every entry of every index.
@@ -69,7 +74,7 @@ impl Work<'_> {
         table: &TableDescriptor,
         from: Option<Bytes>,
     ) -> SqlResult<(Vec<Row>, Option<Bytes>)> {
-        let span = row::index_span(table.place(), PRIMARY_INDEX);
+        let span = row::index_span(table.place(), table.primary_id());
         let entries =
             self.open.txn.scan(from.unwrap_or(span.start), span.end, BATCH).await.or_sql()?;
         let next = match entries.last() {
@@ -86,6 +91,9 @@ impl Work<'_> {
         table: &TableDescriptor,
         index: &IndexDescriptor,
     ) -> SqlResult<()> {
+        if self.rehearsal(table.id).is_some() {
+            return Ok(());
+        }
         let mut from = None;
         loop {
             let (rows, next) = self.some_rows(table, from).await?;
@@ -107,6 +115,9 @@ impl Work<'_> {
         table: &TableDescriptor,
         index: &IndexDescriptor,
     ) -> SqlResult<()> {
+        if self.rehearsal(table.id).is_some() {
+            return Ok(());
+        }
         let ids = || index.key.iter().map(|(id, _)| *id);
         let names: Vec<_> = ids().map(|id| quote(column_name(table, id))).collect();
         let is_set: Vec<_> = names.iter().map(|name| format!("{name} is not null")).collect();
@@ -183,6 +194,9 @@ impl Work<'_> {
         new: &TableDescriptor,
         values: Vec<Expr>,
     ) -> SqlResult<()> {
+        if self.rehearsal(old.id).is_some() {
+            return Ok(());
+        }
         let begun = self.open.txn.savepoint().or_sql()?;
         self.open.txn.pin();
         let moved = self.move_rows(old, new, values).await;
@@ -208,7 +222,7 @@ impl Work<'_> {
         self.open.txn.write_through([]).await.or_sql()?;
         let scan = Node::Scan(node::Scan {
             table: old.clone(),
-            index: PRIMARY_INDEX,
+            index: old.primary_id(),
             spans: Vec::new(),
             columns: old.columns.iter().map(|column| column.id).collect(),
             filter: None,

@@ -1,6 +1,7 @@
 //! Expressions and the queries of views are kept as texts, and bound wherever they are used.
 //!
-//! - K1. A text means the same to every session: the types, collations and functions that users made stand in it with their schemas.
+//! - K1. A text means the same to every session: the types, collations and functions that users made stand in it with their schemas, and
+//!   the relations that its strings name (`'t'::regclass`, `nextval('s')`) by their oids.
 //! - K2. When one of these gets another name or schema, so do the texts, in the same transaction.
 //!
 //! NOT DONE: a call stays without its schema if its name is also that of a function which is built in, or if several schemas of the
@@ -12,13 +13,13 @@ use std::collections::BTreeMap;
 use sql_catalog::descriptor::family::KeyOf;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{TableDescriptor, TableKind};
-use sql_parse::{Name, Renaming};
+use sql_parse::{Name, Numbering, Renaming};
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::UserType;
 
 use super::Table;
-use crate::work::Work;
+use crate::work::{FIRST_USER_ID, Work};
 
 /// What gives a text with other names, of expressions or of queries.
 type Rewrite = fn(&str, Renaming<'_>) -> SqlResult<String>;
@@ -79,6 +80,7 @@ impl Work<'_> {
     /// An expression with the schemas of what users made (K1).
     pub(super) async fn with_schemas(&mut self, text: &str) -> SqlResult<String> {
         let text = self.with_collations(text).await?;
+        let text = self.with_oids(&text, sql_parse::with_relations).await?;
         let text = &self.with_schemas_of_calls(&text, sql_parse::with_calls).await?;
         let mut names = Vec::new();
         let plain = |name: &Name| name.schema.is_none();
@@ -99,6 +101,22 @@ impl Work<'_> {
                 known.get(&name.name).filter(|_| plain(name)).cloned()
             }),
         }
+    }
+
+    /// A text with the oids of the relations that its strings name (K1). Those of the system keep their names, which never change.
+    pub(super) async fn with_oids(
+        &mut self,
+        text: &str,
+        rewrite: fn(&str, Numbering<'_>) -> SqlResult<String>,
+    ) -> SqlResult<String> {
+        let mut known = BTreeMap::new();
+        rewrite(text, &mut |name| known.insert(name.to_owned(), None).flatten())?;
+        for (text, oid) in &mut known {
+            let Some(name) = sql_parse::relation_name(text) else { continue };
+            let found = self.find_table(&Name { position: None, ..name }).await?;
+            *oid = found.map(|table| table.id.0).filter(|oid| *oid >= FIRST_USER_ID);
+        }
+        rewrite(text, &mut |name| *known.get(name)?)
     }
 
     /// A text with the schemas of the functions that users wrote (K1).

@@ -171,6 +171,7 @@ impl Work<'_> {
     async fn spelled_out(&mut self, text: &str) -> SqlResult<String> {
         let bind = |environment: &Environment<'_>| sql_planner::spelled_out(text, environment);
         let text = self.bind_with(&[], bind).await?;
+        let text = self.with_oids(&text, sql_parse::query_with_relations).await?;
         self.with_schemas_of_calls(&text, sql_parse::query_with_calls).await
     }
 

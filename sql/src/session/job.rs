@@ -19,7 +19,7 @@ use txn::db::{Txn, TxnError, TxnOptions};
 
 use super::{Login, Session, SqlEngine};
 use crate::catalog::databases;
-use crate::catalog::jobs::{self, Job, JobKey, Progress, Status, Task};
+use crate::catalog::jobs::{self, Job, JobKey, Progress, Status};
 use crate::work::sinks::Collected;
 
 /// Rows of a step at the most. An index or a column locks them for as long as the step takes.
@@ -195,7 +195,12 @@ impl Runner {
             job.reverted();
             return record_alone(engine, &job).await.map(|()| None);
         };
-        let kept = [("search_path", &job.search_path), ("TimeZone", &job.time_zone)];
+        let kept = [
+            ("search_path", &job.search_path),
+            ("TimeZone", &job.time_zone),
+            ("DateStyle", &job.date_style),
+            ("IntervalStyle", &job.interval_style),
+        ];
         let kept =
             kept.iter().filter_map(|(name, value)| Some((name.to_string(), (*value).clone()?)));
         let (name, settings) = (database.name.clone(), kept.collect::<Vec<_>>());
@@ -262,10 +267,11 @@ impl Runner {
             work.revert_job(&job).await?;
             job.reverted();
         } else if job.progress.is_through {
-            work.complete_job(&job).await?;
+            Box::pin(work.complete_job(&job)).await?;
             job.set_status(Status::Succeeded);
-        } else if let Some(Task::Index(_) | Task::Column(_)) = job.task {
-            job.progress = work.write_portion(&job, self.portion).await?;
+        } else if job.writes() {
+            let progress = work.write_portion(&job, self.portion).await?;
+            job.advance(progress);
         } else {
             // The job has been read, so the present is after the commit of its statement.
             let as_of = *job.progress.as_of.get_or_insert(engine.env.clock.now().raw());

@@ -45,8 +45,7 @@ pub(super) struct Mode<'a> {
 }
 
 impl Session {
-    /// Runs a statement, again if it cannot be serialized and nobody has seen anything of it (T3 of
-    /// `work::transaction`).
+    /// Runs a statement.
     pub(super) async fn run_statement(
         &mut self,
         parsed: &Parsed,
@@ -54,6 +53,57 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         self.check_not_failed(&parsed.statement)?;
+        if matches!(parsed.statement, Statement::Change(_))
+            && self.settings.present().autocommit_before_ddl
+        {
+            return Box::pin(self.run_apart(parsed, mode, sink)).await;
+        }
+        self.run_attempts(parsed, mode, sink).await
+    }
+
+    /// Runs a change of the schema in a transaction of its own, where it may leave a job. What was before it is committed, and a block goes on
+    /// behind it with another transaction.
+    async fn run_apart(
+        &mut self,
+        parsed: &Parsed,
+        mode: Mode<'_>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<Step> {
+        let (block, has_run) = match &self.state {
+            State::Open(open) => (open.explicit.then(|| open.modes()), open.statements > 0),
+            _ => (None, false),
+        };
+        let mode = Mode { last: true, ..mode };
+        if block.is_some_and(|modes| modes.read_only) {
+            // It is refused there.
+            return self.run_attempts(parsed, mode, sink).await;
+        }
+        let done = async {
+            if block.is_some() || has_run {
+                self.commit(sink).await?;
+                let text = "the transaction is committed before a change of the schema, as autocommit_before_ddl says";
+                self.notify(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text), sink)?;
+            }
+            self.run_attempts(parsed, mode, sink).await
+        };
+        let done = done.await;
+        if let Some(modes) = block {
+            if done.is_err() {
+                self.end_transaction(false);
+            }
+            self.state = State::Open(Open::begin(&self.engine, true, modes, self.statement_time));
+        }
+        done
+    }
+
+    /// Runs a statement, again if it cannot be serialized and nobody has seen anything of it (T3 of
+    /// `work::transaction`).
+    async fn run_attempts(
+        &mut self,
+        parsed: &Parsed,
+        mode: Mode<'_>,
+        sink: &mut dyn ResultSink,
+    ) -> SqlResult<Step> {
         if !matches!(parsed.statement, Statement::Control(_)) {
             self.find_schema_of_user().await?;
         }
@@ -326,7 +376,9 @@ impl Session {
                 }
                 // At every level: it rests on what it finds in the catalog, and on the rows that there are.
                 self.rely(true);
-                let (tag, notices) = Box::pin(ddl::run(self.work()?, change)).await?;
+                let work = self.work()?;
+                work.open.change = work.open.alone.then(|| parsed.text.clone());
+                let (tag, notices) = Box::pin(ddl::run(work, change)).await?;
                 self.rely(false);
                 if self.temporary.is_some() {
                     self.settings.note_shadows();

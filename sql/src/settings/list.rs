@@ -110,6 +110,8 @@ const OR_NEVER: Kind = Kind::Real(-1.0, f64::MAX);
 pub(super) const KNOWN: &[Known] = &[
     reported("application_name", "", Kind::Text),
     known("array_nulls", "on", Kind::Only(true)),
+    // CockroachDB's: every change of the schema is a transaction by itself.
+    known("autocommit_before_ddl", "off", Kind::Bool),
     known("backslash_quote", "safe_encoding", Kind::OneOf(&["safe_encoding", "on", "off"])),
     known("bytea_output", "hex", Kind::OneOf(&["escape", "hex"])),
     known("check_function_bodies", "on", Kind::Bool),

@@ -90,6 +90,8 @@ pub(crate) struct Present {
     pub(crate) session_role: Option<Arc<str>>,
     /// The same by SET ROLE.
     pub(crate) role: Option<Arc<str>>,
+    /// A change of the schema commits the transaction that it finds, and runs in one of its own.
+    pub(crate) autocommit_before_ddl: bool,
     /// Clients hear of a commit when no later transaction can be placed before it.
     pub(crate) commit_wait: bool,
     /// How transactions run that do not say how.
@@ -289,6 +291,7 @@ impl Settings {
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
             session_role: self.said("session_authorization"),
             role: self.said("role").filter(|role| **role != *"none"),
+            autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
             modes: Modes {
                 read_only: self.is_on("default_transaction_read_only"),

@@ -408,7 +408,7 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
         values.push(("conbin", text(check.expr.as_str())));
         rows.add(&values);
     }
-    for key in &table.foreign_keys {
+    for key in table.declared_foreign_keys() {
         let mut values = common(key.oid, &key.name, 'f', key.deferral);
         set(&mut values, "convalidated", Datum::Bool(key.validated));
         set(&mut values, "confupdtype", letter(key.on_update.letter()));

@@ -252,7 +252,7 @@ fn dependencies(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let own: Thing = (oids::PG_CLASS, table.id.0, i32::from(column.id.0));
         depends_on_types(rows, own, [column.ty].into_iter());
     }
-    for key in &table.foreign_keys {
+    for key in table.declared_foreign_keys() {
         let oid: Thing = (oids::PG_CONSTRAINT, key.oid, 0);
         for column in &key.columns {
             depends(rows, oid, (oids::PG_CLASS, table.id.0, i32::from(column.0)), 'a');

@@ -111,7 +111,11 @@ impl Columns {
     }
 
     fn names(&self) -> String {
-        self.all().map(|(name, _)| name).collect::<Vec<_>>().join(", ")
+        let found = self.ids.iter().filter_map(|id| self.table.position(*id));
+        found
+            .map(|at| self.table.shown_name(&self.table.columns[at]))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     fn types(&self) -> Vec<SqlType> {

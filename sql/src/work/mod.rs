@@ -9,6 +9,7 @@ pub(crate) mod constraints;
 mod discreet;
 pub(crate) mod engine;
 mod procedural;
+pub(crate) mod rehearsal;
 pub(crate) mod routines;
 pub(crate) mod sequences;
 pub(crate) mod sinks;

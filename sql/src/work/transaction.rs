@@ -22,6 +22,7 @@ use txn::{Mutant, Timestamp};
 
 use super::constraints::Constraints;
 use super::engine::SqlEngine;
+use super::rehearsal::Rehearsal;
 use crate::catalog::jobs::JobKey;
 use crate::catalog::store::TxnCatalog;
 use crate::notify::Notes;
@@ -90,6 +91,10 @@ pub(crate) struct Open {
     pub(crate) asked: Vec<(String, String, bool)>,
     /// The statement that runs is all of an implicit transaction.
     pub(crate) alone: bool,
+    /// Its text, if it is a change of the schema: a job may have to run it again.
+    pub(crate) change: Option<String>,
+    /// While an ALTER TABLE leaves the rows alone.
+    pub(crate) rehearsal: Option<Box<Rehearsal>>,
     /// Jobs that want a runner when it is committed, and whether its client waits for their ends.
     pub(crate) jobs: Vec<(JobKey, bool)>,
     /// Constraints that are still to be looked at.
@@ -165,6 +170,8 @@ impl Open {
             statements: 0,
             asked: Vec::new(),
             alone: false,
+            change: None,
+            rehearsal: None,
             jobs: Vec::new(),
             constraints: Constraints::default(),
             below: 0,

@@ -50,7 +50,7 @@ impl Maker {
             })
             .collect();
         let oid = self.table.id.0 * 100 + id.0;
-        let primary = unique && id == PRIMARY_INDEX;
+        let primary = unique && id == FIRST_INDEX;
         let index = IndexDescriptor::new(id, oid, name, key);
         self.table.indexes.push(IndexDescriptor { unique, constraint: unique, primary, ..index });
         self

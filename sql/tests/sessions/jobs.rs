@@ -36,7 +36,10 @@ pub(super) fn begin(
 pub(super) async fn youngest(session: &mut Session) -> (String, String, u64) {
     let lines = ok(session, "show jobs").await;
     let values: Vec<&str> = lines[0].split(',').collect();
-    (values[0].to_owned(), values[5].to_owned(), values[7].parse().expect("a number"))
+    // A description may have commas.
+    let statuses = ["running", "paused", "reverting", "succeeded", "failed", "canceled"];
+    let at = values.iter().position(|value| statuses.contains(value)).expect("a status");
+    (values[0].to_owned(), values[at].to_owned(), values[at + 2].parse().expect("a number"))
 }
 
 pub(super) async fn comes_to(session: &mut Session, status: &str) {

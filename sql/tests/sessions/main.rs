@@ -4,10 +4,10 @@
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
 mod bulk;
+mod columns;
 mod copy;
 mod cursors;
 mod enums;
-mod filling;
 mod indexed;
 mod jobs;
 mod locks;
@@ -16,6 +16,7 @@ mod scripts;
 mod sequences;
 mod temporary;
 mod told;
+mod transitions;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql::catalog::descriptor::database::DatabaseId;
-use sql::catalog::descriptor::{PRIMARY_INDEX, TableId};
+use sql::catalog::descriptor::{FIRST_INDEX, TableId};
 use sql::error::SqlError;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::row::{encode_key_datum, index_prefix};
@@ -251,7 +251,7 @@ async fn lock_timeout_and_statement_timeout_end_the_waits() {
 /// Locks a row beside everything that sessions do.
 pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) -> Txn {
     let oid = ok(session, "select 't'::regclass::oid").await[0].parse().expect("an oid");
-    let mut key = index_prefix(DatabaseId::FIRST.place(TableId(oid)), PRIMARY_INDEX);
+    let mut key = index_prefix(DatabaseId::FIRST.place(TableId(oid)), FIRST_INDEX);
     encode_key_datum(&mut key, SqlType::Int4, &Datum::Int4(a), false).expect("a key");
     let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     let mut txn = db.begin(TxnOptions::default());

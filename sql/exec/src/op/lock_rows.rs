@@ -9,7 +9,6 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use sql_catalog::descriptor::PRIMARY_INDEX;
 use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
@@ -122,7 +121,7 @@ impl LockRows {
         batch: &Batch,
         run: &mut Run<'_>,
     ) -> SqlResult<()> {
-        let index = node.table.index(PRIMARY_INDEX);
+        let index = node.table.primary();
         let index = index.ok_or_else(|| SqlError::internal("a table without a key"))?;
         self.seen += batch.len() as u64;
         for at in 0..batch.len() {

@@ -110,7 +110,8 @@ impl Scan {
         while started.left > 0 {
             let exact = filter.is_none();
             if started.read.is_empty() && started.rows.is_empty() {
-                let Some(page) = started.page(how.of_entries(index), exact, run).await? else {
+                let Some(page) = started.page(how.of_entries(table, index), exact, run).await?
+                else {
                     return Ok(None);
                 };
                 started.read = page;

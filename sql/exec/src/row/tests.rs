@@ -211,9 +211,9 @@ fn row(id: i64, name: Option<&str>, price: &str) -> Vec<Datum> {
 fn entries_lead_to_their_rows() {
     let table = table();
     for row in [row(7, Some("a\0b"), "1.50"), row(-7, None, "-0.001"), row(0, Some(""), "NaN")] {
-        let primary = primary_key(&table, &row).unwrap();
+        let primary = primary_key(&table, &table.indexes[0], &row).unwrap();
         assert!(table_span(table.place()).contains(&primary));
-        assert!(index_span(table.place(), PRIMARY_INDEX).contains(&primary));
+        assert!(index_span(table.place(), table.primary_id()).contains(&primary));
         for index in &table.indexes[1..] {
             let (key, value) = index_entry(&table, index, &row).unwrap();
             assert!(index_span(table.place(), index.id).contains(&key));
@@ -332,7 +332,7 @@ fn the_formats_bytes_do_not_change() {
     let table = table();
     let row = row(1, Some("a"), "1.50");
     let hex = |bytes: &[u8]| bytes.iter().map(|b| format!("{b:02x}")).collect::<String>();
-    assert_eq!(hex(&primary_key(&table, &row).unwrap()), "03d3020102111011");
+    assert_eq!(hex(&primary_key(&table, &table.indexes[0], &row).unwrap()), "03d3020102111011");
     let (key, value) = index_entry(&table, &table.indexes[1], &row).unwrap();
     assert_eq!(hex(&key), "03d302010212106101".to_owned() + "01");
     assert_eq!(hex(&value), "011011");

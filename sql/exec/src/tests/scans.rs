@@ -1,6 +1,6 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::{ColumnId, IndexId, PRIMARY_INDEX};
+use sql_catalog::descriptor::{ColumnId, FIRST_INDEX, IndexId};
 use sql_plan::RowLock;
 use sql_plan::{Expr, IndexSpan, JoinKind, Node, OutputColumn, node};
 use sql_values::error::SqlResult;
@@ -58,13 +58,13 @@ async fn spans_have_bounds_and_come_in_order() {
     let mut txn = filled(30).await;
     let spans =
         || vec![between((3, true), (6, false)), between((9, false), (11, true)), equal(int(20))];
-    assert_eq!(ids(&mut txn, scan(PRIMARY_INDEX, spans())).await, [3, 4, 5, 10, 11, 20]);
-    let back = with(scan(PRIMARY_INDEX, spans()), |_, _, reverse, _| *reverse = true);
+    assert_eq!(ids(&mut txn, scan(FIRST_INDEX, spans())).await, [3, 4, 5, 10, 11, 20]);
+    let back = with(scan(FIRST_INDEX, spans()), |_, _, reverse, _| *reverse = true);
     assert_eq!(ids(&mut txn, back).await, [20, 11, 10, 5, 4, 3]);
     let empty = vec![equal(null()), between((6, true), (3, true))];
-    assert_eq!(ids(&mut txn, scan(PRIMARY_INDEX, empty)).await, [0; 0]);
+    assert_eq!(ids(&mut txn, scan(FIRST_INDEX, empty)).await, [0; 0]);
     let below = IndexSpan { upper: Some((int(2), false)), ..IndexSpan::default() };
-    assert_eq!(ids(&mut txn, scan(PRIMARY_INDEX, vec![below])).await, [0, 1]);
+    assert_eq!(ids(&mut txn, scan(FIRST_INDEX, vec![below])).await, [0, 1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,7 +107,7 @@ async fn a_point_read_means_the_same_both_ways() {
 async fn columns_come_as_asked_and_parameters_are_filled_in() {
     let mut txn = filled(5).await;
     let key = Expr::Param(0, SqlType::Int4);
-    let mut node = scan(PRIMARY_INDEX, vec![equal(key)]);
+    let mut node = scan(FIRST_INDEX, vec![equal(key)]);
     if let Node::Scan(node::Scan { columns, .. }) = &mut node {
         *columns = vec![ColumnId(2), ColumnId(1), ColumnId(2)];
     }
@@ -134,12 +134,12 @@ async fn a_portal_gives_rows_in_portions() {
 async fn a_lookup_for_each_row_finds_its_row_or_none() {
     let mut txn = filled(5).await;
     let keys = || Box::new(values(&[&[Some(3)], &[Some(9)], &[None], &[Some(1)]]));
-    let by_id = || scan(PRIMARY_INDEX, vec![equal(outer(0, 0))]);
+    let by_id = || scan(FIRST_INDEX, vec![equal(outer(0, 0))]);
     // The second way reads the same span with a bound, which is no point.
     let at_id = || {
         let bound = || Some((outer(0, 0), true));
         let span = IndexSpan { lower: bound(), upper: bound(), ..IndexSpan::default() };
-        scan(PRIMARY_INDEX, vec![span])
+        scan(FIRST_INDEX, vec![span])
     };
     for kind in [JoinKind::Inner, JoinKind::Left, JoinKind::Semi, JoinKind::Anti] {
         let apply = |inner| {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, IndexDescriptor, IndexId, PRIMARY_INDEX, TableDescriptor, TableId,
+    ColumnDescriptor, ColumnId, FIRST_INDEX, IndexDescriptor, IndexId, TableDescriptor, TableId,
     TableKind,
 };
 use sql_catalog::function::{EvalContext, Function, NoSession};
@@ -281,7 +281,7 @@ pub(crate) fn scan(index: IndexId, spans: Vec<IndexSpan>) -> Node {
 }
 
 pub(crate) fn all() -> Node {
-    scan(PRIMARY_INDEX, vec![])
+    scan(FIRST_INDEX, vec![])
 }
 
 pub(crate) fn equal(value: Expr) -> IndexSpan {
@@ -289,7 +289,7 @@ pub(crate) fn equal(value: Expr) -> IndexSpan {
 }
 
 pub(crate) fn point(id: i32) -> Node {
-    scan(PRIMARY_INDEX, vec![equal(int(id))])
+    scan(FIRST_INDEX, vec![equal(int(id))])
 }
 
 /// What a table holds, by every index.

@@ -1,11 +1,13 @@
 //! What a row must satisfy, and what is said when it does not.
 
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
+use sql_catalog::descriptor::layout::Transition;
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, IndexDescriptor, TableDescriptor};
+use sql_catalog::function::EvalContext;
 use sql_plan::{Expr, Rules};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
-use sql_values::types::Datum;
+use sql_values::types::{Datum, TextStyle};
 
-use crate::context::Run;
+use crate::context::{ExecContext, Run};
 use crate::eval::{output, truth};
 
 /// Bytes of a value that an error shows.
@@ -13,13 +15,42 @@ const SHOWN_BYTES: usize = 64;
 
 impl Run<'_> {
     /// Computes the values of generated columns from the others.
-    pub(super) async fn generate(&mut self, row: &mut [Datum], rules: &Rules) -> SqlResult<()> {
+    pub(super) async fn generate(
+        &mut self,
+        table: &TableDescriptor,
+        row: &mut [Datum],
+        rules: &Rules,
+    ) -> SqlResult<()> {
         for (at, expr) in &rules.generated {
-            let value = self.eval(expr, row).await?;
+            let is_carrier = |column: &ColumnDescriptor| table.layout.carrier(column.id).is_some();
+            let value = match &table.layout.transition {
+                Some(transition) if table.columns.get(*at).is_some_and(is_carrier) => {
+                    Box::pin(self.carried(transition, expr, row)).await?
+                }
+                _ => self.eval(expr, row).await?,
+            };
             let place = row.get_mut(*at);
             *place.ok_or_else(|| SqlError::internal(format!("no column at {at}")))? = value;
         }
         Ok(())
+    }
+
+    /// The value of a carrier as its job would compute it, whatever this session has set.
+    async fn carried(
+        &mut self,
+        transition: &Transition,
+        expr: &Expr,
+        row: &[Datum],
+    ) -> SqlResult<Datum> {
+        let eval = EvalContext {
+            time_zone: &transition.time_zone,
+            style: TextStyle::DEFAULT,
+            ..self.ctx.eval
+        };
+        let ctx = ExecContext { eval, ..*self.ctx };
+        Run { txn: self.txn, ctx: &ctx, shared: self.shared, outer: Vec::new() }
+            .eval(expr, row)
+            .await
     }
 
     /// NOT NULL and CHECK, over a row about to be written.
@@ -29,14 +60,16 @@ impl Run<'_> {
         row: &[Datum],
         rules: &Rules,
     ) -> SqlResult<()> {
+        let will_refuse =
+            |id| table.layout.transition.as_ref().is_some_and(|next| next.not_null.contains(id));
         for (column, value) in table.columns.iter().zip(row) {
-            if column.not_null && value.is_null() {
-                let (name, table_name) = (&column.name, &table.name);
+            if value.is_null() && (column.not_null || will_refuse(&column.id)) {
+                let (name, table_name) = (table.shown_name(column), &table.name);
                 let message = format!(
                     "null value in column \"{name}\" of relation \"{table_name}\" violates not-null constraint"
                 );
                 let mut object = object(table);
-                object.column = Some(name.clone());
+                object.column = Some(name.to_owned());
                 return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
                     .detail(self.failing(table, row)?)
                     .about(object));
@@ -135,10 +168,7 @@ impl Run<'_> {
                 Datum::Null => "null".to_owned(),
                 value => output(self.ctx, value, column.ty).ok()?,
             };
-            Some((
-                column.generated.as_ref().filter(|_| column.hidden).unwrap_or(&column.name).clone(),
-                value,
-            ))
+            Some((table.shown_name(column), value))
         };
         let shown: Option<(Vec<_>, Vec<_>)> = index.declared().iter().map(show).collect();
         let mut object = object(table);

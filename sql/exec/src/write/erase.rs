@@ -9,7 +9,6 @@
 //! - E2. The count is a read of the transaction: at the commit the span still holds these rows and no others.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::PRIMARY_INDEX;
 use sql_plan::Node;
 use sql_plan::node::{Delete, Scan};
 use sql_values::error::SqlResult;
@@ -49,18 +48,18 @@ impl Run<'_> {
         let Node::Delete(Delete { table, input, leaves: None, returning: None, .. }) = node else {
             return Ok(None);
         };
-        let Node::Scan(Scan { index: PRIMARY_INDEX, spans, filter: None, limit: None, .. }) =
-            &**input
-        else {
+        let Node::Scan(Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
             return Ok(None);
         };
         // Who refers to its rows wants to know which have gone, and triggers do.
         if !table.references.is_empty() || !table.triggers.is_empty() {
             return Ok(None);
         }
-        let Some(primary) = table.primary() else { return Ok(None) };
-        let others = table.maintained().filter(|index| index.id != PRIMARY_INDEX);
-        let others = others.map(|index| row::index_span(table.place(), index.id));
+        let Some(primary) = table.primary().filter(|primary| primary.id == *index) else {
+            return Ok(None);
+        };
+        let others =
+            table.maintained().skip(1).map(|index| row::index_span(table.place(), index.id));
         let others: Vec<_> = others.map(|span| (span.start, span.end)).collect();
         if !others.is_empty() && !spans.is_empty() {
             return Ok(None);

@@ -4,7 +4,7 @@
 //!   nothing. So no error of a row is reported here; each is found again, in its turn.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::{IndexDescriptor, PRIMARY_INDEX, TableDescriptor};
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, Leaves, Node, OnConflict, node};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -94,7 +94,7 @@ impl Run<'_> {
             match self.foreseen_conflict(table, &arbiters, row) {
                 None => keys.extend(keys_of(table, others.iter().copied(), [row])),
                 Some((index, key, value)) if conflict.update.is_some() => {
-                    if index.id != PRIMARY_INDEX {
+                    if !table.holds_rows(index) {
                         keys.extend(store::row_key(table, index, &key, &value));
                     }
                 }

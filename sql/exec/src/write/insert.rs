@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 use sql_catalog::descriptor::trigger::Event;
-use sql_catalog::descriptor::{
-    IndexDescriptor, IndexId, PRIMARY_INDEX, TableDescriptor, TableKind,
-};
+use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableKind};
 use sql_plan::{Leaf, Leaves, OnConflict, Rules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
@@ -45,7 +43,7 @@ impl Run<'_> {
         if table.kind == TableKind::View {
             return Ok(Some(row));
         }
-        self.generate(&mut row, rules).await?;
+        self.generate(table, &mut row, rules).await?;
         self.check(table, &row, rules).await?;
         if let Some(conflict) = on_conflict
             && let Some((index, key, value)) = self.conflict(table, &row, conflict).await?
@@ -99,7 +97,7 @@ impl Run<'_> {
         let Some(assignments) = &said.update else {
             return Ok(None);
         };
-        let (key, value) = if index.id == PRIMARY_INDEX {
+        let (key, value) = if table.holds_rows(index) {
             (key, Some(value))
         } else {
             let key = store::row_key(table, index, &key, &value)?;
@@ -140,7 +138,7 @@ impl Run<'_> {
         if !self.before((table, rules), Event::Update, Some(&existing), Some(&mut row)).await? {
             return Ok(None);
         }
-        self.generate(&mut row, rules).await?;
+        self.generate(table, &mut row, rules).await?;
         self.replace(table, &existing, &row, rules).await?;
         Ok(Some(row))
     }

@@ -189,7 +189,7 @@ impl Run<'_> {
         };
         self.check_partition(table, &now, rules).await?;
         if to == at {
-            self.generate(&mut new, &leaf.rules).await?;
+            self.generate(&leaf.table, &mut new, &leaf.rules).await?;
             self.replace(&leaf.table, &old, &new, &leaf.rules).await?;
             now = shown(leaf, &new);
         } else {

@@ -11,6 +11,17 @@ use crate::context::Run;
 use crate::row::Row;
 use crate::store;
 
+/// What a row has in an index.
+#[derive(Clone, Copy, PartialEq)]
+enum Standing {
+    /// What is under its key is its own, if anything is.
+    Entered,
+    /// Nothing yet.
+    Absent,
+    /// Nothing yet, and another row has its key. That entry stays: the build may have passed its row.
+    Duplicate,
+}
+
 impl Run<'_> {
     /// Updates the row that an input row begins with. Gives the new row followed by the input's further slots, or none
     /// if the statement has written that row before.
@@ -32,7 +43,7 @@ impl Run<'_> {
             return Ok(None);
         }
         if table.kind != TableKind::View {
-            self.generate(&mut new, rules).await?;
+            self.generate(table, &mut new, rules).await?;
             self.replace(table, &old, &new, rules).await?;
         }
         input.splice(..new.len(), new);
@@ -66,29 +77,37 @@ impl Run<'_> {
         table: &TableDescriptor,
         row: &[Datum],
     ) -> SqlResult<()> {
+        let forgets =
+            table.layout.transition.is_some() && self.txn.mutation(Mutant::NextFormKeepsRow);
         for (position, index) in table.maintained().enumerate() {
-            if position >= table.indexes.len()
-                && Box::pin(self.is_anothers(table, index, row)).await?
-            {
-                continue;
+            if forgets && position >= table.indexes.len() {
+                break;
             }
-            let key = store::entry_key(table, index, row)?;
-            self.shared.pending.give_up(key)?;
+            if position < table.indexes.len()
+                || Box::pin(self.standing(table, index, row)).await? == Standing::Entered
+            {
+                self.shared.pending.give_up(store::entry_key(table, index, row)?)?;
+            }
         }
         Ok(())
     }
 
-    /// While a unique index is being built, a row may have no entry yet and a duplicate that has one. That one stays: the build may have
-    /// passed its row.
-    async fn is_anothers(
+    /// How a row that is there stands in an index that is being built.
+    async fn standing(
         &mut self,
         table: &TableDescriptor,
         index: &IndexDescriptor,
         row: &[Datum],
-    ) -> SqlResult<bool> {
+    ) -> SqlResult<Standing> {
+        if let Some(transition) =
+            table.layout.transition.as_ref().filter(|known| known.mark.is_some())
+        {
+            return Ok(if transition.is_due(row) { Standing::Absent } else { Standing::Entered });
+        }
         let entry = store::entry(table, index, row)?;
-        Ok(entry.exclusive
-            && self.locked(&entry.key).await?.is_some_and(|found| found != entry.value))
+        let is_anothers = entry.exclusive
+            && self.locked(&entry.key).await?.is_some_and(|found| found != entry.value);
+        Ok(if is_anothers { Standing::Duplicate } else { Standing::Entered })
     }
 
     /// Puts a row in the place of another. Entries that stay as they are are not touched, but for the row's own: it is
@@ -104,10 +123,12 @@ impl Run<'_> {
         for (position, index) in table.maintained().enumerate() {
             let before = store::entry_key(table, index, old)?;
             let after = store::entry(table, index, new)?;
-            let is_anothers = position >= table.indexes.len()
-                && Box::pin(self.is_anothers(table, index, old)).await?;
-            if before != after.key {
-                if !is_anothers && !self.txn.mutation(Mutant::IndexEntryStays) {
+            let standing = match position < table.indexes.len() {
+                true => Standing::Entered,
+                false => Box::pin(self.standing(table, index, old)).await?,
+            };
+            if before != after.key || standing == Standing::Absent {
+                if standing == Standing::Entered && !self.txn.mutation(Mutant::IndexEntryStays) {
                     self.shared.pending.give_up(before)?;
                 }
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
@@ -121,7 +142,7 @@ impl Run<'_> {
                 }
             } else if position > 0 && store::entry(table, index, old)?.value == after.value {
                 continue;
-            } else if is_anothers {
+            } else if standing == Standing::Duplicate {
                 return Err(self.duplicate(table, index, new));
             }
             self.shared.pending.set(after.key, Some(after.value))?;

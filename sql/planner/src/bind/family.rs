@@ -189,6 +189,11 @@ impl Binder<'_> {
             let mut row = Vec::with_capacity(table.columns.len());
             for column in &table.columns {
                 row.push(match root.counterpart(column) {
+                    // A row may come from a partition that has a declared key instead.
+                    Some(at) if column.is_row_id() => Expr::Coalesce(
+                        vec![Expr::Slot(at, column.ty), self.default_of(column)?],
+                        column.ty,
+                    ),
                     Some(at) => Expr::Slot(at, column.ty),
                     // A key of its own; what is computed is so later.
                     None if column.is_row_id() => self.default_of(column)?,

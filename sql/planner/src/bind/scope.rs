@@ -1,7 +1,10 @@
 //! Names in FROM: what a column reference means, from the innermost query outward.
 
+use std::iter::Chain;
+use std::slice::Iter;
 use std::sync::Arc;
 
+use sql_catalog::descriptor::layout::CARRIER_SIGN;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, TableKind};
 use sql_catalog::system;
 use sql_plan::{AggregateCall, Expr, MORE_SLOTS};
@@ -48,6 +51,8 @@ pub(crate) struct Item {
 pub(crate) struct Scope {
     pub(crate) items: Vec<Item>,
     pub(crate) entries: Vec<Entry>,
+    /// Hidden columns that have names all the same, and are in no row of their table: see [`CARRIER_SIGN`].
+    pub(crate) carriers: Vec<Entry>,
     /// What `*` gives, as entries.
     pub(crate) star: Vec<usize>,
     /// How many slots its row has.
@@ -206,25 +211,22 @@ impl Level {
 }
 
 impl Scope {
-    /// Adds a table whose columns are the next slots. A hidden column has no name.
+    /// Adds a table whose columns are the next slots. A hidden column has no name, unless it is a carrier.
     pub(crate) fn add(&mut self, item: Item, columns: impl IntoIterator<Item = Column>) {
         let table = self.items.len();
         self.items.push(item);
         for (name, ty, source, hidden) in columns {
             let slot = self.width;
             self.width += 1;
-            if hidden {
-                continue;
+            let expr = Expr::Slot(slot, ty);
+            let entry =
+                Entry { table: Some(table), name, expr, source, qualified: false, fields: None };
+            if !hidden {
+                self.star.push(self.entries.len());
+                self.entries.push(entry);
+            } else if entry.name.starts_with(CARRIER_SIGN) {
+                self.carriers.push(entry);
             }
-            self.star.push(self.entries.len());
-            self.entries.push(Entry {
-                table: Some(table),
-                name,
-                expr: Expr::Slot(slot, ty),
-                source,
-                qualified: false,
-                fields: None,
-            });
         }
     }
 
@@ -254,11 +256,12 @@ impl Scope {
             item.oid = item.oid.map(|slot| slot + self.width);
         }
         self.items.append(&mut other.items);
-        for mut entry in other.entries {
+        for entry in other.entries.iter_mut().chain(&mut other.carriers) {
             entry.table = entry.table.map(|table| table + tables);
             entry.expr.shift(self.width);
-            self.entries.push(entry);
         }
+        self.entries.append(&mut other.entries);
+        self.carriers.append(&mut other.carriers);
         self.star.extend(other.star.into_iter().map(|index| index + entries));
         self.width += other.width;
         Ok(())
@@ -282,9 +285,13 @@ impl Scope {
         result
     }
 
+    fn named(&self) -> Chain<Iter<'_, Entry>, Iter<'_, Entry>> {
+        self.entries.iter().chain(&self.carriers)
+    }
+
     /// The entry of an unqualified name.
     fn unqualified(&self, name: &str) -> Result<Option<&Entry>, ()> {
-        let mut found = self.entries.iter().filter(|e| !e.qualified && e.name == name);
+        let mut found = self.named().filter(|e| !e.qualified && e.name == name);
         match (found.next(), found.next()) {
             (Some(_), Some(_)) => Err(()),
             (entry, _) => Ok(entry),
@@ -442,7 +449,7 @@ impl Binder<'_> {
                 continue;
             };
             let mut entries =
-                query.scope.entries.iter().filter(|e| e.table == Some(item) && e.name == name);
+                query.scope.named().filter(|e| e.table == Some(item) && e.name == name);
             match (entries.next(), entries.next()) {
                 (Some(_), Some(_)) => return Err(ambiguous(name).at_if(position)),
                 (Some(entry), None) => found = Some((level, entry.expr.clone(), entry.source)),

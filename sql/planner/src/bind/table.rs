@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Identity, PRIMARY_INDEX, TableDescriptor, TableId, TableKind,
+    ColumnDescriptor, ColumnId, Identity, TableDescriptor, TableId, TableKind,
 };
 use sql_parse as parse;
 use sql_parse::{Name, Overriding};
@@ -69,7 +69,7 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
         }
         TableKind::Stored => Node::Scan(node::Scan {
             table: table.clone(),
-            index: PRIMARY_INDEX,
+            index: table.primary_id(),
             spans: Vec::new(),
             columns,
             filter: None,
@@ -162,6 +162,8 @@ impl Binder<'_> {
     /// A column's default: NULL if it has none.
     pub(crate) fn default_of(&mut self, column: &ColumnDescriptor) -> SqlResult<Expr> {
         match &column.default {
+            // What is computed later need not be of its domain before.
+            None if column.generated.is_some() => Ok(Expr::Const(Datum::Null, column.ty)),
             None => self.default_of_type(column.ty),
             Some(text) => {
                 let expression = parse::parse_expression(text)?;
@@ -200,10 +202,13 @@ impl Binder<'_> {
             }
         }
         let mut checks = Vec::new();
-        for check in &table.checks {
-            let expression = parse::parse_expression(&check.expr)?;
+        let next = table.layout.transition.iter().flat_map(|transition| &transition.checks);
+        let next = next.map(|(name, text)| (name, text));
+        for (name, text) in table.checks.iter().map(|check| (&check.name, &check.expr)).chain(next)
+        {
+            let expression = parse::parse_expression(text)?;
             let expr = self.stored_expression(&expression, Some(table), SqlType::Bool)?;
-            checks.push((check.name.clone(), expr));
+            checks.push((name.clone(), expr));
         }
         let fires = self.fires(table, deeds, true)?;
         let shows = self.shows(named, table, deeds);

@@ -18,7 +18,6 @@
 //!
 //! Not done: joins, and tables with partitions or children. Their scans lock what they read.
 
-use sql_catalog::descriptor::PRIMARY_INDEX;
 use sql_plan::{Expr, Node, SortKey, WaitPolicy, node};
 use sql_values::stack::roomy;
 use sql_values::types::{Datum, SqlType};
@@ -84,7 +83,7 @@ fn is_exact(limit: &Node, facts: &Facts<'_>) -> bool {
     }
     matches!(
         node,
-        Node::Scan(node::Scan { index: PRIMARY_INDEX, filter: None, limit: Some(_), .. })
+        Node::Scan(node::Scan { table, index, filter: None, limit: Some(_), .. }) if *index == table.primary_id()
     )
 }
 

@@ -1,10 +1,10 @@
 //! How it is stored how a table's rows lie.
 
 use prost::Message;
-use sql_catalog::descriptor::layout::{Becomes, Filling, Layout};
+use sql_catalog::descriptor::layout::{Carrier, Layout, Transition};
 use sql_values::error::SqlResult;
 
-use super::{column_id, column_ids, corrupted};
+use super::{column_id, column_ids, corrupted, numbers};
 
 /// A [`Layout`] that says something.
 #[derive(Clone, PartialEq, Message)]
@@ -16,68 +16,156 @@ pub(super) struct StoredLayout {
     moved_to: Vec<u32>,
     #[prost(bool, tag = "3")]
     is_widened: bool,
-    /// The column that is being filled: to have a name, or to give its values to another.
+    /// Of version 15, which had one carrier at most: that. Tags 5 and 6 said what for.
     #[prost(uint32, optional, tag = "4")]
     filled: Option<u32>,
-    #[prost(string, optional, tag = "5")]
-    name: Option<String>,
-    #[prost(uint32, optional, tag = "6")]
-    values_of: Option<u32>,
+    /// Since version 16.
+    #[prost(message, optional, tag = "7")]
+    transition: Option<StoredTransition>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredTransition {
+    #[prost(message, repeated, tag = "1")]
+    carriers: Vec<StoredCarrier>,
+    #[prost(sint64, optional, tag = "2")]
+    mark: Option<i64>,
+    #[prost(bool, tag = "3")]
+    moves_rows: bool,
+    #[prost(uint32, repeated, tag = "4")]
+    not_null: Vec<u32>,
+    #[prost(message, repeated, tag = "5")]
+    checks: Vec<StoredCheck>,
+    #[prost(uint32, repeated, tag = "6")]
+    foreign_keys: Vec<u32>,
+    #[prost(string, tag = "7")]
+    time_zone: String,
+    #[prost(uint32, tag = "8")]
+    next_column: u32,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredCarrier {
+    #[prost(uint32, tag = "1")]
+    column: u32,
+    #[prost(string, tag = "2")]
+    shown: String,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct StoredCheck {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    expr: String,
 }
 
 pub(super) fn encode_layout(layout: &Layout) -> Option<StoredLayout> {
     let moved = layout.moved.iter().map(|(own, stored)| (u32::from(own.0), u32::from(stored.0)));
     let (moved, moved_to) = moved.unzip();
-    let (name, values_of) = match layout.filling.as_ref().map(|filling| &filling.becomes) {
-        Some(Becomes::Column(name)) => (Some(name.clone()), None),
-        Some(Becomes::ValuesOf(column)) => (None, Some(column.0.into())),
-        None => (None, None),
-    };
-    let filled = layout.filling.as_ref().map(|filling| filling.column.0.into());
-    let is_widened = layout.is_widened;
-    let stored = StoredLayout { moved, moved_to, is_widened, filled, name, values_of };
+    let transition = layout.transition.as_deref().cloned().map(encode_transition);
+    let stored =
+        StoredLayout { moved, moved_to, is_widened: layout.is_widened, filled: None, transition };
     (*layout != Layout::default()).then_some(stored)
 }
 
+fn encode_transition(transition: Transition) -> StoredTransition {
+    let carrier = |Carrier { column, shown }| StoredCarrier { column: column.0.into(), shown };
+    StoredTransition {
+        carriers: transition.carriers.into_iter().map(carrier).collect(),
+        mark: transition.mark,
+        moves_rows: transition.moves_rows,
+        not_null: numbers(&transition.not_null),
+        checks: transition
+            .checks
+            .into_iter()
+            .map(|(name, expr)| StoredCheck { name, expr })
+            .collect(),
+        foreign_keys: transition.foreign_keys,
+        time_zone: transition.time_zone,
+        next_column: transition.next_column.into(),
+    }
+}
+
 pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
-    let StoredLayout { moved, moved_to, is_widened, filled, name, values_of } =
+    let StoredLayout { moved, moved_to, is_widened, filled, transition } =
         stored.unwrap_or_default();
-    let filling = |column, becomes| SqlResult::Ok(Filling { column: column_id(column)?, becomes });
-    let filling = match (filled, name, values_of) {
-        (None, None, None) => None,
-        (Some(column), Some(name), None) => Some(filling(column, Becomes::Column(name))?),
-        (Some(column), None, Some(of)) => Some(filling(column, Becomes::ValuesOf(column_id(of)?))?),
-        _ => return Err(corrupted("a column that is filled for nothing")),
-    };
     if moved.len() != moved_to.len() {
         return Err(corrupted("a column that has moved to nowhere"));
     }
     let moved = column_ids(&moved)?.into_iter().zip(column_ids(&moved_to)?).collect();
-    Ok(Layout { moved, is_widened, filling })
+    let earlier = filled.map(|column| StoredTransition {
+        carriers: vec![StoredCarrier { column, shown: "(being filled)".to_owned() }],
+        time_zone: "UTC".to_owned(),
+        next_column: column,
+        ..StoredTransition::default()
+    });
+    let transition = transition.or(earlier).map(decode_transition).transpose()?.map(Box::new);
+    Ok(Layout { moved, is_widened, transition })
+}
+
+fn decode_transition(stored: StoredTransition) -> SqlResult<Transition> {
+    let carrier =
+        |StoredCarrier { column, shown }| Ok(Carrier { column: column_id(column)?, shown });
+    Ok(Transition {
+        carriers: stored.carriers.into_iter().map(carrier).collect::<SqlResult<_>>()?,
+        mark: stored.mark,
+        moves_rows: stored.moves_rows,
+        not_null: column_ids(&stored.not_null)?,
+        checks: stored.checks.into_iter().map(|check| (check.name, check.expr)).collect(),
+        foreign_keys: stored.foreign_keys,
+        time_zone: stored.time_zone,
+        next_column: column_id(stored.next_column)?.0,
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, TableKind};
+    use sql_catalog::descriptor::{
+        ColumnId, IndexDescriptor, IndexId, TableDescriptor, TableId, TableKind,
+    };
 
-    use super::super::{Table, VERSION_14, decode_table, decode_up_to, encode_table};
+    use super::super::{Table, VERSION_14, VERSION_15, decode_table, decode_up_to, encode_table};
     use super::*;
 
-    /// A build that knows no layouts would read such rows wrongly, and write them without what is being filled.
+    /// Such a build would read the rows wrongly, or not find them, and write them without what the next form needs.
     #[test]
     fn a_layout_comes_back_and_earlier_builds_refuse_it() {
         let plain = TableDescriptor::new(TableId(16_384), "public", "t", TableKind::Stored);
         assert!(decode_up_to::<Table>(VERSION_14, &encode_table(&plain)).is_ok());
-        let filled = |becomes| Some(Filling { column: ColumnId(4), becomes });
-        for layout in [
-            Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() },
-            Layout { is_widened: true, ..Layout::default() },
-            Layout { filling: filled(Becomes::Column("c".into())), ..Layout::default() },
-            Layout { filling: filled(Becomes::ValuesOf(ColumnId(2))), ..Layout::default() },
+        let with = |layout| TableDescriptor { layout, ..plain.clone() };
+        let transition = Transition {
+            carriers: vec![Carrier { column: ColumnId(4), shown: "c".into() }],
+            mark: Some(7),
+            moves_rows: true,
+            not_null: vec![ColumnId(4)],
+            checks: vec![("positive".into(), "a > 0".into())],
+            foreign_keys: vec![16_400],
+            time_zone: "Asia/Tokyo".into(),
+            next_column: 4,
+        };
+        let indexes = vec![IndexDescriptor::new(IndexId(3), 16_385, "t_pkey", Vec::new())];
+        for (table, earlier) in [
+            (
+                with(Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() }),
+                VERSION_14,
+            ),
+            (with(Layout { is_widened: true, ..Layout::default() }), VERSION_14),
+            (
+                with(Layout { transition: Some(Box::new(transition)), ..Layout::default() }),
+                VERSION_15,
+            ),
+            (TableDescriptor { indexes, ..plain.clone() }, VERSION_15),
         ] {
-            let stored = encode_table(&TableDescriptor { layout: layout.clone(), ..plain.clone() });
-            assert_eq!(decode_table(&stored).unwrap().layout, layout);
-            assert!(decode_up_to::<Table>(VERSION_14, &stored).is_err(), "{layout:?}");
+            let stored = encode_table(&table);
+            assert_eq!(decode_table(&stored).unwrap(), table);
+            assert!(decode_up_to::<Table>(earlier, &stored).is_err(), "{table:?}");
         }
+    }
+
+    #[test]
+    fn a_column_that_an_earlier_build_fills_is_a_carrier() {
+        let stored = StoredLayout { filled: Some(4), ..StoredLayout::default() };
+        assert!(decode_layout(Some(stored)).unwrap().carrier(ColumnId(4)).is_some());
     }
 }

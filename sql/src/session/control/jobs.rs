@@ -72,6 +72,7 @@ fn doing(job: &Job) -> Option<&'static str> {
     (job.status() == Status::Running).then_some(match job.task {
         _ if job.progress.is_through => "waiting for transactions that use the table",
         Some(Task::Index(_)) => "populating index",
+        _ if job.writes() => "rewriting rows",
         _ => "validating constraint",
     })
 }

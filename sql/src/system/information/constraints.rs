@@ -82,7 +82,7 @@ fn constraints(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, table: &TableDescr
     });
     let checks = table.checks.iter().map(|check| (check.name.as_str(), "CHECK", Deferral::Never));
     let foreign =
-        table.foreign_keys.iter().map(|key| (key.name.as_str(), "FOREIGN KEY", key.deferral));
+        table.declared_foreign_keys().map(|key| (key.name.as_str(), "FOREIGN KEY", key.deferral));
     let not_null = not_null(rows, table);
     let not_null = not_null.iter().map(|(name, _)| (name.as_str(), "CHECK", Deferral::Never));
     for (name, kind, deferral) in keys.chain(checks).chain(foreign).chain(not_null) {
@@ -115,7 +115,7 @@ fn key_columns(
             rows.add(&values);
         }
     }
-    for key in &table.foreign_keys {
+    for key in table.declared_foreign_keys() {
         let unique = all.index(key.target, key.target_index);
         for ((id, to), number) in key.columns.iter().zip(&key.target_columns).zip(1..) {
             let place = unique.and_then(|(_, index)| index.key.iter().position(|(id, _)| id == to));
@@ -151,7 +151,7 @@ fn used_columns(
     for check in &table.checks {
         add(table, &check.name, &check.columns);
     }
-    for key in &table.foreign_keys {
+    for key in table.declared_foreign_keys() {
         if let Some(target) = all.table(key.target) {
             add(target, &key.name, &key.target_columns);
         }
@@ -164,7 +164,7 @@ fn references(
     table: &TableDescriptor,
     all: &Tables,
 ) {
-    for key in &table.foreign_keys {
+    for key in table.declared_foreign_keys() {
         let mut values = named!("constraint", ctx, table.schema, key.name);
         if let Some((target, index)) = all.index(key.target, key.target_index)
             && index.constraint
@@ -188,7 +188,7 @@ fn used_tables(
     let keys = table.indexes.iter().filter(|index| index.constraint);
     let keys = keys.map(|index| (&index.name, table));
     let foreign =
-        table.foreign_keys.iter().filter_map(|key| Some((&key.name, all.table(key.target)?)));
+        table.declared_foreign_keys().filter_map(|key| Some((&key.name, all.table(key.target)?)));
     for (name, used) in keys.chain(foreign) {
         let mut values = named!("constraint", ctx, table.schema, name.as_str());
         values.extend(named!("table", ctx, used.schema, used.name));

@@ -1,0 +1,298 @@
+//! What a table lacks for its next form: worked out from its descriptors before and after an ALTER TABLE, and from the notes of the rehearsal
+//! between them. Nothing is read or written here; `transition` acts on it.
+//!
+//! ```text
+//!  before   t (a int primary key, b text), index on (b)
+//!           ALTER TABLE t ALTER a TYPE uuid USING f(a), ADD CHECK (b <> '')
+//!  during   t (a, b, carrier 0 = f(a), mark), building: rows by (carrier 0), (b) telling carrier 0; will hold: b <> '', carrier 0 not NULL
+//!  after    t (a uuid primary key, stored as carrier 0; b), the two indexes under the numbers that they were built with
+//! ```
+
+use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
+use sql_catalog::descriptor::layout::{Carrier, MARK, Transition};
+use sql_catalog::descriptor::{
+    ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, TableDescriptor,
+};
+use sql_values::error::SqlResult;
+use sql_values::types::SqlType;
+
+use super::MAX_COLUMNS;
+use crate::work::rehearsal::{Origin, Rehearsal, carrier_name};
+
+/// A table on its way, and how it arrives.
+pub(super) struct NextForm {
+    /// The table of before with its carriers, what is being built, and its transition.
+    pub(super) during: TableDescriptor,
+    /// The foreign keys that writers obey meanwhile. They have no oids of their own yet.
+    pub(super) foreign_keys: Vec<ForeignKeyDescriptor>,
+    /// For each index that is built, the place of the one that it becomes; none if it is there to find duplicates.
+    pub(super) becomes: Vec<Option<usize>>,
+    /// Columns, and the carriers that have their values.
+    pub(super) moved: Vec<(ColumnId, ColumnId)>,
+}
+
+/// What it takes to bring rows from one form to another.
+pub(super) enum Way {
+    /// They have it.
+    Nothing,
+    /// A job.
+    Job(Box<NextForm>),
+    /// Nobody else may write meanwhile.
+    Alone,
+}
+
+struct Planner<'p> {
+    before: &'p TableDescriptor,
+    after: &'p TableDescriptor,
+    notes: &'p Rehearsal,
+    form: NextForm,
+    transition: Transition,
+    /// Rows that are there lack a value.
+    lacks_values: bool,
+}
+
+/// The way from `before` to `after`. `mark` is one that no row has.
+pub(super) fn way(
+    before: &TableDescriptor,
+    after: &TableDescriptor,
+    notes: &Rehearsal,
+    mark: i64,
+    time_zone: &str,
+) -> SqlResult<Way> {
+    let during = TableDescriptor {
+        next_column: after.next_column,
+        next_index: after.next_index,
+        ..before.clone()
+    };
+    let form =
+        NextForm { during, foreign_keys: Vec::new(), becomes: Vec::new(), moved: Vec::new() };
+    let transition = Transition {
+        time_zone: time_zone.to_owned(),
+        next_column: before.next_column,
+        ..Transition::default()
+    };
+    let mut planner = Planner { before, after, notes, form, transition, lacks_values: false };
+    planner.carry_values();
+    planner.carry_hidden()?;
+    planner.build_indexes();
+    planner.demand_not_null();
+    // A column that comes and goes in one statement would leave its sequence behind.
+    let stay = notes.values.iter().all(|value| after.position(value.column.id).is_some());
+    if notes.is_beyond_jobs || !stay || !planner.demand_checks()? || !planner.demand_foreign_keys()
+    {
+        return Ok(Way::Alone);
+    }
+    let Planner { mut form, mut transition, lacks_values, .. } = planner;
+    if lacks_values || !form.during.building.is_empty() {
+        transition.mark = Some(mark);
+        let column = ColumnDescriptor::new(MARK, "mark of a transition", SqlType::Int8);
+        form.during.columns.push(ColumnDescriptor {
+            hidden: true,
+            generated: Some(mark.to_string()),
+            ..column
+        });
+    } else if transition.not_null.is_empty()
+        && transition.checks.is_empty()
+        && form.foreign_keys.is_empty()
+    {
+        return Ok(Way::Nothing);
+    }
+    if usize::from(form.during.next_column) > MAX_COLUMNS + 1 {
+        return Ok(Way::Alone);
+    }
+    form.during.layout.transition = Some(Box::new(transition));
+    Ok(Way::Job(Box::new(form)))
+}
+
+impl Planner<'_> {
+    /// The column that has meanwhile what one of the next form will have.
+    fn source(&self, id: ColumnId) -> ColumnId {
+        let moved = self.form.moved.iter().find(|(own, _)| *own == id);
+        moved.map_or(id, |(_, carrier)| *carrier)
+    }
+
+    /// Adds a carrier for a column: under that one's number if it is new, and else under one of its own.
+    fn carry(&mut self, column: &ColumnDescriptor, shown: &str, text: String) -> ColumnId {
+        let during = &mut self.form.during;
+        let mut id = column.id;
+        if during.position(id).is_some() {
+            id = ColumnId(during.next_column);
+            during.next_column = during.next_column.saturating_add(1);
+        }
+        during.columns.push(ColumnDescriptor {
+            id,
+            name: carrier_name(self.transition.carriers.len()),
+            hidden: true,
+            not_null: false,
+            generated: Some(text),
+            ..column.clone()
+        });
+        self.transition.carriers.push(Carrier { column: id, shown: shown.to_owned() });
+        id
+    }
+
+    fn move_to(&mut self, column: ColumnId, carrier: ColumnId) {
+        self.lacks_values = true;
+        self.form.moved.retain(|(own, _)| *own != column);
+        self.form.moved.extend((column != carrier).then_some((column, carrier)));
+    }
+
+    /// What the statement says that columns get.
+    fn carry_values(&mut self) {
+        for value in &self.notes.values {
+            let carrier = self.carry(&value.column, &value.column.name, value.text.clone());
+            // Of these two the carriers are only there to be read by expressions.
+            if !matches!(value.origin, Origin::Constant | Origin::Same) {
+                self.move_to(value.column.id, carrier);
+            }
+        }
+    }
+
+    /// A hidden key that is new, and what indexes compute from columns that have other values.
+    fn carry_hidden(&mut self) -> SqlResult<()> {
+        let moved = self.form.moved.iter().filter_map(|(own, _)| self.notes.values_of(*own).next());
+        let changed: Vec<String> = moved.map(|(at, _)| carrier_name(at)).collect();
+        for column in self.after.columns.iter().filter(|column| column.hidden) {
+            let text = match (&column.generated, &column.default) {
+                (Some(text), _) => Some(self.notes.over_carriers(self.after, text)?)
+                    .filter(|text| changed.iter().any(|name| reads(text, name))),
+                (None, default) => {
+                    default.clone().filter(|_| self.before.position(column.id).is_none())
+                }
+            };
+            if let Some(text) = text {
+                let carrier = self.carry(column, self.after.shown_name(column), text);
+                self.move_to(column.id, carrier);
+            }
+        }
+        Ok(())
+    }
+
+    fn key(&self, index: &IndexDescriptor) -> Vec<(ColumnId, bool)> {
+        index.key.iter().map(|(id, descending)| (self.source(*id), *descending)).collect()
+    }
+
+    /// True iff there is no index with the keys that this one will have.
+    fn lacks(&self, index: &IndexDescriptor) -> bool {
+        let is_it = |known: &IndexDescriptor| {
+            known.key == self.key(index) && known.buckets == index.buckets
+        };
+        !self.before.index(index.id).is_some_and(is_it)
+    }
+
+    /// Those that are lacking; all of them if the rows' own is, since their entries tell its keys.
+    fn build_indexes(&mut self) {
+        let moves_rows = self.after.primary().is_some_and(|primary| self.lacks(primary));
+        self.transition.moves_rows = moves_rows;
+        for (at, index) in self.after.indexes.iter().enumerate() {
+            let is_lacking = self.lacks(index);
+            if is_lacking || moves_rows {
+                self.build(index, index.unique, Some(at));
+            }
+            // The entries of a deferrable one do not tell whether a key is there twice.
+            if is_lacking && index.deferral != Deferral::Never {
+                self.build(index, true, None);
+            }
+        }
+    }
+
+    fn build(&mut self, index: &IndexDescriptor, unique: bool, becomes: Option<usize>) {
+        let (id, key) = (IndexId(self.form.during.next_index), self.key(index));
+        self.form.during.next_index += 1;
+        self.form.during.building.push(IndexDescriptor {
+            unique,
+            partial: index.partial,
+            nulls_equal: index.nulls_equal,
+            buckets: index.buckets,
+            ..IndexDescriptor::new(id, index.oid, &index.name, key)
+        });
+        self.form.becomes.push(becomes);
+    }
+
+    fn demand_not_null(&mut self) {
+        for column in self.after.columns.iter().filter(|column| column.not_null && !column.hidden) {
+            let source = self.source(column.id);
+            let is_known = match self.before.position(source) {
+                Some(at) => self.before.columns[at].not_null,
+                None => source == column.id && column.missing.is_some(),
+            };
+            if !is_known {
+                self.transition.not_null.push(source);
+            }
+        }
+    }
+
+    /// False if a check reads a column that changes, and not by its name: as part of the whole row.
+    fn demand_checks(&mut self) -> SqlResult<bool> {
+        for check in
+            self.after.checks.iter().filter(|check| self.notes.checks.contains(&check.name))
+        {
+            let text = self.notes.over_carriers(self.after, &check.expr)?;
+            let mut changed =
+                check.columns.iter().filter_map(|id| self.notes.values_of(*id).next());
+            if !changed.all(|(at, _)| reads(&text, &carrier_name(at))) {
+                return Ok(false);
+            }
+            self.transition.checks.push((check.name.clone(), text));
+        }
+        Ok(true)
+    }
+
+    /// True iff every value of these columns equals what it was.
+    fn stay_equal(&self, columns: &[ColumnId]) -> bool {
+        let mut values = columns.iter().flat_map(|id| self.notes.values_of(*id));
+        values.all(|(_, value)| matches!(value.origin, Origin::Same | Origin::Equal))
+    }
+
+    /// True iff a column is new, and NULL in all rows.
+    fn is_empty(&self, id: ColumnId) -> bool {
+        let last = self.notes.values_of(id).next();
+        last.is_some_and(|(_, value)| {
+            matches!(value.origin, Origin::Constant) && value.column.missing.is_none()
+        })
+    }
+
+    /// False if what is referred to changes, or becomes a key only now: nobody could look it up meanwhile.
+    fn demand_foreign_keys(&mut self) -> bool {
+        let (before, after) = (self.before, self.after);
+        let is_noted = |table, oid| self.notes.foreign_keys.contains(&(table, oid));
+        // Partitions have keys of their own for the one that is known here.
+        let is_referred = self.notes.foreign_keys.iter().any(|(table, _)| *table != after.id);
+        let mut references =
+            after.references.iter().filter(|known| is_referred || is_noted(known.table, known.oid));
+        if !references.all(|known| self.stay_equal(&known.columns)) {
+            return false;
+        }
+        for key in after.foreign_keys.iter().filter(|key| is_noted(after.id, key.oid)) {
+            let held =
+                before.foreign_keys.iter().any(|known| known.oid == key.oid && known.validated);
+            let mut empty = key.columns.iter().map(|id| self.is_empty(*id));
+            let refers_to_nothing =
+                if key.match_full { empty.all(|is| is) } else { empty.any(|is| is) };
+            if held && self.stay_equal(&key.columns) || refers_to_nothing {
+                continue;
+            }
+            let is_target =
+                |index: &IndexDescriptor| index.oid == key.target_index && !self.lacks(index);
+            if key.target == after.id && !after.indexes.iter().any(is_target) {
+                return false;
+            }
+            self.form.foreign_keys.push(ForeignKeyDescriptor {
+                columns: key.columns.iter().map(|id| self.source(*id)).collect(),
+                // No row is changed for what may yet come to nothing.
+                on_delete: ReferentialAction::NoAction,
+                on_update: ReferentialAction::NoAction,
+                set_columns: Vec::new(),
+                validated: false,
+                parent: None,
+                ..key.clone()
+            });
+        }
+        true
+    }
+}
+
+/// True iff an expression has the name of a carrier.
+fn reads(text: &str, carrier: &str) -> bool {
+    text.contains(&format!("\"{carrier}\""))
+}
