@@ -14,6 +14,7 @@
 //!   an index that is being built but its own row's (`sql_exec::write`).
 //! - U4. A constraint is validated against the rows as they all were at one time after the first step. Were each portion read at a time
 //!   of its own, a row could get a new key behind the job's back; and whoever changes other columns does not look at what it refers to.
+//! - U5. A job that makes a row refer to a key locks that, as any writer does: at READ COMMITTED, who deletes a key counts on nothing else.
 
 use std::collections::BTreeMap;
 
@@ -117,6 +118,7 @@ impl Work<'_> {
         }
         if let Some(transition) = transition {
             self.check_next_form(&table, transition, &rows).await?;
+            self.check_next_keys(&table, transition, &rows, true).await?;
         }
         for index in indexes {
             self.put_entries(&table, index, &rows).await?;
@@ -140,6 +142,22 @@ impl Work<'_> {
             if !self.all_satisfy(table, condition, rows).await? {
                 return Err(violated(table, name));
             }
+        }
+        Ok(())
+    }
+
+    /// 23503 if a row of the next form refers to nothing (U4, U5).
+    async fn check_next_keys(
+        &mut self,
+        table: &Table,
+        transition: &Transition,
+        rows: &[Row],
+        holds: bool,
+    ) -> SqlResult<()> {
+        for key in
+            table.foreign_keys.iter().filter(|key| transition.foreign_keys.contains(&key.oid))
+        {
+            self.check_referring(table, key, rows, holds).await?;
         }
         Ok(())
     }
@@ -226,16 +244,12 @@ impl Work<'_> {
                 self.check_next_form(&table, transition, computed.as_ref().unwrap_or(&rows))
                     .await?;
             }
-            for key in
-                table.foreign_keys.iter().filter(|key| transition.foreign_keys.contains(&key.oid))
-            {
-                self.check_referring(&table, key, &rows).await?;
-            }
+            self.check_next_keys(&table, transition, &rows, false).await?;
             return Ok(progress);
         }
         match constraint_of(job, &table).ok_or_else(|| gone(job))? {
             Constraint::ForeignKey(at) => {
-                self.check_referring(&table, &table.foreign_keys[at], &rows).await?
+                self.check_referring(&table, &table.foreign_keys[at], &rows, false).await?
             }
             Constraint::Check(at) => {
                 if !self.all_satisfy(&table, &table.checks[at].expr, &rows).await? {

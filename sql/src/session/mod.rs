@@ -130,6 +130,8 @@ pub struct Session {
     changing: bool,
     /// The present statement is the first of an implicit transaction.
     was_alone: bool,
+    /// The statement that runs stands in a block, and is a transaction by itself all the same: if it fails, the block has.
+    has_left_block: bool,
     /// The transaction has made or dropped schemas.
     has_changed_schemas: bool,
     /// Parameters of the portal that is being run.
@@ -177,6 +179,7 @@ impl Session {
             in_text: false,
             statement_time,
             changing: false,
+            has_left_block: false,
             was_alone: false,
             has_changed_schemas: false,
             lost_params: None,
@@ -430,6 +433,9 @@ impl Session {
             State::Open(_) | State::Idle => {
                 self.end_transaction(false);
             }
+        }
+        if std::mem::take(&mut self.has_left_block) {
+            self.state = State::Failed(None);
         }
         if self.advisory.has_changed_session() {
             self.is_lasting();

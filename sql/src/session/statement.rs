@@ -78,22 +78,18 @@ impl Session {
             // It is refused there.
             return self.run_attempts(parsed, mode, sink).await;
         }
-        let done = async {
-            if block.is_some() || has_run {
-                self.commit(sink).await?;
-                let text = "the transaction is committed before a change of the schema, as autocommit_before_ddl says";
-                self.notify(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text), sink)?;
-            }
-            self.run_attempts(parsed, mode, sink).await
-        };
-        let done = done.await;
+        self.has_left_block = block.is_some();
+        if block.is_some() || has_run {
+            self.commit(sink).await?;
+            let text = "the transaction is committed before a change of the schema, as autocommit_before_ddl says";
+            self.notify(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text), sink)?;
+        }
+        let step = self.run_attempts(parsed, mode, sink).await?;
+        self.has_left_block = false;
         if let Some(modes) = block {
-            if done.is_err() {
-                self.end_transaction(false);
-            }
             self.state = State::Open(Open::begin(&self.engine, true, modes, self.statement_time));
         }
-        done
+        Ok(step)
     }
 
     /// Runs a statement, again if it cannot be serialized and nobody has seen anything of it (T3 of

@@ -457,12 +457,13 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23503 if one of some rows of a table refers to nothing. Nothing is locked.
+    /// 23503 if one of some rows of a table refers to nothing. What they refer to is locked if it `holds` that.
     pub(crate) async fn check_referring(
         &mut self,
         table: &Arc<TableDescriptor>,
         key: &ForeignKeyDescriptor,
         rows: &[Vec<Datum>],
+        holds: bool,
     ) -> SqlResult<()> {
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
         let target = target.ok_or_else(|| SqlError::internal("a foreign key to no table"))?;
@@ -479,7 +480,7 @@ impl Work<'_> {
             referred: Columns { table: target, ids: key.target_columns.clone() },
             key: key.clone(),
         };
-        self.require_referred(&link, &keys, false).await
+        self.require_referred(&link, &keys, holds).await
     }
 
     /// 23503 if a row refers to a key that is not there. If it `holds` them, nobody takes the others away before the transaction ends.

@@ -225,6 +225,24 @@ async fn writers_obey_both_forms_and_see_the_first() {
     );
 }
 
+/// The deletion has found no row that refers to its key, and does not look again.
+#[tokio::test(start_paused = true)]
+async fn a_job_makes_no_row_refer_to_a_key_that_is_being_deleted() {
+    let cluster = LocalCluster::new();
+    let here = engine(&cluster);
+    let mut one = session(&here);
+    ok(&mut one, &tables("")).await;
+    let lock = hold_up(&cluster, &mut one).await;
+    let client =
+        begin(&here, "alter table t add d int generated always as (a / 2) stored references p");
+    pause(1_000).await;
+    ok(&mut one, "begin isolation level read committed; delete from p where id = 700").await;
+    drop(lock);
+    pause(4_000).await;
+    ok(&mut one, "commit").await;
+    assert_eq!(client.await.unwrap().unwrap_err().state.0, "23503");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_statement_that_has_come_to_mean_something_else_fails() {
     let cluster = LocalCluster::new();
