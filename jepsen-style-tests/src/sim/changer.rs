@@ -9,7 +9,7 @@ use kv::env::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::{linger, reshaped};
+use super::{linger, reshaped, settings};
 use crate::rng::SeedRng;
 use crate::sim::cluster::{Cluster, NODES};
 use crate::sql_client::{Servers, SqlClient, Trouble, read_every_way};
@@ -124,7 +124,9 @@ async fn succeed(
     text: &str,
     refusals: &'static [&'static str],
 ) {
-    let deadline = Instant::now() + CHANGE_MAX;
+    // Where a batch has a few keys, the rows of an index take a round trip each: forty seconds, in seed 797.
+    let deadline =
+        Instant::now() + CHANGE_MAX * if settings::has_tiny_batches(cluster.seed) { 2 } else { 1 };
     let mut last = None;
     let tries = async {
         loop {

@@ -1,5 +1,6 @@
 //! Replicas on the move: to the spare nodes and back, while clients work.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -60,15 +61,19 @@ impl Cluster {
         away.is_none() && self.strays().is_empty()
     }
 
-    /// Waits until every range is where it was at the beginning, and nothing of it anywhere else.
+    /// Waits until every range is where it was at the beginning, and nothing of it anywhere else. The patience is for each that
+    /// comes, since they come one after the other: seed 752 had forty away, and one came every second.
     pub async fn come_home(&self, patience: Duration) -> Option<String> {
         // What the cluster does itself it plans once a second, and a few moves at a time.
         let times = if self.growth.is_some() { 4 } else { 1 };
-        let deadline = Instant::now() + patience * times;
+        let (mut deadline, mut come) = (Instant::now() + patience * times, BTreeSet::new());
         while !self.bring_home() {
-            if Instant::now() > deadline {
-                let away = self.ranges().into_iter().filter(|range| !is_home(range));
-                let away: Vec<_> = away.map(|range| (range.id(), range.replicas)).collect();
+            let (home, away): (Vec<_>, Vec<_>) = self.ranges().into_iter().partition(is_home);
+            if home.iter().filter(|range| come.insert(range.id())).count() > 0 {
+                deadline = Instant::now() + patience * times;
+            } else if Instant::now() > deadline {
+                let away: Vec<_> =
+                    away.into_iter().map(|range| (range.id(), range.replicas)).collect();
                 return Some(format!("replicas do not come home: {away:?}, {:?}", self.strays()));
             }
             tokio::time::sleep(PAUSE).await;

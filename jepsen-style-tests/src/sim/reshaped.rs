@@ -34,7 +34,7 @@ pub(super) const REFUSALS: &[&str] = &["23503", "55006", "42710"];
 
 /// The tables of a seed. Where a batch has a few keys, each key of a change takes a round trip: a thousand rows would take minutes there.
 pub(super) fn creation(seed: u64) -> [String; 7] {
-    let rows = if settings::txn_config(seed).batch_requests < 100 { ROWS / 5 } else { ROWS };
+    let rows = if settings::has_tiny_batches(seed) { ROWS / 5 } else { ROWS };
     [
         "CREATE TABLE IF NOT EXISTS rack (id INT PRIMARY KEY)",
         RESTOCK,

@@ -156,3 +156,8 @@ pub(super) fn keeps_erasures(seed: u64) -> bool {
     store_config(seed).range_bytes_max == StoreConfig::recommended().range_bytes_max
         && garbage_config(seed).age == GarbageConfig::default().age
 }
+
+/// True iff a seed's batches have three keys at most.
+pub(super) fn has_tiny_batches(seed: u64) -> bool {
+    txn_config(seed).batch_requests <= 3
+}
