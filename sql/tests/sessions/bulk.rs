@@ -92,7 +92,9 @@ async fn no_statement_sends_a_request_a_row() {
         "drop table h",
     ] {
         let requests = world.requests_of(text).await;
-        assert!(requests < 60, "{requests} for {text}");
+        // A new key is a job too, which writes the rows twice and removes those of before.
+        let most = if text.starts_with("alter") { 90 } else { 60 };
+        assert!(requests < most, "{requests} for {text}");
     }
 }
 

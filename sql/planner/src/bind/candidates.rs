@@ -107,6 +107,8 @@ fn candidate(
     let own = function.args;
     // An array of what is repeated, or what is repeated as it is.
     let more = match element {
+        // What is repeated has no names.
+        _ if !names.is_empty() => None,
         Some(element) if count >= own.len() => Some((&own[..own.len() - 1], element)),
         None if function.variadic && !is_variadic && count > own.len() => {
             own.last().map(|last| (own, *last))
