@@ -98,3 +98,19 @@ pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option
         )),
     }
 }
+
+/// The oid of the type of a name: of a table's rows too, and of arrays.
+pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u32>> {
+    match ctx.catalog.type_named(name) {
+        Ok(ty) => return Ok(Some(ty.oid())),
+        Err(error) if error.state == SqlState::UNDEFINED_OBJECT => {}
+        Err(error) => return Err(SqlError { position: None, ..error }),
+    }
+    let (element, is_array) = match name.strip_suffix("[]") {
+        Some(element) => (element, true),
+        None => (name, false),
+    };
+    let (schema, name) = split_name(ctx, element)?;
+    let table = ctx.catalog.table(schema.as_deref(), &name)?;
+    Ok(table.map(|table| system::row_type(&table) | u32::from(is_array)))
+}

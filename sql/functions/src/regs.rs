@@ -6,9 +6,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
 
-use super::naming::{routine_called, schema_oid, split_name, type_called, written_function};
+use super::naming::{
+    routine_called, schema_oid, split_name, type_called, type_oid, written_function,
+};
 use super::signature::*;
-use super::system::{reg_missing, reg_oid};
 use super::{EvalContext, Function, ParamType};
 
 /// A name with types in parentheses behind it, taken apart.
@@ -26,8 +27,9 @@ fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, V
         let known = ParamType::named(&ty.to_lowercase()).map(ParamType::oid);
         let found = match known {
             Some(oid) => oid,
-            None => reg_oid(ctx, SqlType::RegType, ty)?
-                .ok_or_else(|| reg_missing(ctx, SqlType::RegType, ty))?,
+            None => type_oid(ctx, ty)?.ok_or_else(|| {
+                SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{ty}\" does not exist"))
+            })?,
         };
         Ok(Some(found))
     });

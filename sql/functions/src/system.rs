@@ -12,7 +12,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType};
 
 use super::io;
-use super::naming::{routine_called, schema_oid, split_name, written_function};
+use super::naming::{routine_called, schema_oid, split_name, type_oid, written_function};
 use super::signature::*;
 use super::{EvalContext, Function, regs};
 
@@ -101,17 +101,6 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
     let Some(table) = ctx.catalog.table_by_id(TableId(table))? else { return Ok(None) };
     let name = qualified(ctx, &table, &table.name)?;
     Ok(Some(if is_array { name + "[]" } else { name }))
-}
-
-/// The oid of the type of a table's rows, or of arrays of them, by its name.
-fn row_type_named(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u32>> {
-    let (element, is_array) = match name.strip_suffix("[]") {
-        Some(element) => (element, true),
-        None => (name, false),
-    };
-    let (schema, name) = split_name(ctx, element)?;
-    let table = ctx.catalog.table(schema.as_deref(), &name)?;
-    Ok(table.map(|table| system::row_type(&table) | u32::from(is_array)))
 }
 
 /// The relation that a text names; 42P01 if there is none.
@@ -214,11 +203,7 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             };
             Ok(schema_oid(ctx, &name))
         }
-        SqlType::RegType => match ctx.catalog.type_named(bare) {
-            Ok(ty) => Ok(Some(ty.oid())),
-            Err(error) if error.state == SqlState::UNDEFINED_OBJECT => row_type_named(ctx, bare),
-            Err(error) => Err(SqlError { position: None, ..error }),
-        },
+        SqlType::RegType => type_oid(ctx, bare),
         ty if ty.is_named() => regs::oid_of(ctx, ty, bare),
         _ => Ok(None),
     }

@@ -37,6 +37,9 @@ mod source;
 mod cursor;
 mod query;
 mod refused;
+mod shown;
+
+mod relation;
 
 mod script;
 
@@ -44,10 +47,8 @@ mod change;
 mod control;
 mod copy;
 mod portal;
-mod shown;
 
 mod calls;
-mod relation;
 
 pub mod procedural;
 
