@@ -39,9 +39,9 @@ pub enum Volatility {
 pub trait SessionState: Sync {
     /// A setting's value, as SHOW gives it.
     fn setting(&self, name: &str) -> Option<String>;
-    /// Changes a setting when the statement is done, until the end of the transaction if `local`. Whether it takes the
-    /// value is found out then.
-    fn change_setting(&self, name: &str, value: &str, local: bool) -> SqlResult<()>;
+    /// Changes a setting, until the end of the transaction if `local`; without a value, back to what the session began with. Gives the
+    /// value as SHOW would. [`SessionState::setting`] has it at once, and what goes by it when the statement is done.
+    fn change_setting(&self, name: &str, value: Option<&str>, local: bool) -> SqlResult<String>;
     /// Says something to who listens on a channel, when the transaction commits.
     fn say(&self, channel: &str, payload: &str) -> SqlResult<()>;
     /// The channels on which the session listens.
@@ -94,7 +94,7 @@ impl SessionState for NoSession {
         None
     }
 
-    fn change_setting(&self, name: &str, _: &str, _: bool) -> SqlResult<()> {
+    fn change_setting(&self, name: &str, _: Option<&str>, _: bool) -> SqlResult<String> {
         Err(SqlError::internal(format!("there is no session to change {name} of")))
     }
 

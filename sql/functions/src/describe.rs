@@ -3,7 +3,7 @@
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::{CheckDescriptor, ColumnId, Deferral, TableDescriptor, TableId};
 use sql_catalog::system::checked_table;
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
 
 use super::signature::{
@@ -13,9 +13,14 @@ use super::system::{column_name, qualified, relation, table_of_text};
 use super::{EvalContext, Function, SetRows};
 
 fn set_config(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let (name, value, local) = (text(args, 0)?, text(args, 1)?, boolean(args, 2)?);
-    ctx.session.change_setting(name, value, local)?;
-    Ok(Datum::text(value))
+    let given = |at: usize| args.get(at).is_some_and(|given| !given.is_null());
+    if !given(0) {
+        let text = "SET requires parameter name";
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
+    }
+    let value = given(1).then(|| text(args, 1)).transpose()?;
+    let local = given(2) && boolean(args, 2)?;
+    ctx.session.change_setting(text(args, 0)?, value, local).map(Datum::text)
 }
 
 pub(super) fn always_null(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
@@ -26,10 +31,13 @@ pub(super) fn always_null(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> 
 fn options_to_table(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let Some(Datum::Array(options)) = args.first() else { return Ok(Box::new(std::iter::empty())) };
     let text = |option: &Datum| match option {
-        Datum::Text(text) => Some(text.to_string()),
-        _ => None,
+        Datum::Text(text) => Ok(text.to_string()),
+        _ => {
+            let text = "null array element not allowed in this context";
+            Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text))
+        }
     };
-    let options: Vec<String> = options.iter().filter_map(text).collect();
+    let options: Vec<String> = options.iter().map(text).collect::<SqlResult<_>>()?;
     let row = |option: String| {
         let (name, value) = match option.split_once('=') {
             Some((name, value)) => (name, Datum::text(value)),
@@ -160,7 +168,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1387, "pg_get_constraintdef", &[OID], TEXT, get_constraintdef).stable(),
     scalar(1640, "pg_get_viewdef", &[TEXT], TEXT, get_viewdef_named).stable(),
     scalar(1641, "pg_get_viewdef", &[OID], TEXT, get_viewdef).stable(),
-    scalar(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, set_config).volatile(),
+    scalar(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, set_config).volatile().lenient(),
     scalar(2505, "pg_get_viewdef", &[TEXT, BOOL], TEXT, get_viewdef_named).stable(),
     scalar(2506, "pg_get_viewdef", &[OID, BOOL], TEXT, get_viewdef).stable(),
     scalar(2508, "pg_get_constraintdef", &[OID, BOOL], TEXT, get_constraintdef).stable(),

@@ -386,7 +386,7 @@ impl Work<'_> {
         for (name, value) in &options.settings {
             routine.settings.retain(|(known, _)| known != name);
             if let Some(value) = value {
-                let value = self.settings.checked(name, value)?;
+                let value = self.settings.checked(name, Some(value))?;
                 routine.settings.push((name.clone(), value));
             }
         }

@@ -17,6 +17,7 @@ use super::portal::{Portal, Prepared, check_same};
 use super::{Session, Step, control};
 use crate::catalog::store::schema_exists;
 use crate::ddl;
+use crate::settings::Assignment;
 use crate::work::Work;
 use crate::work::authority::{Acting, Who};
 use crate::work::routines::Depth;
@@ -451,8 +452,8 @@ impl Session {
     pub(super) fn settle_asked(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.tell_notices(sink)?;
         let State::Open(open) = &mut self.state else { return Ok(()) };
-        for (name, value, local) in std::mem::take(&mut open.asked) {
-            if let Some((name, value)) = self.settings.set(&name, Some(&value), local)? {
+        for Assignment { name, value, local, .. } in open.asked.replace(Vec::new()) {
+            if let Some((name, value)) = self.settings.set(&name, value.as_deref(), local)? {
                 sink.parameter(&name, &value)?;
             }
         }

@@ -1,8 +1,9 @@
 //! A session's settings: those of PostgreSQL's that clients set or read.
 //!
-//! A change belongs to its transaction: a rollback takes it back, SET LOCAL ends with it. What a setting means here
+//! A change belongs to its transaction: a rollback takes it back, also one to a savepoint; SET LOCAL ends with it. What a setting means here
 //! is said in its row of [`KNOWN`].
 
+mod assignments;
 mod list;
 mod value;
 
@@ -16,6 +17,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::memory::DEFAULT_STATEMENT_BYTES;
 use sql_values::types::TextStyle;
 
+pub(crate) use assignments::{Assignment, Assignments};
 use list::{KNOWN, Kind, Known, Unit};
 use value::{AMOUNT_MAX, LEVELS};
 pub(crate) use value::{level_name, level_named};
@@ -96,6 +98,20 @@ pub(crate) struct Present {
     pub(crate) commit_wait: bool,
     /// How transactions run that do not say how.
     pub(crate) modes: Modes,
+}
+
+/// What a session has set, as a savepoint keeps it.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Saved {
+    session: BTreeMap<String, String>,
+    local: BTreeMap<String, String>,
+}
+
+impl Saved {
+    /// Bytes of its names and values.
+    pub(crate) fn size(&self) -> usize {
+        self.session.iter().chain(&self.local).map(|(name, value)| name.len() + value.len()).sum()
+    }
 }
 
 /// How a transaction runs.
@@ -197,38 +213,50 @@ impl Settings {
         local: bool,
     ) -> SqlResult<Option<Change>> {
         let key = canonical(name);
-        if Self::is_of_transaction(&key) {
-            return Err(SqlError::unsupported(format!("setting {key} by set_config")));
-        }
-        let value = match value {
-            Some(value) => Some(check(&key, value, self.get(&key).as_deref())?),
-            None if find(&key).is_none() && !key.contains('.') => return Err(unrecognized(name)),
-            None => None,
-        };
+        let kept = self.assignable(name, value)?;
         let old = self.get(&key);
         self.before.get_or_insert_with(|| self.session.clone());
-        if self.session.len() + self.local.len() >= MAX_CUSTOM {
-            let text = "too many settings";
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-        }
-        match (value, local) {
-            (Some(value), true) => drop(self.local.insert(key.clone(), value)),
-            (Some(value), false) => {
-                self.local.remove(&key);
-                self.session.insert(key.clone(), value);
-            }
-            (None, _) => {
-                self.local.remove(&key);
-                self.session.remove(&key);
-            }
+        Self::check_room(self.session.len() + self.local.len())?;
+        if local {
+            self.local.insert(key.clone(), kept);
+        } else {
+            self.local.remove(&key);
+            match value {
+                Some(_) => self.session.insert(key.clone(), kept),
+                None => self.session.remove(&key),
+            };
         }
         self.derive();
         Ok(self.change(&key, old))
     }
 
-    /// The value as it would be kept.
-    pub(super) fn checked(&self, name: &str, value: &str) -> SqlResult<String> {
-        check(&canonical(name), value, self.get(name).as_deref())
+    /// The value as it would be kept; for none, the one that the session began with.
+    pub(super) fn checked(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
+        let key = canonical(name);
+        match (value, self.start.get(&key), find(&key)) {
+            (Some(value), ..) => check(&key, value, self.get(&key).as_deref()),
+            (None, Some(first), _) => Ok(first.clone()),
+            (None, None, Some(known)) => Ok(known.default.to_owned()),
+            (None, None, None) => check(&key, "", None),
+        }
+    }
+
+    /// The same, of a setting that [`Settings::set`] takes: the transaction's modes are not kept here.
+    fn assignable(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
+        match canonical(name) {
+            key if Self::is_of_transaction(&key) => {
+                Err(SqlError::unsupported(format!("setting {key} by set_config")))
+            }
+            _ => self.checked(name, value),
+        }
+    }
+
+    /// 54000 unless there is room for another value beside so many.
+    fn check_room(values: usize) -> SqlResult<()> {
+        match values < MAX_CUSTOM {
+            true => Ok(()),
+            false => Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many settings")),
+        }
     }
 
     /// A setting's name as SHOW writes it.
@@ -393,7 +421,7 @@ impl Settings {
         // Who one is has statements of its own.
         let kept = |key: &str| Some((key.to_owned(), self.session.get(key)?.clone()));
         let kept = ["session_authorization", "role"].into_iter().filter_map(kept).collect();
-        self.replace(kept)
+        self.replace(kept, BTreeMap::new())
     }
 
     /// The transaction has ended. Returns what clients are told.
@@ -401,15 +429,32 @@ impl Settings {
         let before = self.before.take();
         match before {
             None => Vec::new(),
-            Some(_) if committed => self.replace(self.session.clone()),
-            Some(before) => self.replace(before),
+            Some(_) if committed => self.replace(self.session.clone(), BTreeMap::new()),
+            Some(before) => self.replace(before, BTreeMap::new()),
         }
     }
 
-    fn replace(&mut self, session: BTreeMap<String, String>) -> Vec<Change> {
+    /// SAVEPOINT.
+    pub(crate) fn save(&self) -> Saved {
+        Saved { session: self.session.clone(), local: self.local.clone() }
+    }
+
+    /// ROLLBACK TO SAVEPOINT. Returns what clients are told.
+    pub(crate) fn restore(&mut self, saved: &Saved) -> Vec<Change> {
+        match self.before {
+            // The transaction has changed nothing.
+            None => Vec::new(),
+            Some(_) => self.replace(saved.session.clone(), saved.local.clone()),
+        }
+    }
+
+    fn replace(
+        &mut self,
+        session: BTreeMap<String, String>,
+        local: BTreeMap<String, String>,
+    ) -> Vec<Change> {
         let old = self.clone();
-        self.session = session;
-        self.local.clear();
+        (self.session, self.local) = (session, local);
         self.derive();
         let reported = KNOWN.iter().filter(|known| known.reported);
         reported.filter_map(|known| self.change(known.name, old.get(known.name))).collect()
@@ -526,10 +571,23 @@ fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
     }
     match find(key) {
         Some(known) => value::check(known, value, present.unwrap_or(known.default)),
+        None if !key.contains('.') => Err(unrecognized(key)),
         // A name with a point belongs to the application.
-        None if key.contains('.') => Ok(value.into()),
-        None => Err(unrecognized(key)),
+        None if key.split('.').all(is_word) => Ok(value.into()),
+        None => {
+            let text = format!("invalid configuration parameter name \"{key}\"");
+            Err(SqlError::new(SqlState::INVALID_NAME, text).detail(
+                "Custom parameter names must be two or more simple identifiers separated by dots.",
+            ))
+        }
     }
+}
+
+/// True iff it could be an identifier without quotes.
+fn is_word(text: &str) -> bool {
+    let begins = |sign: char| sign == '_' || sign.is_ascii_alphabetic() || !sign.is_ascii();
+    text.starts_with(begins)
+        && text.chars().all(|sign| begins(sign) || sign.is_ascii_digit() || sign == '$')
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ use crate::catalog::store::Gates;
 use crate::catalog::temporary::TemporarySchema;
 use crate::catalog::view::{Identity, Missing, StatementCatalog};
 use crate::notify::{Listening, Notes};
-use crate::settings::{Modes, Present, Settings};
+use crate::settings::{Assignments, Modes, Present, Settings};
 use crate::system::SystemTables;
 use advisory::{SessionAdvisory, StatementAdvisory};
 use authority::{Acting, Who, denied};
@@ -89,8 +89,7 @@ struct Asked<'a> {
     settings: &'a Settings,
     /// Of the transaction.
     modes: Modes,
-    /// Settings with their values, and whether for the transaction alone.
-    asked: Mutex<Vec<(String, String, bool)>>,
+    asked: &'a Assignments,
     engine: &'a SqlEngine,
     /// What the statement's role may, if that is not everything.
     bound: Option<Arc<Authority>>,
@@ -104,13 +103,12 @@ struct Asked<'a> {
 
 impl SessionState for Asked<'_> {
     fn setting(&self, name: &str) -> Option<String> {
-        self.settings.of_transaction(name, self.modes).or_else(|| self.settings.get(name))
+        let of_transaction = || self.settings.of_transaction(name, self.modes);
+        self.asked.shown(name).or_else(of_transaction).or_else(|| self.settings.get(name))
     }
 
-    fn change_setting(&self, name: &str, value: &str, local: bool) -> SqlResult<()> {
-        let mut asked = self.asked.lock().unwrap_or_else(PoisonError::into_inner);
-        asked.push((name.to_owned(), value.to_owned(), local));
-        Ok(())
+    fn change_setting(&self, name: &str, value: Option<&str>, local: bool) -> SqlResult<String> {
+        self.asked.add(self.settings, name, value, local)
     }
 
     fn say(&self, channel: &str, payload: &str) -> SqlResult<()> {
@@ -510,6 +508,7 @@ impl Work<'_> {
         let outer = Outer {
             catalog: &open.catalog,
             constraints: &open.constraints,
+            asked: &open.asked,
             past,
             modes,
             started: open.started,
@@ -547,7 +546,7 @@ impl Work<'_> {
         let session = Asked {
             settings,
             modes,
-            asked: Mutex::default(),
+            asked: &open.asked,
             engine,
             bound: rights,
             listening: self.listening,
@@ -587,7 +586,6 @@ impl Work<'_> {
         let done = run_job(job, plan, txn, &context).await;
         txn.rely(relied);
         sequences.give_back().await;
-        open.asked.extend(session.asked.into_inner().unwrap_or_else(PoisonError::into_inner));
         if let Some(inner) = routines.end() {
             open.txn.unpin();
             open.join(*inner, &engine.memory)?;

@@ -26,7 +26,7 @@ use super::rehearsal::Rehearsal;
 use crate::catalog::jobs::JobKey;
 use crate::catalog::store::TxnCatalog;
 use crate::notify::Notes;
-use crate::settings::Modes;
+use crate::settings::{Assignment, Assignments, Modes, Saved};
 use crate::system::SessionShown;
 
 /// What PostgreSQL's levels are here. It knows no READ UNCOMMITTED either.
@@ -40,6 +40,8 @@ fn of_txn(level: IsolationLevel) -> Isolation {
 
 /// Savepoints that a transaction may have at a time.
 const MAX_SAVEPOINTS: usize = 1_000;
+/// Bytes of settings that a transaction's savepoints keep.
+const MAX_SAVED_BYTES: usize = 16 << 20;
 
 /// Where a session stands.
 #[derive(Default)]
@@ -70,6 +72,11 @@ struct Mark {
     read_only: bool,
     /// How much had been said.
     notes: usize,
+    asked: Vec<Assignment>,
+    /// Shared with the savepoint before, if nothing has been set since.
+    settings: Arc<Saved>,
+    /// Bytes of the settings that it and those before it keep.
+    settings_size: usize,
 }
 
 /// An open transaction.
@@ -87,8 +94,8 @@ pub(crate) struct Open {
     pub(crate) restarts: u32,
     /// Statements that have run in it.
     pub(crate) statements: usize,
-    /// Settings that `set_config` asked for: name, value, and whether for this transaction only.
-    pub(crate) asked: Vec<(String, String, bool)>,
+    /// Settings that `set_config` asked for.
+    pub(crate) asked: Assignments,
     /// The statement that runs is all of an implicit transaction.
     pub(crate) alone: bool,
     /// Its text, if it is a change of the schema: a job may have to run it again.
@@ -125,6 +132,7 @@ pub(crate) struct Open {
 pub(crate) struct Outer<'a> {
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) constraints: &'a Constraints,
+    pub(crate) asked: &'a Assignments,
     pub(crate) past: Option<Past>,
     pub(crate) modes: Modes,
     pub(crate) started: i64,
@@ -168,7 +176,7 @@ impl Open {
             started: time,
             restarts,
             statements: 0,
-            asked: Vec::new(),
+            asked: Assignments::default(),
             alone: false,
             change: None,
             rehearsal: None,
@@ -205,6 +213,7 @@ impl Open {
         let mut open = Self::begin(engine, true, outer.modes, outer.started);
         open.catalog = outer.catalog.fork();
         open.constraints = outer.constraints.fork();
+        open.asked = outer.asked.clone();
         open.past = outer.past.clone();
         (open.below, open.statements) = (outer.depth, 1);
         open.shown = outer.shown.clone();
@@ -235,7 +244,6 @@ impl Open {
     pub(crate) fn join(&mut self, inner: Open, memory: &Memory) -> SqlResult<()> {
         self.catalog.join(inner.catalog);
         self.constraints.join(inner.constraints);
-        self.asked.extend(inner.asked);
         self.temporary.extend(inner.temporary);
         self.uses_temporary |= inner.uses_temporary;
         self.notes.join(memory, &inner.notes)
@@ -343,7 +351,7 @@ impl Open {
     pub(crate) async fn repeat_statement(&mut self) -> SqlResult<()> {
         let Some((mark, notes)) = self.mark else { return Ok(()) };
         self.catalog.forget_read();
-        self.asked.clear();
+        self.asked.replace(Vec::new());
         self.jobs.clear();
         self.notes.truncate(notes);
         self.restarts = self.restarts.saturating_add(1);
@@ -382,8 +390,15 @@ impl Open {
     }
 
     /// SAVEPOINT. An older one of the same name is hidden, not gone.
-    pub(crate) fn savepoint(&mut self, name: &str) -> SqlResult<()> {
-        if self.savepoints.len() >= MAX_SAVEPOINTS {
+    pub(crate) fn savepoint(&mut self, name: &str, saved: Saved) -> SqlResult<()> {
+        let (settings, settings_size) = match self.savepoints.last() {
+            Some(last) if *last.settings == saved => (last.settings.clone(), last.settings_size),
+            last => {
+                let size = saved.size() + last.map_or(0, |last| last.settings_size);
+                (Arc::new(saved), size)
+            }
+        };
+        if self.savepoints.len() >= MAX_SAVEPOINTS || settings_size > MAX_SAVED_BYTES {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many savepoints"));
         }
         if let Some(unwritten) = &mut self.unwritten {
@@ -396,6 +411,9 @@ impl Open {
             constraints: self.constraints.clone(),
             read_only: self.read_only,
             notes: self.notes.len(),
+            asked: self.asked.so_far(),
+            settings,
+            settings_size,
         });
         Ok(())
     }
@@ -431,8 +449,14 @@ impl Open {
         self.constraints = self.savepoints[at].constraints.clone();
         self.read_only = self.savepoints[at].read_only;
         self.notes.truncate(self.savepoints[at].notes);
+        self.asked.replace(self.savepoints[at].asked.clone());
         self.txn.released().await;
         Ok(at)
+    }
+
+    /// The session's settings as they were at the last savepoint.
+    pub(crate) fn saved_settings(&self) -> Option<&Saved> {
+        self.savepoints.last().map(|mark| &*mark.settings)
     }
 
     /// A statement has failed: as in PostgreSQL others do not have to wait until the client goes back to a savepoint or

@@ -100,7 +100,7 @@ impl Session {
             return Ok(false);
         }
         let value = match value {
-            Some(value) => self.settings.checked(name, value)?,
+            Some(value) => self.settings.checked(name, Some(value))?,
             None => self.settings.get(&format!("default_{name}")).unwrap_or_default(),
         };
         if name == "transaction_read_only" {

@@ -8,7 +8,7 @@ use sql_parse::{
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Run, Tag};
-use crate::session::Session;
+use crate::session::{Session, tell};
 use crate::settings::{level_name, on_or_off};
 use crate::work::transaction::{Open, State};
 
@@ -120,8 +120,8 @@ impl Run for FinishPrepared {
 }
 
 impl Run for RollbackTo {
-    async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        session.rollback_to(&self.0).await?;
+    async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
+        session.rollback_to(&self.0, sink).await?;
         Ok("ROLLBACK".into())
     }
 
@@ -132,7 +132,8 @@ impl Run for RollbackTo {
 
 impl Run for Savepoint {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        session.block("SAVEPOINT")?.savepoint(&self.0)?;
+        let saved = session.settings.save();
+        session.block("SAVEPOINT")?.savepoint(&self.0, saved)?;
         Ok("SAVEPOINT".into())
     }
 }
@@ -247,7 +248,7 @@ impl Session {
         Ok(tag)
     }
 
-    async fn rollback_to(&mut self, name: &str) -> SqlResult<()> {
+    async fn rollback_to(&mut self, name: &str, sink: &mut dyn ResultSink) -> SqlResult<()> {
         let savepoint = match &mut self.state {
             State::Failed(Some(open)) => {
                 let savepoint = open.rollback_to(name).await?;
@@ -267,6 +268,8 @@ impl Session {
         };
         self.roll_back_cursors(savepoint);
         self.advisory.roll_back(Some(savepoint));
-        Ok(())
+        let State::Open(open) = &self.state else { return Ok(()) };
+        let changes = open.saved_settings().map(|saved| self.settings.restore(saved));
+        tell(sink, &changes.unwrap_or_default())
     }
 }

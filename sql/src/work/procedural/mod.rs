@@ -327,7 +327,7 @@ impl<'m, 'w> Machine<'m, 'w> {
         /// No client can name it.
         const NAME: &str = "\0";
         let before = self.variables.len();
-        self.work.open.savepoint(NAME)?;
+        self.work.open.savepoint(NAME, self.work.settings.save())?;
         let error = match self.steps(&block.steps).await {
             Ok(flow) => {
                 self.work.open.release(NAME)?;
