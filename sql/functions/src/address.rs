@@ -298,6 +298,9 @@ fn one_row(row: Option<Vec<Datum>>, width: usize) -> SqlResult<SetRows> {
 }
 
 fn identify(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
+    if args.iter().any(Datum::is_null) {
+        return one_row(None, 4);
+    }
     let row = |object: Object| {
         let shown = |at: usize| Datum::text(quoted_identifier(&object.names[at]));
         let is_in_schema = object.names.len() > 1
@@ -310,6 +313,9 @@ fn identify(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
 }
 
 fn identify_as_address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
+    if args.iter().any(Datum::is_null) {
+        return one_row(None, 3);
+    }
     let texts = |texts: Vec<String>| Datum::Array(texts.into_iter().map(Datum::text).collect());
     let row = |object: Object| {
         let names = if object.kind == "type" { vec![object.identity] } else { object.names };
@@ -320,6 +326,9 @@ fn identify_as_address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRo
 
 /// The other way round.
 fn address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
+    if args.iter().any(Datum::is_null) {
+        return one_row(None, 3);
+    }
     let invalid = |text: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text);
     let texts = |at| {
         let all = array(args, at)?;
@@ -391,10 +400,10 @@ const TEXTS: SqlType = sql_values::types::TypeId::Text.array();
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     set(3382, "pg_identify_object_as_address", &[OID, OID, INT4], RECORD, identify_as_address, &["type", "object_names", "object_args"])
-        .columns(&[SqlType::Text, TEXTS, TEXTS]).stable(),
+        .columns(&[SqlType::Text, TEXTS, TEXTS]).stable().lenient(),
     scalar(3537, "pg_describe_object", &[OID, OID, INT4], TEXT, describe).stable(),
     set(3839, "pg_identify_object", &[OID, OID, INT4], RECORD, identify, &["type", "schema", "name", "identity"])
-        .columns(&[SqlType::Text; 4]).stable(),
+        .columns(&[SqlType::Text; 4]).stable().lenient(),
     set(3954, "pg_get_object_address", &[TEXT, TEXT_ARRAY, TEXT_ARRAY], RECORD, address, &["classid", "objid", "objsubid"])
-        .columns(&[SqlType::Oid, SqlType::Oid, SqlType::Int4]).stable(),
+        .columns(&[SqlType::Oid, SqlType::Oid, SqlType::Int4]).stable().lenient(),
 ];

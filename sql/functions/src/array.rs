@@ -436,7 +436,7 @@ fn series_of_times(
             return None;
         }
         next = Some(match datetime::is_infinite(value) {
-            true => Err(out_of_range("timestamp")),
+            true => Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "timestamp out of range")),
             false => add(value, step),
         });
         Some(Ok(vec![make(value)]))

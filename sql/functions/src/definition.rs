@@ -13,21 +13,6 @@ use super::signature::*;
 use super::system::{always_false, relation, table_of_text};
 use super::{EvalContext, Function};
 
-/// UTF-8, and how many bytes a character of it has at most.
-const UTF8: (i32, &str, i32) = (6, "UTF8", 4);
-
-fn encoding(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::text(UTF8.1))
-}
-
-fn encoding_length(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(match int4(args, 0)? {
-        0 => Datum::Int4(1),
-        encoding if encoding == UTF8.0 => Datum::Int4(UTF8.2),
-        _ => Datum::Null,
-    })
-}
-
 fn tablespace_location(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(""))
 }
@@ -129,9 +114,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(636, "pg_indexam_has_property", &[OID, TEXT], BOOL, access_method_property).stable(),
     scalar(637, "pg_index_has_property", &[REGCLASS, TEXT], BOOL, index_property).stable(),
     scalar(638, "pg_index_column_has_property", &[REGCLASS, INT4, TEXT], BOOL, index_column_property).stable(),
-    scalar(1039, "getdatabaseencoding", &[], NAME, encoding).stable(),
     scalar(1573, "pg_get_ruledef", &[OID], TEXT, rule_definition).stable(),
-    scalar(2319, "pg_encoding_max_length", &[INT4], INT4, encoding_length),
     scalar(2504, "pg_get_ruledef", &[OID, BOOL], TEXT, rule_definition).stable(),
     scalar(3298, "row_security_active", &[OID], BOOL, always_false).stable(),
     scalar(3299, "row_security_active", &[TEXT], BOOL, row_security_of_name).stable(),

@@ -52,13 +52,30 @@ fn number(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(Encoding::named(text(args, 0)?).map_or(-1, Encoding::number)))
 }
 
+fn of_database(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(Datum::text(Encoding::UTF8.name()))
+}
+
+/// How many bytes a character has at most.
+fn widest(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let bytes = |encoding: Encoding| match encoding.name() {
+        "EUC_TW" | "UTF8" | "MULE_INTERNAL" | "GB18030" => 4,
+        "EUC_JP" | "EUC_CN" | "EUC_KR" | "EUC_JIS_2004" | "JOHAB" => 3,
+        "SJIS" | "BIG5" | "GBK" | "UHC" | "SHIFT_JIS_2004" => 2,
+        _ => 1,
+    };
+    Ok(Encoding::numbered(int4(args, 0)?).map(bytes).map_or(Datum::Null, Datum::Int4))
+}
+
 /// By oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
+    scalar(1039, "getdatabaseencoding", &[], NAME, of_database).stable(),
     scalar(1264, "pg_char_to_encoding", &[NAME], INT4, number).stable(),
     scalar(1597, "pg_encoding_to_char", &[INT4], NAME, name).stable(),
     scalar(1713, "length", &[BYTEA, NAME], INT4, length).stable(),
     scalar(1714, "convert_from", &[BYTEA, NAME], TEXT, convert_from).stable(),
     scalar(1717, "convert_to", &[TEXT, NAME], BYTEA, convert_to).stable(),
     scalar(1813, "convert", &[BYTEA, NAME, NAME], BYTEA, convert).stable(),
+    scalar(2319, "pg_encoding_max_length", &[INT4], INT4, widest),
 ];

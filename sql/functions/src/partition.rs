@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::partition::{condition, key_text};
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, partition_hash};
 
 use super::signature::*;
@@ -105,12 +105,22 @@ fn satisfies_hash(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     else {
         return Ok(Datum::Bool(false));
     };
-    let (Ok(modulus), Ok(remainder)) = (u64::try_from(modulus), u64::try_from(remainder)) else {
+    if args.first().is_none_or(Datum::is_null) {
         return Ok(Datum::Bool(false));
-    };
-    let key = args.get(3..).unwrap_or_default();
-    let has_table = args.first().is_some_and(|table| !table.is_null());
-    Ok(Datum::Bool(has_table && modulus > 0 && partition_hash(key) % modulus == remainder))
+    }
+    let invalid = |text: &str| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text);
+    let modulus = u64::try_from(modulus).ok().filter(|modulus| *modulus > 0).ok_or_else(|| {
+        invalid("modulus for hash partition must be an integer value greater than zero")
+    })?;
+    let remainder = u64::try_from(remainder).map_err(|_| {
+        invalid(
+            "remainder for hash partition must be an integer value greater than or equal to zero",
+        )
+    })?;
+    if remainder >= modulus {
+        return Err(invalid("remainder for hash partition must be less than modulus"));
+    }
+    Ok(Datum::Bool(partition_hash(args.get(3..).unwrap_or_default()) % modulus == remainder))
 }
 
 /// By oid.

@@ -93,6 +93,15 @@ fn relation_at(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Arc<Ta
     Ok(relation(ctx, found)?.map(|(table, _)| table))
 }
 
+/// The oid of the function or type that the first argument is, or names, or says in figures.
+fn object_at(ctx: &EvalContext<'_>, ty: SqlType, args: &[Datum]) -> SqlResult<u32> {
+    let Some(Datum::Text(name)) = args.first() else { return oid(args, 0) };
+    match name.parse() {
+        Ok(number) => Ok(number),
+        Err(_) => reg_oid(ctx, ty, name)?.ok_or_else(|| reg_missing(ctx, ty, name)),
+    }
+}
+
 /// What everybody may with a system table: look at it.
 fn rights_of(table: &TableDescriptor) -> Rights {
     let mut rights = table.rights.own.clone();
@@ -113,9 +122,8 @@ fn table(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
-    let found = relation_at(ctx, args)?;
     let asked = privileges_of(args, Securable::Sequence)?;
-    let Some(table) = found else { return Ok(Datum::Null) };
+    let Some(table) = relation_at(ctx, args)? else { return Ok(Datum::Null) };
     if table.sequence().is_none() {
         let text = format!("\"{}\" is not a sequence", table.name);
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
@@ -148,7 +156,9 @@ fn any_column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn column(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 3)?;
-    let Some(table) = relation_at(ctx, args)? else { return Ok(Datum::Null) };
+    let Some(table) = relation_at(ctx, args)? else {
+        return privileges_of(args, Securable::Column).map(|_| Datum::Null);
+    };
     let found = match args.get(1) {
         Some(Datum::Text(name)) => {
             let mut visible = table.columns.iter().filter(|column| !column.hidden);
@@ -216,13 +226,7 @@ fn database(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn routine(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
-    let found = match args.first() {
-        Some(Datum::Text(name)) => {
-            let found = reg_oid(ctx, SqlType::RegProcedure, name)?;
-            found.ok_or_else(|| reg_missing(ctx, SqlType::RegProcedure, name))?
-        }
-        _ => oid(args, 0)?,
-    };
+    let found = object_at(ctx, SqlType::RegProcedure, args)?;
     let asked = privileges_of(args, Securable::Routine)?;
     Ok(match written_function(ctx, found)? {
         Some((group, oid)) => {
@@ -250,13 +254,7 @@ fn usage_of_all(args: &[Datum], exists: bool, is_owner: bool) -> SqlResult<Datum
 
 fn of_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
-    let ty = match args.first() {
-        Some(Datum::Text(name)) => {
-            let found = reg_oid(ctx, SqlType::RegType, name)?;
-            found.ok_or_else(|| reg_missing(ctx, SqlType::RegType, name))?
-        }
-        _ => oid(args, 0)?,
-    };
+    let ty = object_at(ctx, SqlType::RegType, args)?;
     let made = ctx.catalog.table_by_id(TableId(ty))?;
     let is_owner = made.map_or(authority.is_superuser, |made| authority.owns(&made.rights.own));
     usage_of_all(args, reg_name(ctx, SqlType::RegType, ty)?.is_some(), is_owner)
@@ -313,8 +311,12 @@ fn foreign<const IS_SERVER: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlR
 }
 
 fn parameter(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    const WORDS: &[&str] = &["set", "alter system"];
+    // Of all that may be wrong, PostgreSQL names the privilege first here.
+    let last = &args[args.len().saturating_sub(2)..];
+    superusers_alone(&authority(ctx, BOOTSTRAP_ROLE), last, WORDS, true)?;
     let (authority, args) = asked(ctx, args, 2)?;
-    superusers_alone(&authority, args, &["set", "alter system"], true)
+    superusers_alone(&authority, args, WORDS, true)
 }
 
 fn has_role(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

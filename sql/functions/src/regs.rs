@@ -44,7 +44,11 @@ fn operator_name<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<Option<&
         _ => (None, text),
     };
     if name.is_empty() || !name.chars().all(is_sign) {
-        return Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax"));
+        // No operator has such a name, if it is one.
+        return match split_name(ctx, text)? {
+            (Some(schema), _) if schema_oid(ctx, &schema).is_none() => Err(no_schema(&schema)),
+            _ => Ok(None),
+        };
     }
     match schema {
         None | Some("pg_catalog") => Ok(Some(name)),

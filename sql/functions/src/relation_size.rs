@@ -52,6 +52,7 @@ fn of_fork(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     match text(args, 1)? {
         "main" => of_relation(ctx, args),
         "fsm" | "vm" | "init" => parts(ctx, args, false, false),
+        _ if relation(ctx, oid(args, 0)?)?.is_none() => Ok(Question::Size(Measured::Nothing)),
         _ => Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "invalid fork name")
             .hint("Valid fork names are \"main\", \"fsm\", \"vm\", and \"init\".")),
     }

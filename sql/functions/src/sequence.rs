@@ -65,7 +65,10 @@ fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
                 let text = format!("\"{}\" is not a sequence", table.name);
                 SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
             }
-            None => SqlError::internal(format!("cache lookup failed for sequence {id}")),
+            None => {
+                let text = format!("relation with OID {id} does not exist");
+                SqlError::new(SqlState::UNDEFINED_TABLE, text)
+            }
         });
     };
     let numbers = [start, min, max, increment].map(Datum::Int8);

@@ -69,7 +69,10 @@ fn file_node(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn type_names(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let types = array(args, 0)?;
     ctx.reserve_elements(types.len())?;
-    let names = types.iter().map(|ty| ctx.output(SqlType::RegType, ty));
+    let names = types.iter().map(|ty| {
+        let name = ctx.output(SqlType::RegType, ty)?;
+        Ok(if name.starts_with(|sign: char| sign.is_ascii_digit()) { "???".into() } else { name })
+    });
     Ok(Datum::text(names.collect::<SqlResult<Vec<_>>>()?.join(", ")))
 }
 

@@ -31,15 +31,18 @@ impl Accumulator for Pairs {
             self.xx += x_far * x_far * scale;
             self.yy += y_far * y_far * scale;
             self.xy += x_far * y_far * scale;
-            let sums = [self.x, self.xx, self.y, self.yy, self.xy];
-            if sums.iter().any(|sum| sum.is_infinite()) {
-                if [x, y, x_before, y_before].iter().all(|value| value.is_finite()) {
-                    return Err(float_overflow());
-                }
-                for sum in [&mut self.xx, &mut self.yy, &mut self.xy] {
-                    if sum.is_infinite() {
-                        *sum = f64::NAN;
-                    }
+            // An infinite sum is an overflow unless what went into it was infinite.
+            let x_is_finite = x.is_finite() && x_before.is_finite();
+            let y_is_finite = y.is_finite() && y_before.is_finite();
+            if x_is_finite && (self.x.is_infinite() || self.xx.is_infinite())
+                || y_is_finite && (self.y.is_infinite() || self.yy.is_infinite())
+                || x_is_finite && y_is_finite && self.xy.is_infinite()
+            {
+                return Err(float_overflow());
+            }
+            for sum in [&mut self.xx, &mut self.yy, &mut self.xy] {
+                if sum.is_infinite() {
+                    *sum = f64::NAN;
                 }
             }
         } else {

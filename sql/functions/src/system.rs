@@ -5,12 +5,15 @@ use std::sync::Arc;
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::with_names;
-use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{
+    ColumnId, IndexDescriptor, Persistence, TableDescriptor, TableId, TableKind,
+};
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{CollationDef, Datum, SqlType};
 
+use super::describe::always_null;
 use super::io;
 use super::naming::{routine_called, schema_oid, split_name, type_oid, written_function};
 use super::signature::*;
@@ -66,7 +69,10 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
         SqlType::RegProc => {
             let name = ctx.functions.function(oid).map(|function| function.name);
             if let Some(name) = name.or_else(|| io::name_of(oid)) {
-                return Ok(Some(name.to_owned()));
+                // A name that several have does not say which is meant, and PostgreSQL shows that by the schema.
+                let schema =
+                    if ctx.functions.functions(name).len() > 1 { "pg_catalog." } else { "" };
+                return Ok(Some(format!("{schema}{name}")));
             }
             let written = written_function(ctx, oid)?;
             written.map(|(group, _)| routine_called(ctx, &group)).transpose()
@@ -342,9 +348,34 @@ fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
     Ok(Datum::Bool(first.is_some_and(|first| first.oid == oid)))
 }
 
-/// Whether something is visible of which nobody can make more: all of it is in `pg_catalog`.
-fn is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+fn operator_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let oid = oid(args, 0)?;
+    let exists = ctx.functions.all_operators().iter().any(|operator| operator.oid == oid);
+    Ok(if exists { Datum::Bool(true) } else { Datum::Null })
+}
+
+fn collation_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    let oid = oid(args, 0)?;
+    let found = match ctx.catalog.table_by_id(TableId(oid))? {
+        Some(made) => made.collation().map(|made| made.def.clone()),
+        None => CollationDef::built_in().find(|def| def.oid == oid),
+    };
+    let Some(def) = found else { return Ok(Datum::Null) };
+    let first = ctx.catalog.collation(None, &def.name)?;
+    Ok(Datum::Bool(first.is_some_and(|(first, _)| first.def == def)))
+}
+
+/// Of classes and families of operators, of which nobody can make more: all of them are in `pg_catalog`.
+fn class_is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(if oid(args, 0)? == 0 { Datum::Null } else { Datum::Bool(true) })
+}
+
+/// What a publication could have: a user's table whose rows last.
+fn is_publishable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+    Ok(relation(ctx, oid(args, 0)?)?.map_or(Datum::Null, |(table, index)| {
+        let is_table = index.is_none() && table.kind == TableKind::Stored && table.view.is_none();
+        Datum::Bool(is_table && table.persistence == Persistence::Permanent)
+    }))
 }
 
 fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -561,9 +592,9 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2079, "pg_table_is_visible", &[OID], BOOL, table_is_visible).stable(),
     scalar(2080, "pg_type_is_visible", &[OID], BOOL, type_is_visible).stable(),
     scalar(2081, "pg_function_is_visible", &[OID], BOOL, function_is_visible).stable(),
-    scalar(2082, "pg_operator_is_visible", &[OID], BOOL, is_visible).stable(),
-    scalar(2083, "pg_opclass_is_visible", &[OID], BOOL, is_visible).stable(),
-    scalar(2093, "pg_conversion_is_visible", &[OID], BOOL, is_visible).stable(),
+    scalar(2082, "pg_operator_is_visible", &[OID], BOOL, operator_is_visible).stable(),
+    scalar(2083, "pg_opclass_is_visible", &[OID], BOOL, class_is_visible).stable(),
+    scalar(2093, "pg_conversion_is_visible", &[OID], BOOL, always_null).stable(),
     scalar(2096, "pg_terminate_backend", &[INT4, INT8], BOOL, terminate_backend).volatile(),
     scalar(2171, "pg_cancel_backend", &[INT4], BOOL, cancel_backend).volatile(),
     scalar(2507, "pg_get_indexdef", &[OID, INT4, BOOL], TEXT, get_indexdef).stable(),
@@ -573,18 +604,18 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2855, "pg_is_other_temp_schema", &[OID], BOOL, is_other_temp_schema).stable(),
     scalar(3294, "current_setting", &[TEXT, BOOL], TEXT, current_setting).stable(),
     scalar(3378, "pg_isolation_test_session_is_blocked", &[INT4, INT4_ARRAY], BOOL, is_blocked_by).volatile(),
-    scalar(3403, "pg_statistics_obj_is_visible", &[OID], BOOL, is_visible).stable(),
+    scalar(3403, "pg_statistics_obj_is_visible", &[OID], BOOL, always_null).stable(),
     scalar(3432, "gen_random_uuid", &[], UUID, gen_random_uuid).volatile(),
     scalar(3493, "to_regtype", &[TEXT], REGTYPE, to_regtype).stable(),
     scalar(3494, "to_regproc", &[TEXT], REGPROC, to_regproc).stable(),
     scalar(3495, "to_regclass", &[TEXT], REGCLASS, to_regclass).stable(),
-    scalar(3756, "pg_ts_parser_is_visible", &[OID], BOOL, is_visible).stable(),
-    scalar(3757, "pg_ts_dict_is_visible", &[OID], BOOL, is_visible).stable(),
-    scalar(3758, "pg_ts_config_is_visible", &[OID], BOOL, is_visible).stable(),
-    scalar(3768, "pg_ts_template_is_visible", &[OID], BOOL, is_visible).stable(),
+    scalar(3756, "pg_ts_parser_is_visible", &[OID], BOOL, always_null).stable(),
+    scalar(3757, "pg_ts_dict_is_visible", &[OID], BOOL, always_null).stable(),
+    scalar(3758, "pg_ts_config_is_visible", &[OID], BOOL, always_null).stable(),
+    scalar(3768, "pg_ts_template_is_visible", &[OID], BOOL, always_null).stable(),
     scalar(3810, "pg_is_in_recovery", &[], BOOL, always_false).volatile(),
-    scalar(3815, "pg_collation_is_visible", &[OID], BOOL, is_visible).stable(),
-    scalar(3829, "pg_opfamily_is_visible", &[OID], BOOL, is_visible).stable(),
+    scalar(3815, "pg_collation_is_visible", &[OID], BOOL, collation_is_visible).stable(),
+    scalar(3829, "pg_opfamily_is_visible", &[OID], BOOL, class_is_visible).stable(),
     scalar(4086, "to_regnamespace", &[TEXT], REGNAMESPACE, to_regnamespace).stable(),
-    scalar(6121, "pg_relation_is_publishable", &[REGCLASS], BOOL, always_false).stable(),
+    scalar(6121, "pg_relation_is_publishable", &[REGCLASS], BOOL, is_publishable).stable(),
 ];

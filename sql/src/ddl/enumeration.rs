@@ -39,7 +39,7 @@ impl Run for AlterType {
 }
 
 fn check_label(label: &str) -> SqlResult<()> {
-    if label.is_empty() || label.len() > LABEL_MAX {
+    if label.len() > LABEL_MAX {
         let text = format!("invalid enum label \"{label}\"");
         return Err(SqlError::new(SqlState::INVALID_NAME, text)
             .detail(format!("Labels must be {LABEL_MAX} bytes or less.")));

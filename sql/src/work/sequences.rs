@@ -284,8 +284,11 @@ impl<'a> StatementSequences<'a> {
         }
     }
 
-    /// 42809 for the oid of an index, which has no descriptor of its own.
-    fn check_no_index(&self, id: TableId) -> SqlResult<()> {
+    /// 42809 for the oid of an index or of a system table, of which no descriptor is stored.
+    fn check_no_other(&self, id: TableId) -> SqlResult<()> {
+        if let Some(table) = sql_catalog::system::table_by_id(id) {
+            return Err(not_a_sequence(&table));
+        }
         let indexes = self.catalog.known().flat_map(|table| &table.indexes);
         match indexes.into_iter().find(|index| index.oid == id.0) {
             Some(index) => {
@@ -317,7 +320,7 @@ impl<'a> StatementSequences<'a> {
                 done => {
                     let done = done.or_sql()?;
                     if let Err(error) = &done {
-                        self.check_no_index(request.id)?;
+                        self.check_no_other(request.id)?;
                         // It may have gone with the column whose default asks for it (seed 449).
                         if *error == missing(request.id) {
                             Box::pin(self.catalog.check_current()).await?;
@@ -341,7 +344,7 @@ impl<'a> StatementSequences<'a> {
         } else {
             sequence::read(&mut self.db.begin(TxnOptions::default()), place).await
         };
-        found(stored.or_sql()??, id)
+        found(stored.or_sql()??, id).or_else(|error| self.check_no_other(id).and(Err(error)))
     }
 
     /// The version of a sequence's descriptor.

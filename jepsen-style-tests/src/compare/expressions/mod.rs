@@ -13,9 +13,11 @@
 //!   NULL is taken then, and the error set aside.
 //! - E2. An interval that is too large is an error here, where PostgreSQL 15 lets its parts overflow; and time zones have names of three
 //!   letters at least. Such errors are set aside, too.
-//!   So is the bucket behind the last where PostgreSQL 15 rounds up what is within (16 does not).
+//!   So is the bucket behind the last where PostgreSQL 15 rounds up what is within (16 does not); and the sign of a NaN that is
+//!   made of two, which the compiler chooses.
 //! - E3. What is told is the smallest call that differs, with constants; calls of the same function count as one difference.
 
+mod forms;
 mod record;
 mod registry;
 mod values;
@@ -32,14 +34,17 @@ use super::Run;
 use super::session::{Said, Session};
 use crate::rng::SeedRng;
 
-/// Rows of the table. In the first all is NULL.
-const ROWS: usize = 14;
+/// Rows of the table. In the first all is NULL, and in each of the last one column of each type.
+const ROWS: usize = 14 + COLUMNS;
 /// Columns of each type.
 const COLUMNS: usize = 2;
 /// Calls in each other.
 const DEPTH_MAX: u32 = 3;
 /// Arguments for a function that takes any number of them.
 const VARIADIC_MAX: u64 = 3;
+/// Both NaNs of both lengths as they are sent (E2).
+const NANS: [&str; 4] =
+    ["\\x7fc00000", "\\xffc00000", "\\x7ff8000000000000", "\\xfff8000000000000"];
 
 /// An expression.
 #[derive(Clone, Debug)]
@@ -60,7 +65,7 @@ fn cell(of: &str, column: usize, row: usize) -> Option<&'static str> {
         0 => row + values.len() - 1,
         _ => 2 * values.len() - row % values.len() + row / values.len(),
     };
-    (row > 0).then(|| values[at % values.len()])
+    (row > 0 && row + COLUMNS != ROWS + column).then(|| values[at % values.len()])
 }
 
 impl Expression {
@@ -101,7 +106,9 @@ impl Expression {
                     arguments.iter().map(|argument| argument.text(row)).collect();
                 match (&callable.how, &arguments[..]) {
                     (How::Function(name), _) => {
-                        format!("pg_catalog.\"{name}\"({})", arguments.join(", "))
+                        let is_standard = name.starts_with("_pg_");
+                        let schema = if is_standard { "information_schema" } else { "pg_catalog" };
+                        format!("{schema}.\"{name}\"({})", arguments.join(", "))
                     }
                     (How::Operator(name), [right]) => format!("({name} {right})"),
                     (How::Operator(name), _) => {
@@ -140,10 +147,12 @@ fn table() -> Vec<String> {
     let defined: Vec<String> = columns()
         .map(|(of, column)| format!("{} {}", column_name(of, column), values::named(of)))
         .collect();
-    let mut made = vec![
-        "DROP TABLE IF EXISTS v".to_owned(),
-        format!("CREATE TABLE v (id integer PRIMARY KEY, k integer, {})", defined.join(", ")),
-    ];
+    let mut made = vec!["DROP TABLE IF EXISTS v".to_owned()];
+    made.extend(values::MADE.iter().map(|statement| (*statement).to_owned()));
+    made.push(format!(
+        "CREATE TABLE v (id integer PRIMARY KEY, k integer, {})",
+        defined.join(", ")
+    ));
     for row in 0..ROWS {
         let cells = columns().map(|(of, column)| values::constant(of, cell(of, column, row)));
         let cells: Vec<String> = cells.collect();
@@ -231,6 +240,7 @@ impl Answer {
         let is_excused = match self {
             Answer::Error(state, _) if state == "22008" => of.gives() == "interval",
             Answer::Error(_, what) => what.ends_with("not recognized"),
+            Answer::Value(Some(bytes)) if of.is_nested() && NANS.contains(&bytes.as_str()) => true,
             Answer::Value(_) => of.has_buckets(),
         };
         is_excused || of.is_nested() && (is_error(self) || is_error(other))
@@ -259,6 +269,8 @@ impl Maker<'_> {
             let (range, multirange) = family.range.unwrap_or(("int4range", "int4multirange"));
             match of {
                 "any" => self.rng.pick(values::TYPES).0.into(),
+                "anyenum" => "mood".into(),
+                "record" => "pair".into(),
                 "anyarray" | "anycompatiblearray" => family.array.into(),
                 "anyrange" | "anycompatiblerange" => range.into(),
                 "anymultirange" | "anycompatiblemultirange" => multirange.into(),
@@ -489,7 +501,8 @@ impl Judged {
 /// When a server cannot be reached, or does not take the table.
 pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<Outcome> {
     let first = Both::connect(run, 0).await?;
-    let known = registry::common(&first.ours, &first.theirs).await?;
+    let mut known = registry::common(&first.ours, &first.theirs).await?;
+    known.retain(Callable::is_comparable);
     let mut giving: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for (number, callable) in known.iter().enumerate() {
         giving.entry(callable.gives.clone()).or_default().push(number);
@@ -574,7 +587,7 @@ mod tests {
     fn an_expression_is_written_over_a_table_and_with_constants() {
         let takes = vec!["int4".to_owned(), "int4".to_owned()];
         let how = How::Operator("+".into());
-        let plus = Callable { how, takes, gives: "int4".into(), is_variadic: false };
+        let plus = Callable::plain(how, takes, "int4");
         let arguments =
             vec![Expression::Column("int4", 0), Expression::Constant("int4".into(), None)];
         let sum = Expression::Call(plus, arguments, "int4".into());

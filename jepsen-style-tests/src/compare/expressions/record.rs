@@ -1,7 +1,7 @@
-//! A script with PostgreSQL's answers for each function, operator and cast, which needs no PostgreSQL afterwards: `sql/testdata/logic/every_call.slt`.
+//! A script with PostgreSQL's answers for each function, aggregate, operator and cast, which needs no PostgreSQL afterwards: `sql/testdata/logic/every_call.slt`.
 //!
 //! Each is called for the rows of the table of values, of which the first is all NULL and others are at the bounds of their types. One record has
-//! all that it gives, and another one each kind of error. What may differ by E2 of `compare::expressions` is left out.
+//! all that it gives, and another one each kind of error. What may differ by E2 of `compare::expressions`, or is known to (`forms`), is left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -9,14 +9,15 @@ use std::fmt::Write as _;
 use anyhow::Context;
 
 use super::super::Run;
-use super::{Answer, Both, COLUMNS, Expression, Maker, registry, table, values};
+use super::registry::How;
+use super::{Answer, Both, COLUMNS, Expression, Maker, forms, registry, table, values};
 use crate::rng::SeedRng;
 
 /// Bytes of a value that a record has at most.
 const VALUE_MAX: usize = 200;
 
 const HEAD: &str = "\
-# Every function, operator and cast over values of its types, NULL and their bounds among them, with PostgreSQL 15's answers.
+# Every function, aggregate, operator and cast over values of its types, NULL and their bounds among them, with PostgreSQL 15's answers.
 # Made by `jepsen-style-tests compare --expressions --postgres … --record FILE`: not to be changed by hand.
 
 statement ok
@@ -25,9 +26,17 @@ SET TimeZone = 'UTC'
 
 /// The same call of columns, where the table has such.
 fn over_columns(call: Expression) -> Expression {
-    let Expression::Call(callable, arguments, gives) = call else { return call };
+    let Expression::Call(callable, mut arguments, gives) = call else { return call };
+    if callable.is_variadic && arguments.len() == 1 {
+        // One alone may mean another function of the name.
+        arguments.extend(arguments.first().cloned());
+    }
+    // It says `anyelement`, and takes nothing else.
+    let wants_row =
+        matches!(&callable.how, How::Function(name) if name.contains("_populate_record"));
     let column = |(at, argument): (usize, Expression)| {
-        let known = values::TYPES.iter().find(|(of, _)| *of == argument.gives());
+        let of = if at == 0 && wants_row { "pair" } else { argument.gives() };
+        let known = values::TYPES.iter().find(|(name, _)| *name == of);
         known.map_or(argument, |(of, _)| Expression::Column(of, at % COLUMNS))
     };
     Expression::Call(callable, arguments.into_iter().enumerate().map(column).collect(), gives)
@@ -35,14 +44,18 @@ fn over_columns(call: Expression) -> Expression {
 
 /// The records of one call.
 async fn records(both: &Both, call: &Expression) -> anyhow::Result<String> {
-    let (text, mut out) = (call.text(None), String::new());
+    let (text, mut out) = (forms::text(call), String::new());
     let expected = both.expected(&text).await.with_context(|| format!("no answer to {text}"))?;
     let (mut left_out, mut states) = (Vec::new(), BTreeSet::new());
     for (row, expected) in expected.iter().enumerate() {
         let point = format!("SELECT {text} FROM v WHERE id = {row}");
         let given = both.given(&point).await;
-        let is_aside =
-            given.iter().any(|ours| !ours.is(expected) && ours.may_differ(expected, call));
+        let may_differ =
+            |ours: &Answer| forms::is_different(call) || ours.may_differ(expected, call);
+        // What PostgreSQL takes for its own fault (class XX), or its disk's (58), says nothing of the function.
+        let is_its_own = |state: &str| state.starts_with("XX") || state.starts_with("58");
+        let is_aside = matches!(expected, Answer::Error(state, _) if is_its_own(state))
+            || given.iter().any(|ours| !ours.is(expected) && may_differ(ours));
         match expected {
             Answer::Value(value) if !is_aside && value.iter().all(|v| v.len() <= VALUE_MAX) => {
                 continue;

@@ -14,6 +14,48 @@ pub(super) struct Callable {
     pub(super) gives: String,
     /// As many of the last as there are.
     pub(super) is_variadic: bool,
+    pub(super) kind: Kind,
+}
+
+impl Callable {
+    /// Of one value for one row, by a fixed number of arguments.
+    pub(super) fn plain(how: How, takes: Vec<String>, gives: &str) -> Callable {
+        Callable { how, takes, gives: gives.into(), is_variadic: false, kind: Kind::Plain }
+    }
+
+    /// True iff both must give the same for it, whatever its arguments are.
+    pub(super) fn is_comparable(&self) -> bool {
+        let is_own = match &self.how {
+            How::Function(name) => !is_comparable(name),
+            // The same as cbrt.
+            How::Operator(name) => name == "||/",
+            How::Cast => false,
+        };
+        // What has numbers of its own for the catalog's rows.
+        let is_own = is_own || self.gives.starts_with("reg") || self.gives == "aclitem";
+        // PostgreSQL reads the numbers in it as far as they go, and `1-2` is two of them.
+        let is_own = is_own || self.takes == ["text"] && self.gives == "oidvector";
+        // A byte as text, which may be no UTF-8 there.
+        let is_own = is_own || self.takes == ["char"] && self.gives == "bpchar";
+        self.kind == Kind::Plain && !is_own && self.takes.iter().all(|of| is_known(of))
+    }
+}
+
+/// What a call makes of rows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// A value of each.
+    Plain,
+    /// The same, but it writes, or gives another value each time.
+    Volatile,
+    /// Any number of values of each.
+    Set,
+    /// One value of all.
+    Aggregate,
+    /// The same WITHIN GROUP, which is where its last argument stands.
+    OrderedSet,
+    /// A value of each, by those around it.
+    Window,
 }
 
 /// How it is written.
@@ -42,6 +84,10 @@ const OWN: &[(&str, &str)] = &[
     ("to_reg", ""),
     ("reg", "regexp"),
     ("version", ""),
+    ("mxid_age", ""),
+    // Only in FROM, with a list of columns.
+    ("json_to_record", ""),
+    ("jsonb_to_record", ""),
     ("getdatabaseencoding", ""),
     ("getpgusername", ""),
     ("session_user", ""),
@@ -57,14 +103,21 @@ const OWN: &[(&str, &str)] = &[
     ("cbrt", ""),
     ("dcbrt", ""),
     // For others than clients.
-    ("array_send", ""),
-    ("range_send", ""),
-    ("multirange_send", ""),
     ("charsend", ""),
     // Of one argument it is the time since today.
     ("age", ""),
     // Runs until it is stopped for as many empty texts as one asks for.
     ("repeat", ""),
+];
+
+/// Functions that Meridian's catalog has because types name them, and that it does not call.
+const NAMED_ONLY: &[&str] = &[
+    "array_send",
+    "int2vectorsend",
+    "multirange_send",
+    "oidvectorsend",
+    "range_send",
+    "record_send",
 ];
 
 /// True iff both must give the same for it. `pg_` has what is about values too.
@@ -81,54 +134,57 @@ fn is_comparable(name: &str) -> bool {
             .any(|(own, but)| name.starts_with(own) && (but.is_empty() || !name.starts_with(but)))
 }
 
-/// What is asked for a server's functions, operators and casts. Functions that write, or give another value each time, are not.
+/// What is asked for a server's functions, operators and casts.
 const QUESTION: &str = "
-    SELECT 'f' || p.proname, p.proargtypes::text, p.prorettype::text, (p.provariadic <> 0)::text FROM pg_proc p
-    WHERE p.prokind = 'f' AND p.provolatile <> 'v' AND NOT p.proretset AND p.oid < 16384
+    SELECT 'f' || p.proname, p.proargtypes::text, p.prorettype::text, (p.provariadic <> 0)::text,
+        CASE WHEN p.prokind = 'w' THEN 'window' WHEN a.aggkind = 'n' THEN 'aggregate' WHEN p.prokind = 'a' THEN 'ordered'
+            WHEN p.proretset THEN 'set' WHEN p.provolatile = 'v' THEN 'volatile' ELSE '' END
+    FROM pg_proc p LEFT JOIN pg_aggregate a ON a.aggfnoid = p.oid WHERE p.oid < 16384
     UNION ALL
-    SELECT 'o' || o.oprname, concat_ws(' ', nullif(o.oprleft, 0), o.oprright), o.oprresult::text, 'false' FROM pg_operator o
+    SELECT 'o' || o.oprname, concat_ws(' ', nullif(o.oprleft, 0), o.oprright), o.oprresult::text, 'false', '' FROM pg_operator o
     WHERE o.oid < 16384
     UNION ALL
-    SELECT 'c', c.castsource::text, c.casttarget::text, 'false' FROM pg_cast c WHERE c.castsource < 16384 AND c.casttarget < 16384";
+    SELECT 'c', c.castsource::text, c.casttarget::text, 'false', '' FROM pg_cast c WHERE c.castsource < 16384 AND c.casttarget < 16384";
 
-/// Everything that both have, in an order that is always the same.
+/// Everything that both have and a statement can call, in an order that is always the same.
 pub(super) async fn common(ours: &Session, theirs: &Session) -> anyhow::Result<Vec<Callable>> {
     let names = theirs.rows("SELECT oid::text, typname FROM pg_type WHERE oid < 16384").await?;
     let names: BTreeMap<String, String> =
         names.into_iter().map(|mut row| (row.remove(0), row.remove(0))).collect();
-    let theirs: BTreeSet<Vec<String>> = theirs.rows(QUESTION).await?.into_iter().collect();
-    let ours: BTreeSet<Vec<String>> = ours.rows(QUESTION).await?.into_iter().collect();
+    let ours = ours.rows(QUESTION).await?;
+    let ours: BTreeSet<&[String]> = ours.iter().map(|row| &row[..3]).collect();
     let mut found = Vec::new();
-    for row in theirs.intersection(&ours) {
-        let [what, takes, gives, variadic] = &row[..] else { continue };
+    for row in theirs.rows(QUESTION).await?.iter().filter(|row| ours.contains(&row[..3])) {
+        let [what, takes, gives, variadic, kind] = &row[..] else { continue };
         let how = match what.split_at(1) {
-            ("f", name) if !is_comparable(name) => continue,
             ("f", name) => How::Function(name.into()),
-            // The same as cbrt.
-            ("o", "||/") => continue,
             ("o", name) => How::Operator(name.into()),
             _ => How::Cast,
         };
-        let name = |oid: &str| names.get(oid).cloned().unwrap_or_default();
-        let callable = Callable {
-            how,
-            takes: takes.split_whitespace().map(name).collect(),
-            gives: name(gives),
-            is_variadic: variadic == "true",
+        let kind = match kind.as_str() {
+            "window" => Kind::Window,
+            "aggregate" => Kind::Aggregate,
+            "ordered" => Kind::OrderedSet,
+            "set" => Kind::Set,
+            "volatile" => Kind::Volatile,
+            _ => Kind::Plain,
         };
-        // What has numbers of its own for the catalog's rows, and what only C can hold.
-        let is_own = callable.gives.starts_with("reg") || callable.gives == "cstring";
-        // A byte as text, which may be no UTF-8 there.
-        let is_own = is_own || callable.takes == ["char"] && callable.gives == "bpchar";
-        if !is_own && callable.takes.iter().all(|of| is_known(of)) {
-            found.push(callable);
+        let name = |oid: &str| names.get(oid).cloned().unwrap_or_default();
+        let takes: Vec<String> = takes.split_whitespace().map(name).collect();
+        let (gives, is_variadic) = (name(gives), variadic == "true");
+        // What only C can hold.
+        let is_inner = |of: &String| {
+            ["cstring", "_cstring", "internal", "trigger"].contains(&of.as_str())
+                || of.ends_with("_handler")
+        };
+        if !takes.iter().chain([&gives]).any(is_inner) && !NAMED_ONLY.contains(&&what[1..]) {
+            found.push(Callable { how, takes, gives, is_variadic, kind });
         }
     }
     // Every type can be read from a text, and be written as one.
     for (of, _) in values::TYPES {
         for (from, to) in [("text", *of), (*of, "text")] {
-            let takes = vec![from.to_owned()];
-            found.push(Callable { how: How::Cast, takes, gives: to.into(), is_variadic: false });
+            found.push(Callable::plain(How::Cast, vec![from.to_owned()], to));
         }
     }
     found.sort();
@@ -138,5 +194,5 @@ pub(super) async fn common(ours: &Session, theirs: &Session) -> anyhow::Result<V
 
 /// True iff there are values for a type, or for those that it stands for.
 fn is_known(of: &str) -> bool {
-    values::values(of).is_some() || of.starts_with("any")
+    values::values(of).is_some() || of.starts_with("any") || of == "record"
 }

@@ -182,6 +182,32 @@ pub(super) const TYPES: &[(&str, &[&str])] = &[
     ("int4multirange", &["{}", "{[1,5)}", "{(,1),[3,5),[7,)}", "{(,)}"]),
     ("nummultirange", &["{}", "{[1.5,5)}", "{(,1),[3,5)}"]),
     ("datemultirange", &["{}", "{[2000-01-01,2020-02-29],[2021-01-01,)}"]),
+    ("xid", &["0", "1", "3", "4294967295"]),
+    ("xid8", &["0", "1", "4294967296", "18446744073709551615"]),
+    ("oidvector", &["", "23", "23 25", "4294967295 0"]),
+    ("aclitem", &["=r/root", "root=r*w/root", "root=/root"]),
+    ("pg_snapshot", &["1:1:", "10:20:10,14,19", "1:9223372036854775807:4294967296"]),
+    ("txid_snapshot", &["1:1:", "10:20:10,14,19", "1:9223372036854775807:4294967296"]),
+    // Of what has the same oid in every database, or none.
+    ("regclass", &["0", "pg_class", "pg_type", "4294967295"]),
+    ("regcollation", &["0", "\"C\"", "4294967295"]),
+    ("regnamespace", &["0", "pg_catalog", "4294967295"]),
+    ("regoper", &["0", "||/", "4294967295"]),
+    ("regoperator", &["0", "+(int4,int4)", "4294967295"]),
+    ("regproc", &["0", "now", "4294967295"]),
+    ("regprocedure", &["0", "abs(int4)", "4294967295"]),
+    ("regrole", &["0", "4294967295"]),
+    ("regtype", &["0", "int4", "text[]", "4294967295"]),
+    // See MADE.
+    ("mood", &["sad", "", "happy"]),
+    ("pair", &["(,)", "(1,a)", "(1,)", "(2147483647,\"\")", "(-2147483648,\"x y\")"]),
+    ("_aclitem", &["{=r/root}", "{root=r*w/root,=r/root}"]),
+    ("_int4range", &["{}", "{empty}", "{\"[1,5)\",\"(,3]\"}", "{NULL}"]),
+    ("_int8range", &["{}", "{empty}", "{\"[1,5)\",\"(,3]\"}", "{NULL}"]),
+    ("_numrange", &["{}", "{empty}", "{\"[1.5,5)\",\"(,3]\"}", "{NULL}"]),
+    ("_daterange", &["{}", "{empty}", "{\"[2000-01-01,infinity)\"}", "{NULL}"]),
+    ("_tsrange", &["{}", "{empty}", "{\"[2000-01-01,infinity)\"}", "{NULL}"]),
+    ("_tstzrange", &["{}", "{empty}", "{\"[2000-01-01+00,infinity)\"}", "{NULL}"]),
     ("_int2", &["{}", "{1,2,3}", "{NULL,-1}"]),
     ("_int4", &["{}", "{1,2,3}", "{2,NULL,2}", "{{1,2},{3,4}}", "[0:1]={5,6}", "{2147483647}"]),
     ("_int8", &["{}", "{1,2,3}", "{NULL}"]),
@@ -196,6 +222,13 @@ pub(super) const TYPES: &[(&str, &[&str])] = &[
     ("_timestamptz", &["{}", "{\"2000-01-01 00:00:00+00\",NULL}"]),
     ("_jsonb", &["{}", "{1,\"{\\\"a\\\": 1}\"}"]),
     ("_uuid", &["{}", "{a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11}"]),
+];
+
+/// What makes the enum and the composite type among them.
+pub(super) const MADE: &[&str] = &[
+    "DROP TYPE IF EXISTS mood, pair",
+    "CREATE TYPE mood AS ENUM ('sad', '', 'happy')",
+    "CREATE TYPE pair AS (a integer, b text)",
 ];
 
 /// What stands for a type of a family in a call: an element, and what is made of it.

@@ -344,6 +344,11 @@ fn populate_all(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
 
 /// The columns that the call asks for.
 fn columns(args: &[Datum]) -> SqlResult<(&[Datum], Vec<SqlType>)> {
+    if args.len() < 3 {
+        let text = "could not determine row type for result of a function that gives records";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+            .hint("Call the function in the FROM clause using a column definition list."));
+    }
     Ok((array(args, 1)?, numbered(array(args, 2)?)))
 }
 

@@ -33,10 +33,10 @@ impl Binder<'_> {
             return from != SqlType::Unknown && self.can_coerce(from, to, context);
         }
         // By output and input functions: to strings on assignment, from strings only where it is written.
-        if is_string(to) && from != SqlType::Void {
+        if is_string(to) {
             return context >= CastContext::Assignment;
         }
-        is_string(from) && to != SqlType::Void && context == CastContext::Explicit
+        is_string(from) && context == CastContext::Explicit
     }
 
     /// The expression as one of another type, or none if there is no such cast in this context. It keeps its collation, unless that type

@@ -548,6 +548,12 @@ impl Binder<'_> {
             let looks_otherwise = expr.ty().holds_names()
                 || expr.ty().form() == Form::Multirange
                 || expr.ty() == SqlType::InternalChar;
+            // An array to JSON, and numbers with blanks between them in a text.
+            let is_vector = matches!(expr.ty(), SqlType::OidVector | SqlType::Int2Vector);
+            if takes_any && is_vector && result == ParamType::Exact(SqlType::Text) {
+                exprs.push(self.explicit_cast(expr, SqlType::Text, place, place)?);
+                continue;
+            }
             if takes_any && looks_otherwise && matches!(result, ParamType::Exact(_)) {
                 // The function sees values alone, and of these only numbers, arrays of ranges, or a letter for a byte.
                 let names = TypeId::Text.array();
