@@ -18,6 +18,12 @@ pub(crate) struct Assignment {
     shown: String,
 }
 
+impl Assignment {
+    fn is_among(&self, settings: &[(String, String)]) -> bool {
+        settings.iter().any(|(name, _)| name.eq_ignore_ascii_case(&self.name))
+    }
+}
+
 /// Those of a statement, and of all that it calls: clones are the same list, so each sees what another has asked for.
 #[derive(Clone, Default)]
 pub(crate) struct Assignments(Arc<Mutex<Vec<Assignment>>>);
@@ -51,6 +57,18 @@ impl Assignments {
         let list = self.list();
         let last = list.iter().rfind(|asked| asked.name.eq_ignore_ascii_case(name));
         last.map(|last| last.shown.clone())
+    }
+
+    /// A function begins that has values of its own for some settings: takes out what has been assigned to these.
+    pub(crate) fn set_aside(&self, own: &[(String, String)]) -> Vec<Assignment> {
+        self.list().extract_if(.., |asked| asked.is_among(own)).collect()
+    }
+
+    /// It has ended: what was set aside holds again, and what it has assigned to the same settings for the transaction alone is over.
+    pub(crate) fn put_back(&self, own: &[(String, String)], aside: Vec<Assignment>) {
+        let mut list = self.list();
+        list.retain(|asked| !(asked.local && asked.is_among(own)));
+        list.splice(..0, aside);
     }
 
     /// All so far, in their order.

@@ -216,7 +216,11 @@ impl Settings {
         let kept = self.assignable(name, value)?;
         let old = self.get(&key);
         self.before.get_or_insert_with(|| self.session.clone());
-        Self::check_room(self.session.len() + self.local.len())?;
+        if !self.start.contains_key(&key) && find(&key).is_none() {
+            // As in PostgreSQL, one of the application's stays for the session, empty, whatever becomes of this value.
+            Self::check_room(self.start.len())?;
+            self.start.insert(key.clone(), String::new());
+        }
         if local {
             self.local.insert(key.clone(), kept);
         } else {

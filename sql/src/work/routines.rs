@@ -262,7 +262,10 @@ impl Work<'_> {
             settings.set(name, Some(value), true)?;
         }
         let mut work = Work { settings: &settings, ..self };
-        work.run_routine(routine, &call).await
+        let aside = work.open.asked.set_aside(&routine.settings);
+        let values = work.run_routine(routine, &call).await;
+        work.open.asked.put_back(&routine.settings, aside);
+        values
     }
 
     async fn run_routine(
