@@ -8,9 +8,8 @@ use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::Datum;
 
-use super::describe::always_null;
 use super::signature::*;
-use super::system::{always_false, relation, table_of_text};
+use super::system::{always_false, always_null, relation, table_of_text};
 use super::{EvalContext, Function};
 
 fn tablespace_location(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {

@@ -9,7 +9,7 @@ use sql_values::types::{Datum, SqlType, UserType};
 use super::signature::{
     BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, oid, scalar, set, text,
 };
-use super::system::{column_name, qualified, relation, table_of_text};
+use super::system::{always_null, column_name, qualified, relation, table_of_text};
 use super::{EvalContext, Function, SetRows};
 
 fn set_config(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -21,10 +21,6 @@ fn set_config(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let value = given(1).then(|| text(args, 1)).transpose()?;
     let local = given(2) && boolean(args, 2)?;
     ctx.session.change_setting(text(args, 0)?, value, local).map(Datum::text)
-}
-
-pub(super) fn always_null(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
-    Ok(Datum::Null)
 }
 
 /// Options as they are kept (`name=value`), as rows.

@@ -7,9 +7,8 @@ use sql_values::error::SqlResult;
 use sql_values::identifier::keywords;
 use sql_values::types::{Datum, Network, SqlType};
 
-use super::describe::always_null;
 use super::signature::*;
-use super::system::{always_false, relation};
+use super::system::{always_false, always_null, relation};
 use super::{EvalContext, Function, ParamType, SetRows};
 
 const PG_LSN: ParamType = ParamType::Exact(SqlType::PgLsn);

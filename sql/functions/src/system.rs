@@ -13,7 +13,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{CollationDef, Datum, SqlType};
 
-use super::describe::always_null;
 use super::io;
 use super::naming::{routine_called, schema_oid, split_name, type_oid, written_function};
 use super::signature::*;
@@ -316,6 +315,10 @@ fn table_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         Some((table, _)) => visible(ctx, &table).map(Datum::Bool),
         None => Ok(Datum::Null),
     }
+}
+
+pub(super) fn always_null(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
+    Ok(Datum::Null)
 }
 
 pub(super) fn always_false(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
