@@ -5,14 +5,15 @@ use super::registry::{How, Kind};
 
 /// What is looked at of functions whose values are not to be compared as they are, by how their names begin. `{}` is the call.
 const FORMS: &[(&[&str], &str)] = &[
-    // Of the machine, the moment or chance: there is one, or there is none.
+    // Of the machine, the session, the moment or chance: there is one, or there is none.
     (
         &[
             "clock_timestamp",
             "current_database",
-            "current_query",
             "current_schema",
+            "current_user",
             "gen_random_uuid",
+            "getpgusername",
             "mxid_age",
             "now",
             "pg_backend_pid",
@@ -26,6 +27,7 @@ const FORMS: &[(&[&str], &str)] = &[
             "pg_table_size",
             "pg_total_relation_size",
             "random",
+            "session_user",
             "statement_timestamp",
             "timeofday",
             "transaction_timestamp",
@@ -35,9 +37,13 @@ const FORMS: &[(&[&str], &str)] = &[
         "({} IS NULL)",
     ),
     // Of how one is connected, which may be by no network.
-    (&["inet_client_", "inet_server_"], "pg_typeof({})"),
-    // The first role's number is the server's own.
-    (&["aclexplode"], "ARRAY(SELECT ROW(privilege_type, is_grantable)::text FROM {})"),
+    (&["current_query", "inet_client_", "inet_server_"], "pg_typeof({})"),
+    // The first role's name and number are the server's own.
+    (
+        &["aclexplode"],
+        "ARRAY(SELECT ROW(privilege_type, is_grantable)::text \
+         FROM aclexplode(replace(c0__aclitem::text, 'root', current_user)::aclitem[]))",
+    ),
     (&["pg_get_object_address", "pg_identify_object"], "(SELECT r FROM {} r)"),
     // PostgreSQL asks the machine's mathematics, which is wrong in the last digit.
     (&["cbrt", "dcbrt", "||/"], "to_char({}, '9.99999999999EEEE')"),
