@@ -400,6 +400,15 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if ty == SqlType::Char(None) && typmod < 0 {
         return Ok(Datum::text("bpchar"));
     }
+    let (scalar, brackets) = match ty {
+        SqlType::Array(element) => (element.scalar(), "[]"),
+        _ => (ty, ""),
+    };
+    // A type that takes no modifier is shown with the number as it is, unless the standard has a word for the type.
+    let words = ["boolean", "smallint", "integer", "bigint", "real", "double precision"];
+    if typmod >= 0 && scalar.def().modifier.is_none() && !words.contains(&&*scalar.name()) {
+        return Ok(Datum::text(format!("{}({typmod}){brackets}", scalar.name())));
+    }
     Ok(Datum::text(ty.with_typmod(typmod).name()))
 }
 
