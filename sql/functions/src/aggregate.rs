@@ -251,7 +251,9 @@ impl Accumulator for FloatSum {
 }
 
 fn float_sum(result: FloatResult) -> Box<dyn Accumulator> {
-    Box::new(FloatSum { sum: 0.0, infinite: false, count: 0, result })
+    // As in PostgreSQL a sum begins with its first value, which may be -0, and a mean with 0.
+    let sum = if result == FloatResult::Mean { 0.0 } else { -0.0 };
+    Box::new(FloatSum { sum, infinite: false, count: 0, result })
 }
 
 fn sum_float4() -> Box<dyn Accumulator> {

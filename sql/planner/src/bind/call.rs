@@ -341,17 +341,21 @@ impl Binder<'_> {
         };
         let (value, place) = left;
         let value = self.settle_like(value, &right.0, place)?;
+        let own = value.ty();
+        let has_modifier = own.underlying() == own && own.base() != own;
+        let modified = has_modifier.then(|| self.copy(&value)).transpose()?;
         let (operands, derivation) = agreed(vec![(value, place), right])?;
         let (equals, sides, ty) = self.resolve_operator("=", operands, position)?;
         let equals = self.functions.function_of(&equals)?;
         // What it returns is the side of the comparison: of `NULLIF(1, 2.5)` a numeric.
-        let value = match sides.first() {
+        let value = match (sides.first(), modified) {
             // With its length or precision, which the comparison does not know.
-            Some(Expr::Cast { input, ty, explicit: false }) if input.ty().base() == *ty => {
+            (Some(side), Some(modified)) if side.ty() == own.base() => modified,
+            (Some(Expr::Cast { input, ty, explicit: false }), _) if input.ty().base() == *ty => {
                 self.copy(input)?
             }
-            Some(value) => self.copy(value)?,
-            None => Expr::Const(Datum::Null, ty),
+            (Some(value), _) => self.copy(value)?,
+            (None, _) => Expr::Const(Datum::Null, ty),
         };
         let same = match derivation {
             Some(_) => {

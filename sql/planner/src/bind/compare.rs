@@ -10,14 +10,14 @@ use super::Binder;
 /// A value with its place.
 pub(crate) type Placed = (Expr, Option<u32>);
 
-/// True iff a CASE gives NULL for a row of which all parts are NULL, and the row otherwise (`scope::whole_row`).
+/// True iff a CASE gives NULL for nothing but a row of which all parts are NULL, and the row otherwise (`scope::whole_row`).
 fn is_absent_row(branches: &[(Expr, Expr)], row: &Expr) -> bool {
     let ([(Expr::And(tests), Expr::Const(Datum::Null, _))], Expr::Row(parts, _)) = (branches, row)
     else {
         return false;
     };
     let is_test = |(test, part): (&Expr, &Expr)| matches!(test, Expr::IsNull(of) if **of == *part);
-    tests.len() == parts.len() && tests.iter().zip(parts).all(is_test)
+    tests.len() >= parts.len() && tests.iter().zip(parts).all(is_test)
 }
 
 /// The parts of a row that is written out, with a cast to a type of rows or without.

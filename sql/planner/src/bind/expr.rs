@@ -285,15 +285,16 @@ impl Binder<'_> {
             results.push(result);
             places.push(place);
         }
-        // ELSE counts first when the types are matched, as in PostgreSQL.
-        if let Some(otherwise) = otherwise {
-            let (result, place) = self.placed(otherwise)?;
-            results.insert(0, result);
-            places.insert(0, place);
-        }
+        // ELSE counts first when the types are matched, as in PostgreSQL; and without one the NULL that stands for it.
+        let (result, place) = match otherwise {
+            Some(otherwise) => self.placed(otherwise)?,
+            None => (Expr::Const(Datum::Null, SqlType::Unknown), None),
+        };
+        results.insert(0, result);
+        places.insert(0, place);
         let (results, ty) = self.unify(results, &places, "CASE")?;
         let mut results = results.into_iter();
-        let otherwise = if otherwise.is_some() { results.next().map(Box::new) } else { None };
+        let otherwise = results.next().filter(|_| otherwise.is_some()).map(Box::new);
         let branches = whens.into_iter().zip(results).collect();
         Ok(Expr::Case { branches, otherwise, ty })
     }

@@ -4,12 +4,12 @@ use sql_parse::name;
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
 use super::Binder;
 use super::from::{Source, pair};
-use super::scope::{Clause, Entry, Level, Scope};
+use super::scope::{Clause, Entry, Level, Scope, Witnesses};
 
 /// A join as written.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +36,10 @@ impl Binder<'_> {
         if right.lateral && matches!(written, Written::Right | Written::Full) {
             return Err(lateral_refused(right.node, &left.scope));
         }
+        let may_lack =
+            |side| self.witnesses == Witnesses::Made && [side, Written::Full].contains(&written);
+        let left = if may_lack(Written::Right) { witnessed(left) } else { left };
+        let right = if may_lack(Written::Left) { witnessed(right) } else { right };
         // Only columns that are merged are looked for on both sides.
         let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
         let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
@@ -159,6 +163,17 @@ impl Binder<'_> {
     fn merged_side(&mut self, expr: Expr, ty: SqlType) -> SqlResult<Expr> {
         self.common(expr, ty, "JOIN/USING", None)
     }
+}
+
+/// A side of an outer join with one more slot, which no row of it has NULL in.
+fn witnessed(Source { node, mut scope, lateral }: Source) -> Source {
+    for item in scope.items.iter_mut().filter(|item| !item.nullable) {
+        item.witness = Some(scope.width);
+    }
+    scope.width += 1;
+    let slots = node.types().into_iter().enumerate().map(|(slot, ty)| Expr::Slot(slot, ty));
+    let exprs = slots.chain([Expr::Const(Datum::Bool(true), SqlType::Bool)]).collect();
+    Source { node: Node::Project(node::Project { input: Box::new(node), exprs }), scope, lateral }
 }
 
 /// The error of a part that refers to rows before it where there may be none.

@@ -244,6 +244,7 @@ pub(crate) fn param(index: usize, ty: SqlType) -> Expr {
 }
 
 /// A statement while it is bound.
+#[derive(Clone)]
 pub(crate) struct Binder<'a> {
     pub(crate) catalog: &'a dyn CatalogView,
     pub(crate) functions: &'static Functions,
@@ -292,6 +293,7 @@ pub(crate) struct Binder<'a> {
     is_call: bool,
     /// The functions whose statement this is, planned in the place of a call, by their oids.
     inlining: Vec<u32>,
+    witnesses: scope::Witnesses,
     keeps_calls: bool,
 }
 
@@ -328,20 +330,32 @@ impl<'a> Binder<'a> {
             arguments: environment.arguments,
             is_call: false,
             inlining: Vec::new(),
+            witnesses: scope::Witnesses::None,
             keeps_calls: environment.keeps_calls,
         }
     }
 
+    /// Binds something whole; and once more from where it began, if it turns out to need [`scope::Witnesses`].
+    fn witnessed<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
+        let before = self.clone();
+        let bound = bind(self)?;
+        if self.witnesses != scope::Witnesses::Wanted {
+            return Ok(bound);
+        }
+        *self = Binder { witnesses: scope::Witnesses::Made, ..before };
+        bind(self)
+    }
+
     fn statement(&mut self, query: &Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.is_call = query.kind == QueryKind::Call;
-        let (root, columns) = match &*query.ast {
-            ast::Statement::Query(query) => self.query(query, None)?,
-            ast::Statement::Insert(insert) => self.insert(insert)?,
-            ast::Statement::Update(update) => self.update(update)?,
-            ast::Statement::Delete(delete) => self.delete(delete)?,
-            ast::Statement::Merge(merge) => self.merge(merge)?,
-            _ => return Err(SqlError::internal("a query that is none")),
-        };
+        let (root, columns) = self.witnessed(|binder| match &*query.ast {
+            ast::Statement::Query(query) => binder.query(query, None),
+            ast::Statement::Insert(insert) => binder.insert(insert),
+            ast::Statement::Update(update) => binder.update(update),
+            ast::Statement::Delete(delete) => binder.delete(delete),
+            ast::Statement::Merge(merge) => binder.merge(merge),
+            _ => Err(SqlError::internal("a query that is none")),
+        })?;
         match columns.as_slice() {
             // A procedure that gives nothing is run all the same.
             [OutputColumn { ty: SqlType::Void, .. }] if query.kind == QueryKind::Call => {

@@ -42,8 +42,19 @@ pub(crate) struct Item {
     pub(crate) real: Option<String>,
     /// An outer join may have no row of it.
     pub(crate) nullable: bool,
+    /// The slot that is NULL just then, if it has one ([`Witnesses`]).
+    pub(crate) witness: Option<usize>,
     /// The slot that says in which table a row lies, if others have rows of it.
     pub(crate) oid: Option<usize>,
+}
+
+/// Whether outer joins say where they have no row of a side. That takes a slot of its own, which stands in the way of the planner's rules,
+/// and only those need it who read a row as a whole of which all columns may be NULL: their statements are bound a second time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Witnesses {
+    None,
+    Wanted,
+    Made,
 }
 
 /// The names of a query.
@@ -141,7 +152,7 @@ impl Clause {
 }
 
 /// A query while it is bound.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Level {
     pub(crate) scope: Scope,
     pub(crate) clause: Clause,
@@ -254,6 +265,7 @@ impl Scope {
         let (tables, entries) = (self.items.len(), self.entries.len());
         for item in &mut other.items {
             item.oid = item.oid.map(|slot| slot + self.width);
+            item.witness = item.witness.map(|slot| slot + self.width);
         }
         self.items.append(&mut other.items);
         for entry in other.entries.iter_mut().chain(&mut other.carriers) {
@@ -413,6 +425,12 @@ impl Binder<'_> {
         let (row, name) = (whole_row(scope, item), called.name.clone());
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
         let sources: Vec<_> = own.map(|entry| entry.source).collect();
+        let stored = called.table.iter().filter(|table| table.view.is_none());
+        let has_value =
+            stored.flat_map(|table| &table.columns).any(|column| column.not_null && !column.hidden);
+        if called.nullable && !has_value && self.witnesses == Witnesses::None {
+            self.witnesses = Witnesses::Wanted;
+        }
         sources.into_iter().for_each(|source| self.need_column(source));
         Ok(self.read(level, row, name, position))
     }
@@ -559,28 +577,25 @@ fn oid_of(scope: &Scope, item: usize) -> Expr {
         Some(slot) => Expr::Slot(slot, SqlType::Oid),
         None => Expr::Const(Datum::Oid(table.map_or(0, |table| table.id.0)), SqlType::Oid),
     };
-    if !scope.items.get(item).is_some_and(|item| item.nullable) {
-        return oid;
-    }
-    let entries = scope.entries.iter().filter(|e| e.table == Some(item));
-    let absent = entries.map(|e| Expr::IsNull(Box::new(e.expr.clone()))).collect();
-    let null = Expr::Const(Datum::Null, SqlType::Oid);
-    let (branches, otherwise) = (vec![(Expr::And(absent), null)], Some(Box::new(oid)));
-    Expr::Case { branches, otherwise, ty: SqlType::Oid }
+    unless_absent(scope, item, oid)
 }
 
-/// All columns of an item as a row. Where an outer join has none, all of them are NULL, and so is the row.
-pub(crate) fn whole_row(scope: &Scope, item: usize) -> Expr {
+/// All columns of an item as a row; NULL where an outer join has none.
+fn whole_row(scope: &Scope, item: usize) -> Expr {
     let entries = || scope.entries.iter().filter(|e| e.table == Some(item));
     let names = entries().map(|e| e.name.as_str().into()).collect();
-    let row = Expr::Row(entries().map(|e| e.expr.clone()).collect(), Some(names));
-    if !scope.items.get(item).is_some_and(|item| item.nullable) {
-        return row;
-    }
-    let absent = entries().map(|e| Expr::IsNull(Box::new(e.expr.clone()))).collect();
-    let null = Expr::Const(Datum::Null, SqlType::Record);
-    let (branches, otherwise) = (vec![(Expr::And(absent), null)], Some(Box::new(row)));
-    Expr::Case { branches, otherwise, ty: SqlType::Record }
+    unless_absent(scope, item, Expr::Row(entries().map(|e| e.expr.clone()).collect(), Some(names)))
+}
+
+/// NULL where an outer join has no row of an item, and else the value. Then all its columns are NULL, and its witness.
+fn unless_absent(scope: &Scope, item: usize, value: Expr) -> Expr {
+    let Some(called) = scope.items.get(item).filter(|item| item.nullable) else { return value };
+    let columns = scope.entries.iter().filter(|e| e.table == Some(item)).map(|e| e.expr.clone());
+    let witness = called.witness.map(|slot| Expr::Slot(slot, SqlType::Bool));
+    let absent = columns.chain(witness).map(|part| Expr::IsNull(Box::new(part))).collect();
+    let ty = value.ty();
+    let branches = vec![(Expr::And(absent), Expr::Const(Datum::Null, ty))];
+    Expr::Case { branches, otherwise: Some(Box::new(value)), ty }
 }
 
 fn ambiguous(name: &str) -> SqlError {

@@ -32,6 +32,7 @@ impl Item {
             table: Some(table.clone()),
             real: None,
             nullable: false,
+            witness: None,
             oid: None,
         }
     }
@@ -44,13 +45,22 @@ impl Item {
             table: Some(table.clone()),
             real: Some(table.name.clone()),
             nullable: false,
+            witness: None,
             oid: None,
         }
     }
 
     /// Something that is no table.
     pub(crate) fn derived(name: String) -> Self {
-        Item { name, schema: None, table: None, real: None, nullable: false, oid: None }
+        Item {
+            name,
+            schema: None,
+            table: None,
+            real: None,
+            nullable: false,
+            witness: None,
+            oid: None,
+        }
     }
 }
 

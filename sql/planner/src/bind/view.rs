@@ -90,7 +90,7 @@ pub(crate) fn bind_view(
     environment: &Environment<'_>,
 ) -> SqlResult<Plan> {
     let mut binder = Binder::new(environment, Arc::new(Places::none()));
-    let root = binder.view_rows(view)?;
+    let root = binder.witnessed(|binder| binder.view_rows(view))?;
     binder.finish(root, Vec::new())
 }
 
