@@ -17,6 +17,7 @@ use txn::db::Txn;
 use crate::answer::Answer;
 use crate::batch::Batch;
 use crate::changes::{ChangeLog, Firing};
+use crate::materialized::Materialized;
 use crate::pending::{Pending, Unwritten};
 use crate::row::Row;
 
@@ -197,6 +198,10 @@ pub(crate) struct Shared {
     pub(crate) answers: BTreeMap<usize, Answer>,
     /// Whether a subquery refers to something outside, by the address of its plan.
     pub(crate) correlated: BTreeMap<usize, bool>,
+    /// Rows that are asked for again and again.
+    pub(crate) materialized: Materialized,
+    /// Nothing is run by direct operators.
+    pub(crate) in_batches: bool,
     /// The statement has WITH queries.
     pub(crate) has_ctes: bool,
     /// What the statement has written.
@@ -215,6 +220,8 @@ impl Shared {
             rounds: BTreeMap::new(),
             answers: BTreeMap::new(),
             correlated: BTreeMap::new(),
+            materialized: Materialized::new(&pool),
+            in_batches: false,
             has_ctes: false,
             pending: Pending::new(&pool),
             held,

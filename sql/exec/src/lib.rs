@@ -38,6 +38,7 @@ mod keys;
 mod pending;
 
 mod answer;
+mod materialized;
 
 pub mod changes;
 mod context;
@@ -165,7 +166,8 @@ impl Execution {
     pub fn new(plan: &Plan, memory: &Pool) -> Self {
         let mut shared = Shared::new(memory.clone(), open_subplan);
         shared.has_ctes = !plan.ctes.is_empty();
-        let is_direct = plan.ctes.is_empty() && direct::is_direct(&plan.root);
+        shared.in_batches = plan.in_batches;
+        let is_direct = !plan.in_batches && plan.ctes.is_empty() && direct::is_direct(&plan.root);
         let state = if is_direct { State::Direct } else { State::Operators(Op::open(&plan.root)) };
         Execution {
             state,
@@ -176,14 +178,6 @@ impl Execution {
             written: None,
             given: 0,
         }
-    }
-
-    /// Never by direct operators: for tests that compare both ways.
-    #[cfg(test)]
-    pub(crate) fn by_operators(plan: &Plan, memory: &Pool) -> Self {
-        let mut execution = Self::new(plan, memory);
-        execution.state = State::Operators(Op::open(&plan.root));
-        execution
     }
 
     /// The statement's memory.

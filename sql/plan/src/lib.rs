@@ -57,6 +57,8 @@ pub struct Plan {
     pub writes: bool,
     /// What it may ask of the catalog while it runs.
     pub looks_up: LooksUp,
+    /// It is run in batches even where it is about one row.
+    pub in_batches: bool,
 }
 
 /// Its trees are as deep as the statement was.
@@ -94,6 +96,7 @@ impl Plan {
             ctes: Vec::new(),
             writes: false,
             looks_up,
+            in_batches: false,
         }
     }
 }

@@ -29,7 +29,32 @@ pub fn plan(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
     Ok(plan)
 }
 
-/// The same for a cursor: the rows of a query of one table have the keys of the table's rows behind their columns.
+/// What is left out of the usual way to run a query. It gives the same rows then, which whoever doubts it can compare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Without {
+    /// The plan is as the query was written.
+    Rules,
+    /// Single rows are batches as well.
+    DirectOperators,
+}
+
+/// As [`plan`], but for something.
+pub fn plan_without(
+    query: &Query,
+    what: Without,
+    environment: &Environment<'_>,
+) -> SqlResult<Plan> {
+    match what {
+        Without::Rules => bind::bind(query, environment),
+        Without::DirectOperators => {
+            let mut plan = plan(query, environment)?;
+            plan.in_batches = true;
+            Ok(plan)
+        }
+    }
+}
+
+/// As [`plan`], for a cursor: the rows of a query of one table have the keys of the table's rows behind their columns.
 pub fn plan_with_keys(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
     let (mut plan, _) = bind::bind_rows(query, environment, true)?;
     optimize::optimize(&mut plan, environment)?;

@@ -63,6 +63,7 @@ struct OwnPlan {
     /// Where its names were looked up, and what was temporary there.
     search_path: Arc<[String]>,
     shadows: u64,
+    without: Option<sql_planner::Without>,
 }
 
 impl Prepared {
@@ -81,7 +82,11 @@ impl Prepared {
         let own = own.as_ref()?;
         let search_path = &present.search_path;
         let is_same = Arc::ptr_eq(&own.search_path, search_path) || own.search_path == *search_path;
-        if is_same && own.shadows == present.shadows { own.plan.upgrade() } else { None }
+        if is_same && (own.shadows, own.without) == (present.shadows, present.without) {
+            own.plan.upgrade()
+        } else {
+            None
+        }
     }
 
     /// This is its plan, or with no schemas nobody's but this execution's.
@@ -90,6 +95,7 @@ impl Prepared {
             plan: Arc::downgrade(plan),
             search_path: present.search_path.clone(),
             shadows: present.shadows,
+            without: present.without,
         });
         *self.plan.lock().unwrap_or_else(PoisonError::into_inner) = own;
     }

@@ -127,6 +127,8 @@ pub(super) const KNOWN: &[Known] = &[
     reported("DateStyle", "ISO, MDY", Kind::DateStyle),
     // Deadlocks are found as soon as they are there: nothing waits for this.
     known("deadlock_timeout", "1s", Kind::Amount(Unit::Time, 1)),
+    // Meridian's own: queries are run in another way, and give the same.
+    known("debug_plan_without", "nothing", Kind::OneOf(&["nothing", "rules", "direct_operators"])),
     known("default_statistics_target", "100", Kind::Integer(1, 10_000)),
     known("default_table_access_method", "heap", Kind::Name("Table access method", &["heap"])),
     known("default_tablespace", "", Kind::Name("Tablespace", &["", "pg_default"])),

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
+use sql_planner::Without;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::memory::DEFAULT_STATEMENT_BYTES;
@@ -96,6 +97,8 @@ pub(crate) struct Present {
     pub(crate) autocommit_before_ddl: bool,
     /// Clients hear of a commit when no later transaction can be placed before it.
     pub(crate) commit_wait: bool,
+    /// What is left out of the usual way to run a query.
+    pub(crate) without: Option<Without>,
     /// How transactions run that do not say how.
     pub(crate) modes: Modes,
 }
@@ -325,6 +328,11 @@ impl Settings {
             role: self.said("role").filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
+            without: match self.get("debug_plan_without").as_deref() {
+                Some("rules") => Some(Without::Rules),
+                Some("direct_operators") => Some(Without::DirectOperators),
+                _ => None,
+            },
             modes: Modes {
                 read_only: self.is_on("default_transaction_read_only"),
                 isolation: self.isolation(),

@@ -93,6 +93,8 @@ pub(crate) struct PlanKey {
 pub(crate) enum Shape {
     /// What the query says.
     Said,
+    /// The same, in another way ([`sql_planner::plan_without`]).
+    Without(sql_planner::Without),
     /// With their keys ([`sql_planner::plan_with_keys`]).
     WithKeys,
     /// Of these types ([`sql_planner::plan_as`]).

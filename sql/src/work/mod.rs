@@ -256,6 +256,10 @@ impl Work<'_> {
         shape: Shape,
     ) -> SqlResult<(Arc<Plan>, bool)> {
         let present = self.settings.present();
+        let shape = match (shape, present.without) {
+            (Shape::Said, Some(what)) => Shape::Without(what),
+            (shape, _) => shape,
+        };
         let key = PlanKey {
             database: self.engine.database,
             text: text.to_owned(),
@@ -339,6 +343,7 @@ impl Work<'_> {
     ) -> SqlResult<(Plan, bool)> {
         let plan = |environment: &Environment<'_>| match shape {
             Shape::Said => sql_planner::plan(query, environment),
+            Shape::Without(what) => sql_planner::plan_without(query, *what, environment),
             Shape::WithKeys => sql_planner::plan_with_keys(query, environment),
             Shape::As(types) => sql_planner::plan_as(query, types, environment),
             Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),

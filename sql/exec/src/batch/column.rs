@@ -65,6 +65,9 @@ pub(crate) fn layout(ty: SqlType) -> Layout {
     }
 }
 
+/// Values that a new column has room for: most batches of subqueries and of short statements have no more.
+const FEW: usize = 16;
+
 enum Builder {
     Bool(BooleanBuilder),
     Int16(PrimitiveBuilder<Int16Type>),
@@ -88,16 +91,16 @@ pub(crate) struct ColumnBuilder {
 impl ColumnBuilder {
     pub(crate) fn new(ty: SqlType) -> Self {
         let builder = match layout(ty) {
-            Layout::Bool => Builder::Bool(BooleanBuilder::new()),
-            Layout::Int16 => Builder::Int16(PrimitiveBuilder::new()),
-            Layout::Int32 => Builder::Int32(PrimitiveBuilder::new()),
-            Layout::Int64 => Builder::Int64(PrimitiveBuilder::new()),
-            Layout::Float32 => Builder::Float32(PrimitiveBuilder::new()),
-            Layout::Float64 => Builder::Float64(PrimitiveBuilder::new()),
-            Layout::UInt32 => Builder::UInt32(PrimitiveBuilder::new()),
-            Layout::Utf8 => Builder::Utf8(StringBuilder::new()),
-            Layout::Binary => Builder::Binary(BinaryBuilder::new()),
-            Layout::Encoded => Builder::Encoded(BinaryBuilder::new()),
+            Layout::Bool => Builder::Bool(BooleanBuilder::with_capacity(FEW)),
+            Layout::Int16 => Builder::Int16(PrimitiveBuilder::with_capacity(FEW)),
+            Layout::Int32 => Builder::Int32(PrimitiveBuilder::with_capacity(FEW)),
+            Layout::Int64 => Builder::Int64(PrimitiveBuilder::with_capacity(FEW)),
+            Layout::Float32 => Builder::Float32(PrimitiveBuilder::with_capacity(FEW)),
+            Layout::Float64 => Builder::Float64(PrimitiveBuilder::with_capacity(FEW)),
+            Layout::UInt32 => Builder::UInt32(PrimitiveBuilder::with_capacity(FEW)),
+            Layout::Utf8 => Builder::Utf8(StringBuilder::with_capacity(FEW, FEW)),
+            Layout::Binary => Builder::Binary(BinaryBuilder::with_capacity(FEW, FEW)),
+            Layout::Encoded => Builder::Encoded(BinaryBuilder::with_capacity(FEW, FEW)),
         };
         ColumnBuilder { ty, form: ty.form(), builder }
     }

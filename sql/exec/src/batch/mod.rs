@@ -77,6 +77,12 @@ impl Batch {
         (0..self.len).map(|row| self.row(row)).collect()
     }
 
+    /// What it keeps alive: with all of a batch that it is a part of.
+    pub(crate) fn bytes(&self) -> usize {
+        let own: usize = self.columns.iter().map(|column| column.get_array_memory_size()).sum();
+        own + self.held.iter().map(|held| held.bytes()).sum::<usize>()
+    }
+
     /// A batch of the columns of another one with as many rows, in the place of the own ones. What is not of this batch is
     /// in the reservation.
     pub(crate) fn with_columns(&self, values: Batch, held: Reservation) -> Batch {

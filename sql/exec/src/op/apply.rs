@@ -28,8 +28,12 @@ enum Inner {
 }
 
 impl Inner {
-    fn open(node: &Node) -> Self {
-        if direct::is_chain(node) { Inner::Direct } else { Inner::Operators(Op::open(node)) }
+    fn open(node: &Node, run: &Run<'_>) -> Self {
+        if !run.shared.in_batches && direct::is_chain(node) {
+            Inner::Direct
+        } else {
+            Inner::Operators(Op::open(node))
+        }
     }
 
     async fn next(&mut self, node: &Node, run: &mut Run<'_>) -> SqlResult<Option<Vec<Row>>> {
@@ -79,7 +83,8 @@ impl Apply {
                     break;
                 };
                 let rows = Vec::new().into_iter();
-                self.current = Some(Current { row, inner: Inner::open(inner), rows, found: false });
+                self.current =
+                    Some(Current { row, inner: Inner::open(inner, run), rows, found: false });
                 continue;
             };
             let Some(row) = current.rows.next() else {

@@ -24,6 +24,7 @@ mod input;
 mod join;
 mod limit;
 mod lock_rows;
+mod materialize;
 mod parts;
 mod project;
 mod quick;
@@ -98,6 +99,7 @@ operators! {
     Project: project::Project;
     Join: join::Join;
     Apply: apply::Apply;
+    Materialize: materialize::Materialize;
     Aggregate: aggregate::Aggregate;
     Window: window::Window;
     Distinct: distinct::Distinct;

@@ -112,10 +112,9 @@ impl Session {
     /// All rows, and what was affected.
     pub(crate) async fn run(&self, txn: &mut Txn, plan: &Plan) -> SqlResult<(Vec<Row>, u64)> {
         let context = self.context();
-        let mut execution = match self.by_operators {
-            true => Execution::by_operators(plan, &self.memory),
-            false => Execution::new(plan, &self.memory),
-        };
+        let plan = &mut plan.clone();
+        plan.in_batches = self.by_operators;
+        let mut execution = Execution::new(plan, &self.memory);
         let rows = execution.next_rows(plan, txn, &context, usize::MAX).await?;
         assert!(execution.is_done());
         Ok((rows, execution.affected()))
@@ -160,6 +159,7 @@ pub(crate) fn plan(root: Node) -> Plan {
         ctes,
         writes,
         looks_up: sql_catalog::LooksUp::Nothing,
+        in_batches: false,
     }
 }
 

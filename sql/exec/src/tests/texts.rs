@@ -33,14 +33,12 @@ pub(super) fn planned(text: &str) -> SqlResult<Plan> {
 async fn ask_with(txn: &mut Txn, text: &str, params: &[Datum]) -> Vec<String> {
     let catalog = TestCatalog::new();
     let run = async |txn: &mut Txn, by_operators: bool| -> SqlResult<Vec<String>> {
-        let plan = planned(text)?;
-        let session = Session { params: params.to_vec(), by_operators, ..Session::default() };
+        let mut plan = planned(text)?;
+        plan.in_batches = by_operators;
+        let session = Session { params: params.to_vec(), ..Session::default() };
         let mut context = session.context();
         context.eval.catalog = &catalog as &dyn CatalogView;
-        let mut execution = match by_operators {
-            true => Execution::by_operators(&plan, &session.memory),
-            false => Execution::new(&plan, &session.memory),
-        };
+        let mut execution = Execution::new(&plan, &session.memory);
         let rows = execution.next_rows(&plan, txn, &context, usize::MAX).await?;
         let mut lines = Vec::new();
         for row in rows {

@@ -50,6 +50,7 @@ mod insert;
 mod join;
 mod limit;
 mod lock_rows;
+mod materialize;
 mod merge;
 mod project;
 mod recursive_union;
@@ -136,6 +137,7 @@ nodes! {
     project::Project
     join::Join
     apply::Apply
+    materialize::Materialize
     aggregate::Aggregate
     window::Window
     distinct::Distinct

@@ -383,6 +383,7 @@ impl<'a> Binder<'a> {
             ctes: self.ctes,
             writes: self.writes,
             looks_up: self.looks_up,
+            in_batches: false,
         })
     }
 

@@ -13,6 +13,7 @@ mod order;
 mod partition;
 mod prune;
 mod pushdown;
+mod repeated;
 mod simplify;
 mod span;
 mod spans;
@@ -40,6 +41,7 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
             *cte = whole(take(cte), &facts);
         }
         plan.root = whole(take(&mut plan.root), &facts);
+        plan.ctes.iter_mut().chain([&mut plan.root]).for_each(repeated::once);
     });
     Ok(())
 }
