@@ -29,7 +29,7 @@ pub(crate) struct Compare {
     #[arg(long, requires = "expressions")]
     record: Option<PathBuf>,
     /// An empty database of PostgreSQL with the collation C, as libpq understands it ("host=… dbname=…"). Without it the same server is
-    /// asked twice, about tables with indexes and without.
+    /// asked twice: with indexes and without, with the planner's rules and without, in batches and not, for a whole and for its parts.
     #[arg(long)]
     postgres: Option<String>,
     /// The Meridian that listens there (host:port), instead of one that is started.
@@ -38,6 +38,9 @@ pub(crate) struct Compare {
     /// The binary of the server to start; without it, the one beside this one.
     #[arg(long)]
     meridian: Option<PathBuf>,
+    /// Ask for each query's plan, and stay with those whose plans have a shape that is new.
+    #[arg(long, conflicts_with = "expressions")]
+    steer: bool,
     /// Print how often each construct was used.
     #[arg(long)]
     constructs: bool,
@@ -63,6 +66,7 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
         connections: compare.connections,
         ours: format!("host={host} port={port} user=root dbname=defaultdb"),
         theirs: compare.postgres.clone(),
+        is_steered: compare.steer,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let began = Instant::now();

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use kv::env::Rng;
 
+use super::oracle::PARTED_BY;
 use super::rules;
 use super::tree::{Sort, Tree, Type};
 use crate::rng::SeedRng;
@@ -305,6 +306,9 @@ impl<'a> Grammar<'a> {
         if !keys.is_empty() {
             let names: Vec<&str> = keys.iter().map(|key| &key.name[..]).collect();
             let how = *self.rng.pick(&["", "", "", "ROLLUP ", "CUBE ", "GROUPING SETS "]);
+            // Of `NOT (a IS NULL)` PostgreSQL 15 makes `a IS NOT NULL`, and then does not know it for the key that a set has left out.
+            let is_condition = |key: &Column| key.is_computed && key.of == Type::Bool;
+            let how = if keys.iter().any(is_condition) { "" } else { how };
             if !how.is_empty() {
                 self.use_rule(how);
                 let grouping = Column::new(format!("GROUPING({})", names[0]), Type::Int);
@@ -521,6 +525,20 @@ impl<'a> Grammar<'a> {
         let query = self.query_with(&name, of, &types);
         let tree = Tree::text(Sort::Whole, format!("WITH {recursive}{name}(c1, c2) AS {how}("));
         Query { tree: tree.with(kept).and(") ").with(query.tree), order: query.order }
+    }
+
+    /// A query without a condition, and behind [`PARTED_BY`] one about its rows.
+    pub(super) fn parted(&mut self) -> Tree {
+        let types: Vec<Type> = (0..self.rng.between(1, 3)).map(|_| self.some_type()).collect();
+        let is_distinct = types.iter().all(|of| of.is_plain()) && self.rng.percent(20);
+        let (from, columns) = self.source(DEPTH_MAX - 1);
+        self.scopes.push(columns);
+        let values: Vec<Tree> = types.iter().map(|of| self.value(*of, 1)).collect();
+        let condition = self.value(Type::Bool, DEPTH_MAX);
+        self.scopes.pop();
+        let select = if is_distinct { "SELECT DISTINCT " } else { "SELECT " };
+        let tree = Tree::text(Sort::Whole, select).list(values, ", ").and(" FROM ").with(from);
+        tree.and(PARTED_BY).with(condition)
     }
 
     /// A query that reads what WITH gives, an integer and something else, more often than any table.

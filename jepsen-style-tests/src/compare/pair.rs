@@ -4,6 +4,7 @@ use kv::env::Rng;
 
 use super::Run;
 use super::grammar::{Grammar, Table};
+use super::oracle::{self, Oracle, PARTED_BY};
 use super::rules;
 use super::session::{Said, Session};
 use super::tree::Tree;
@@ -48,16 +49,23 @@ pub(super) struct Statement {
 
 impl Statement {
     /// The statement of this number, about some tables.
-    pub(super) fn new(rng: &SeedRng, grammar: &mut Grammar<'_>, tables: &[Table]) -> Statement {
+    pub(super) fn new(
+        rng: &SeedRng,
+        grammar: &mut Grammar<'_>,
+        tables: &[Table],
+        oracle: Oracle,
+    ) -> Statement {
         let writes = rng.percent(WRITES);
+        let is_parted = oracle == Oracle::Partitions;
         let (tree, order) = match writes {
             true => (grammar.writing(tables), None),
+            false if is_parted => (grammar.parted(), None),
             false => {
                 let query = grammar.reading();
                 (query.tree, query.order)
             }
         };
-        let is_prepared = !writes && rng.percent(PREPARED);
+        let is_prepared = !writes && !is_parted && rng.percent(PREPARED);
         let stays = rng.percent(STAYS);
         Statement { tree, order, writes, is_prepared, stays, sequences: 10 + 10 * rng.below(100) }
     }
@@ -83,8 +91,13 @@ impl Pair {
             );
             side.must(&(fresh + &made.join("; "))).await?;
         }
-        if !indexes.is_empty() {
-            self.ours.must(&indexes.join("; ")).await?;
+        let oracle = Oracle::of(run, number);
+        let sides = [Some(&self.ours), oracle.has_indexes().then_some(&self.theirs)];
+        for side in sides.into_iter().flatten().filter(|_| !indexes.is_empty()) {
+            side.must(&indexes.join("; ")).await?;
+        }
+        if let Some(setting) = oracle.setting() {
+            self.theirs.must(setting).await?;
         }
         self.tables = tables;
         Ok(())
@@ -93,6 +106,13 @@ impl Pair {
     /// The tables of both.
     pub(super) fn tables(&self) -> &[Table] {
         &self.tables
+    }
+
+    /// The lines of a query's plan in Meridian; none if it has none.
+    pub(super) async fn plan(&self, query: &Tree) -> Vec<String> {
+        let [text, _] = oracle::questions(&query.to_string());
+        let lines = self.ours.values(&format!("EXPLAIN {text}")).await;
+        lines.into_iter().flatten().flatten().collect()
     }
 
     /// Says a statement to both. What it writes stays if they agree, and it and the lot say so.
@@ -106,13 +126,24 @@ impl Pair {
             let order = statement.order.as_ref();
             let is_ordered = order.is_some_and(|order| tree.to_string().ends_with(order));
             let (ours, theirs) = self.both(&text).await;
-            return compare(&ours, &theirs, is_ordered, usize::MAX);
+            return match (&ours, &theirs) {
+                // PostgreSQL 15 finds min and max by a subquery with a limit, and gives that the WITH TIES of the query.
+                (_, Said::Refused(state, _)) if state == "21000" && text.contains("WITH TIES") => {
+                    Verdict::Aside("min or max beside WITH TIES".into())
+                }
+                // The whole has no condition that could be wrong.
+                (Said::Refused(state, _), _) if text.contains(PARTED_BY) && state != "XX000" => {
+                    Verdict::Aside("a condition that is refused".into())
+                }
+                _ => compare(&ours, &theirs, is_ordered, usize::MAX),
+            };
         }
         let sequences = self.tables.iter().filter_map(|table| table.sequence.as_ref());
         let begins = sequences
             .map(|name| format!("SELECT setval('{name}', {}, false)", statement.sequences));
         let mut said: Vec<String> = ["BEGIN".to_owned()].into_iter().chain(begins).collect();
         let is_update = text.contains("UPDATE");
+        let is_merge = text.contains("MERGE INTO") && (is_update || text.contains("THEN DELETE"));
         said.push(text);
         let tables = said.len();
         let stored = self.tables.iter().filter(|table| !table.is_view);
@@ -122,6 +153,12 @@ impl Pair {
             // Here rows may exchange their keys, in any order (docs/sql.md).
             (Said::Rows(_), Said::Refused(state, _)) if state == "23505" && is_update => {
                 Verdict::Aside("unique keys of rows that are updated".into())
+            }
+            // Whether a key has been given up when another row takes it follows from the order of a join.
+            (Said::Rows(_), Said::Refused(state, _)) | (Said::Refused(state, _), Said::Rows(_))
+                if state == "23505" && is_merge =>
+            {
+                Verdict::Aside("unique keys of rows that are merged".into())
             }
             _ => compare(&ours, &theirs, false, tables),
         };
@@ -138,12 +175,18 @@ impl Pair {
     }
 
     async fn both(&self, text: &str) -> (Said, Said) {
-        tokio::join!(self.ours.ask(text), self.theirs.ask(text))
+        let [ours, theirs] = oracle::questions(text);
+        tokio::join!(self.ours.ask(&ours), self.theirs.ask(&theirs))
     }
 
     /// The smallest statement found to which the two say different things, and what those are.
-    pub(super) async fn reduce(&self, statement: &Statement, what: String) -> (String, String) {
-        let (mut tree, mut what) = (statement.tree.clone(), what);
+    pub(super) async fn reduce(
+        &self,
+        statement: &Statement,
+        tree: &Tree,
+        what: String,
+    ) -> (String, String) {
+        let (mut tree, mut what) = (tree.clone(), what);
         // Who refuses, and with which SQLSTATE.
         let kind = |what: &str| what.chars().take(KIND_LEN).collect::<String>();
         let mut attempts = 0;

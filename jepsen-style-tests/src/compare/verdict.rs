@@ -2,6 +2,9 @@
 
 use super::session::Said;
 
+/// How a difference begins after which Meridian's session is of no more use.
+pub(super) const SILENT: &str = "nothing is said here";
+
 /// What is to be said of two answers.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -13,10 +16,15 @@ pub(super) enum Verdict {
     Different(String),
 }
 
+/// What limits and time say: nobody knows what would have come of the statement.
+fn is_cut_short(state: &str) -> bool {
+    ["53", "54", "57"].contains(&&state[..2])
+}
+
 /// What data, limits and time say.
 fn is_loose(state: &str, what: &str) -> bool {
     // NaN is no integer.
-    ["22", "53", "54", "57"].contains(&&state[..2]) || what.starts_with("cannot convert")
+    is_cut_short(state) || state.starts_with("22") || what.starts_with("cannot convert")
 }
 
 /// What a row's values say: that they do not compute, or that a constraint or a view does not take them.
@@ -39,7 +47,7 @@ pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usiz
             }
             Verdict::Same
         }
-        (Said::Nothing(why), _) => Verdict::Different(format!("nothing is said here: {why}")),
+        (Said::Nothing(why), _) => Verdict::Different(format!("{SILENT}: {why}")),
         (_, Said::Nothing(why)) => Verdict::Aside(format!("the other says nothing: {why}")),
         (Said::Refused(ours, _), Said::Refused(theirs, _)) if ours == theirs => {
             Verdict::BothRefuse(ours.clone())
@@ -47,9 +55,14 @@ pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usiz
         (Said::Refused(state, what), _) if state == "0A000" => {
             Verdict::Aside(format!("0A000 {what}"))
         }
+        // Beside ANY or ALL a subquery may use an expression that is grouped by (docs/sql.md).
+        (_, Said::Refused(_, what)) if what.starts_with("subquery uses ungrouped column") => {
+            Verdict::Aside("a group's key in a subquery".into())
+        }
         (Said::Refused(ours, what), Said::Refused(theirs, why)) => {
             let is_order = is_of_data(ours) && is_of_data(theirs) || ours[..2] == theirs[..2];
-            match is_loose(ours, what) && is_loose(theirs, why) || is_order {
+            let is_open = is_cut_short(ours) || is_cut_short(theirs);
+            match is_loose(ours, what) && is_loose(theirs, why) || is_order || is_open {
                 true => Verdict::Aside("refused for other reasons".into()),
                 false => Verdict::Different(format!("{ours} {what}, and not {theirs}")),
             }
