@@ -13,17 +13,25 @@
 //! | | transfer | `{:from :to :amount :mode :pause-ms}` | the same |
 //! | pairs | read | `[pair nil]` | `[pair [a b]]` |
 //! | | deposit, withdraw | `{:pair :side :mode :pause-ms}` | and `:read [a b] :wrote value-or-nil` |
-//! | list-append, long-fork | txn | `[[:append key element] [:r key nil] …]` | the same, each `:r` with its list |
-//! | locks | hold | `{:lock :pause-ms}` | and `:held [a b]`: nanoseconds from lock and commit to the completion |
+//! | list-append, long-fork, causal-reverse, sequential, schema-change | txn | `[[:append key element] [:r key nil] …]` | the same, each `:r` with its list |
+//! | rw-register, copy | txn | `[[:w key value] [:r key nil] …]` | the same, each `:r` with its value |
+//! | locks, advisory-locks | hold | `{:lock :pause-ms}` | and `:held [a b]`: nanoseconds from lock and commit to the completion |
 //! | | store | `{:lock}` | the same |
 //! | set | add | `[set element]` | the same |
 //! | | read | `[set nil]` | `[set [element …]]` |
 //! | monotonic | increment | `[counter nil]` | `[counter value]`, the new one |
-//! | phantom | claim | `{:key :side}` | the same; a key that is taken is a `fail` |
+//! | phantom, unique, foreign-key | claim | `{:key :side}` | the same; a key that is taken is a `fail` |
+//! | queue | enqueue | the element | the same |
+//! | | dequeue | nil | an element, or nil |
+//! | | read | nil | `[element …]` |
+//! | sequence | generate | nil | the number |
+
+mod workload;
 
 use std::time::Duration;
 
 use crate::value::Value;
+pub use workload::Workload;
 
 /// How the clients of a test speak to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,49 +54,6 @@ impl Through {
     /// What a seed takes that is not told: SQL if its number is odd, so that a series has as much of both.
     pub fn of_seed(seed: u64) -> Self {
         if seed % 2 == 1 { Through::Sql } else { Through::Kv }
-    }
-}
-
-/// A family of operations which one checker judges. Each has its own history.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Workload {
-    /// Single keys: read, write, compare-and-set. Must be linearizable.
-    Register,
-    /// Accounts whose total is constant. Finds read skew, lost updates, partial commits.
-    Bank,
-    /// Pairs of keys with a joint invariant. Finds write skew.
-    Pairs,
-    /// Transactions that append to lists and read them. Finds every anomaly that a cycle of dependencies shows.
-    ListAppend,
-    /// Single appends, and reads of several lists at once. Finds readers that see writes in different orders.
-    LongFork,
-    /// Rows locked for a while. Finds two that hold one lock.
-    Locks,
-    /// Rows that are only ever added. Finds those that get lost.
-    Set,
-    /// Counters. Finds increments that get lost, and values that come back.
-    Monotonic,
-    /// Rows that may only be written where a search finds none. Finds phantoms.
-    Phantom,
-}
-
-impl Workload {
-    /// Every workload with its command-line name.
-    pub const ALL: [(&'static str, Workload); 9] = [
-        ("register", Workload::Register),
-        ("bank", Workload::Bank),
-        ("pairs", Workload::Pairs),
-        ("list-append", Workload::ListAppend),
-        ("long-fork", Workload::LongFork),
-        ("locks", Workload::Locks),
-        ("set", Workload::Set),
-        ("monotonic", Workload::Monotonic),
-        ("phantom", Workload::Phantom),
-    ];
-
-    /// The command-line name.
-    pub fn name(self) -> &'static str {
-        Self::ALL[self as usize].0
     }
 }
 
@@ -143,6 +108,8 @@ pub enum Key {
     List(u64),
     /// An element of a list that has a row for each: the list, and the element's place.
     Item(u64, u64),
+    /// A register that transactions write without a look.
+    Cell(u64),
     /// What is locked.
     Lock(u64),
     /// An element of a set.
@@ -171,6 +138,7 @@ impl Key {
             Key::PairB(n) => (n.wrapping_mul(0x25).wrapping_add(0x80), "pair-b", n),
             Key::List(n) => (n.wrapping_mul(0x9d), "list", n),
             Key::Item(n, _) => (n.wrapping_mul(0x9d), "item", n),
+            Key::Cell(n) => (n.wrapping_mul(0x9d), "cell", n),
             Key::Lock(n) => (n.wrapping_mul(0x55), "lock", n),
             // Every other element is in the other half, so that a set has several ranges.
             Key::Element(_, element) => (element % 2 * 0x80, "element", 0),
@@ -188,7 +156,7 @@ impl Key {
     }
 }
 
-/// One access of a transaction over lists.
+/// One access of a transaction over lists, or over registers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Adds an element at the end of a list.
@@ -203,15 +171,48 @@ pub enum Access {
         /// The list.
         key: u64,
     },
+    /// Sets a register.
+    Put {
+        /// The register.
+        key: u64,
+        /// Written there by nobody else.
+        value: i64,
+    },
+    /// Reads a register: as a list of one element at most.
+    Get {
+        /// The register.
+        key: u64,
+    },
 }
 
 impl Access {
-    /// The list.
+    /// The list, or the register.
     pub fn key(self) -> u64 {
         match self {
             Access::Append { key, .. } | Access::Read { key } => key,
+            Access::Put { key, .. } | Access::Get { key } => key,
         }
     }
+
+    /// The read of the same.
+    #[must_use]
+    pub fn read(self) -> Access {
+        match self {
+            Access::Append { key, .. } | Access::Read { key } => Access::Read { key },
+            Access::Put { key, .. } | Access::Get { key } => Access::Get { key },
+        }
+    }
+}
+
+/// What keeps a key from being claimed twice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guard {
+    /// Each searches both sides for rows of the key, and inserts one if there are none.
+    Search,
+    /// Each inserts a row with the key in a unique column.
+    Unique,
+    /// The first side takes the key from a parent, the second refers to it.
+    ForeignKey,
 }
 
 /// One operation of a client. A `pause` is slept between a transaction's reads and its writes.
@@ -300,6 +301,13 @@ pub enum ClientOp {
         /// How long.
         pause: Duration,
     },
+    /// The same with an advisory lock.
+    HoldAdvisory {
+        /// Its number.
+        lock: u64,
+        /// How long.
+        pause: Duration,
+    },
     /// Write a row that others lock, without looking at it.
     Store {
         /// The row.
@@ -322,13 +330,33 @@ pub enum ClientOp {
         /// The counter.
         counter: u64,
     },
-    /// In one transaction: search both sides for rows of the key; if there are none, insert one. Otherwise the operation fails.
+    /// In one transaction: take a key, unless somebody has. Otherwise the operation fails.
     Claim {
         /// The key.
         key: u64,
         /// Where the row goes.
         side: Side,
+        /// How that is found out.
+        guard: Guard,
     },
+    /// Add a task to the queue.
+    Enqueue {
+        /// Added by nobody else.
+        element: i64,
+    },
+    /// Take the first task away that nobody else is at.
+    Dequeue,
+    /// Read all tasks.
+    ReadQueue,
+    /// Take a number from a sequence.
+    Generate,
+    /// Make new registers of one table, each with the value one, by a COPY.
+    Copy {
+        /// The registers.
+        keys: Vec<u64>,
+    },
+    /// Change the schema of the lists' tables. For the history that is a transaction which does nothing.
+    Alter,
 }
 
 /// What a client learned from an operation that took effect.
@@ -336,7 +364,7 @@ pub enum ClientOp {
 pub enum Answer {
     /// A write, a compare-and-set that matched, or a transfer is committed.
     Done,
-    /// A register's value, if it has one.
+    /// A register's value, if it has one; or the task that was taken.
     Register(Option<i64>),
     /// Accounts and balances, as they came.
     Accounts(Vec<(u64, Option<i64>)>),
@@ -355,9 +383,9 @@ pub enum Answer {
     Lists(Vec<Option<Vec<i64>>>),
     /// How long ago a lock was certainly held, and how long ago its holder began to commit.
     Held(Duration, Duration),
-    /// The elements of a set, as they came.
+    /// The elements of a set or of the queue, as they came.
     Elements(Vec<i64>),
-    /// What a counter is now.
+    /// What a counter is now, or a sequence has given.
     Counted(i64),
 }
 
@@ -381,15 +409,19 @@ impl ClientOp {
             ClientOp::Read { .. }
             | ClientOp::ReadAccounts { .. }
             | ClientOp::ReadPair { .. }
-            | ClientOp::ReadSet { .. } => "read",
+            | ClientOp::ReadSet { .. }
+            | ClientOp::ReadQueue => "read",
             ClientOp::ReadTotal => "total",
             ClientOp::Write { .. } => "write",
             ClientOp::Cas { .. } => "cas",
             ClientOp::Transfer { .. } => "transfer",
             ClientOp::Deposit { .. } => "deposit",
             ClientOp::Withdraw { .. } => "withdraw",
-            ClientOp::Txn { .. } => "txn",
-            ClientOp::Hold { .. } => "hold",
+            ClientOp::Txn { .. } | ClientOp::Copy { .. } | ClientOp::Alter => "txn",
+            ClientOp::Hold { .. } | ClientOp::HoldAdvisory { .. } => "hold",
+            ClientOp::Enqueue { .. } => "enqueue",
+            ClientOp::Dequeue => "dequeue",
+            ClientOp::Generate => "generate",
             ClientOp::Store { .. } => "store",
             ClientOp::Add { .. } => "add",
             ClientOp::Increment { .. } => "increment",
@@ -402,15 +434,24 @@ impl ClientOp {
         let named = |name: &'static str, value: Value| (Value::keyword(name), value);
         match *self {
             ClientOp::Txn { ref accesses, .. } => transaction(accesses, &[]),
-            ClientOp::Hold { lock, pause } => Value::Map(vec![
-                named("lock", Value::from(lock)),
-                named("pause-ms", Value::from(pause.as_millis() as u64)),
-            ]),
+            ClientOp::Copy { ref keys } => {
+                let puts = keys.iter().map(|key| Access::Put { key: *key, value: 1 });
+                transaction(&puts.collect::<Vec<_>>(), &[])
+            }
+            ClientOp::Alter => transaction(&[], &[]),
+            ClientOp::Enqueue { element } => Value::Int(element),
+            ClientOp::Dequeue | ClientOp::ReadQueue | ClientOp::Generate => Value::Nil,
+            ClientOp::Hold { lock, pause } | ClientOp::HoldAdvisory { lock, pause } => {
+                Value::Map(vec![
+                    named("lock", Value::from(lock)),
+                    named("pause-ms", Value::from(pause.as_millis() as u64)),
+                ])
+            }
             ClientOp::Store { lock } => Value::Map(vec![named("lock", Value::from(lock))]),
             ClientOp::Add { set, element } => two(Value::from(set), Value::Int(element)),
             ClientOp::ReadSet { set } => two(Value::from(set), Value::Nil),
             ClientOp::Increment { counter } => two(Value::from(counter), Value::Nil),
-            ClientOp::Claim { key, side } => {
+            ClientOp::Claim { key, side, .. } => {
                 Value::Map(vec![named("key", Value::from(key)), named("side", side.value())])
             }
             ClientOp::Read { key } => two(Value::from(key), Value::Nil),
@@ -449,11 +490,20 @@ impl ClientOp {
                 | ClientOp::Transfer { .. }
                 | ClientOp::Store { .. }
                 | ClientOp::Add { .. }
-                | ClientOp::Claim { .. },
+                | ClientOp::Claim { .. }
+                | ClientOp::Enqueue { .. }
+                | ClientOp::Copy { .. }
+                | ClientOp::Alter,
                 Answer::Done,
             ) => self.value(),
             (ClientOp::Txn { accesses, .. }, Answer::Lists(lists)) => transaction(accesses, lists),
-            (ClientOp::Hold { .. }, Answer::Held(locked, committing)) => {
+            (ClientOp::Dequeue, Answer::Register(element)) => Value::from(*element),
+            (ClientOp::ReadQueue, Answer::Elements(elements)) => list(elements),
+            (ClientOp::Generate, Answer::Counted(number)) => Value::Int(*number),
+            (
+                ClientOp::Hold { .. } | ClientOp::HoldAdvisory { .. },
+                Answer::Held(locked, committing),
+            ) => {
                 let ago = |ago: &Duration| Value::from(ago.as_nanos() as u64);
                 let Value::Map(mut entries) = self.value() else {
                     unreachable!("the value of this is a map")
@@ -518,10 +568,12 @@ fn list(elements: &[i64]) -> Value {
 /// The accesses as Jepsen writes them, with what was read as far as it is known.
 fn transaction(accesses: &[Access], lists: &[Option<Vec<i64>>]) -> Value {
     let access = |(place, access): (usize, &Access)| {
-        let (f, value) = match access {
-            Access::Append { element, .. } => ("append", Value::Int(*element)),
-            Access::Read { .. } => {
-                ("r", lists.get(place).and_then(Option::as_deref).map_or(Value::Nil, list))
+        let (f, value) = match (access, lists.get(place).and_then(Option::as_deref)) {
+            (Access::Append { element, .. }, _) => ("append", Value::Int(*element)),
+            (Access::Put { value, .. }, _) => ("w", Value::Int(*value)),
+            (Access::Read { .. }, read) => ("r", read.map_or(Value::Nil, list)),
+            (Access::Get { .. }, read) => {
+                ("r", Value::from(read.and_then(|read| read.first().copied())))
             }
         };
         Value::List(vec![Value::keyword(f), Value::from(access.key()), value])

@@ -18,7 +18,7 @@ use std::time::Duration;
 use kv::env::Rng;
 
 use crate::checker::pairs;
-use crate::client::{Access, ClientOp, Key, ReadMode, Side, Workload};
+use crate::client::{Access, ClientOp, Guard, Key, ReadMode, Side, Workload};
 use crate::rng::SeedRng;
 
 /// Accounts of the bank.
@@ -37,12 +37,14 @@ const LONG_LOCK: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(8)
 const LISTS: usize = 6;
 /// Appends to a list before it is retired: a read brings all of them.
 const APPENDS: i64 = 40;
-/// Lists of a long fork's group.
+/// Keys of a group, which are read together.
 const GROUP: u64 = 3;
 /// Longest rest of who reads them: shorter than clocks may differ.
 const FORK_REST: Duration = Duration::from_millis(200);
-/// Where the lists of long forks begin, which lie beside the others.
-const FIRST_FORK: u64 = 1_000_000;
+/// Keys of a workload, of those that have their tables in common.
+const KEYS: u64 = 1_000_000;
+/// So many of 100 operations change the schema, where any do.
+const ALTER_PERCENT: u64 = 2;
 /// Rows to lock.
 const LOCKS: u64 = 3;
 /// Additions to a set before it is retired.
@@ -91,15 +93,11 @@ pub fn initial_rows(workload: Workload) -> Vec<(Key, i64)> {
     match workload {
         Workload::Locks => (0..LOCKS).map(|n| (Key::Lock(n), 0)).collect(),
         Workload::Monotonic => (0..COUNTERS).map(|n| (Key::Counter(n), 0)).collect(),
-        Workload::Register
-        | Workload::ListAppend
-        | Workload::LongFork
-        | Workload::Set
-        | Workload::Phantom => Vec::new(),
         Workload::Bank => (0..ACCOUNTS).map(|n| (Key::Account(n), INITIAL_BALANCE)).collect(),
         Workload::Pairs => (0..PAIRS)
             .flat_map(|n| [(Key::PairA(n), pairs::INITIAL.0), (Key::PairB(n), pairs::INITIAL.1)])
             .collect(),
+        _ => Vec::new(),
     }
 }
 
@@ -151,24 +149,45 @@ impl Generator {
             Workload::Register => self.register_op(),
             Workload::Bank => self.bank_op(),
             Workload::Pairs => self.pairs_op(),
-            Workload::ListAppend => self.lists_op(),
-            Workload::LongFork => self.fork_op(),
+            Workload::SchemaChange if self.rng.percent(ALTER_PERCENT) => ClientOp::Alter,
+            Workload::ListAppend | Workload::RwRegister | Workload::SchemaChange => self.lists_op(),
+            Workload::LongFork
+            | Workload::CausalReverse
+            | Workload::Sequential
+            | Workload::Copy => self.group_op(),
             Workload::Locks if self.rng.percent(25) => {
                 ClientOp::Store { lock: self.rng.below(LOCKS) }
             }
-            Workload::Locks => {
+            Workload::Locks | Workload::AdvisoryLocks => {
                 let pause = self.rng.duration_between(Duration::ZERO, Duration::from_millis(20));
-                ClientOp::Hold { lock: self.rng.below(LOCKS), pause }
+                let lock = self.rng.below(LOCKS);
+                match self.workload {
+                    Workload::Locks => ClientOp::Hold { lock, pause },
+                    _ => ClientOp::HoldAdvisory { lock, pause },
+                }
             }
             Workload::Set => self.set_op(),
             Workload::Monotonic => ClientOp::Increment { counter: self.rng.below(COUNTERS) },
-            Workload::Phantom => {
-                // One for each key or two, of clients that come one after the other.
-                let side = *self.rng.pick(&[Side::A, Side::B]);
-                self.next_list += self.rng.below(2);
-                ClientOp::Claim { key: self.next_list, side }
+            Workload::Phantom => self.claim_op(Guard::Search),
+            Workload::Unique => self.claim_op(Guard::Unique),
+            Workload::ForeignKey => self.claim_op(Guard::ForeignKey),
+            Workload::Queue if self.rng.percent(50) => ClientOp::Dequeue,
+            Workload::Queue => {
+                self.next_value += 1;
+                ClientOp::Enqueue { element: self.next_value }
             }
+            Workload::Sequence => ClientOp::Generate,
         }
+    }
+
+    /// What the same client does next, through another node, when an operation has succeeded.
+    pub fn sequel(&self, op: &ClientOp) -> Option<ClientOp> {
+        let ClientOp::Txn { accesses, pause } = op else { return None };
+        let [Access::Append { key, element }] = accesses[..] else { return None };
+        let is_last = key % KEYS % GROUP == GROUP - 1;
+        let accesses = vec![Access::Append { key: key + 1, element }];
+        (self.workload == Workload::Sequential && !is_last)
+            .then_some(ClientOp::Txn { accesses, pause: *pause })
     }
 
     /// What to read when the faults are over: everything that the workload ever touched.
@@ -179,19 +198,68 @@ impl Generator {
             }
             Workload::Bank => vec![ClientOp::ReadAccounts { scan: true }],
             Workload::Pairs => (0..PAIRS).map(|pair| ClientOp::ReadPair { pair }).collect(),
-            Workload::ListAppend => {
-                let all: Vec<u64> = (0..self.next_list).collect();
-                all.chunks(LISTS).map(reads_of).collect()
+            Workload::ListAppend | Workload::RwRegister | Workload::SchemaChange => {
+                let all: Vec<u64> =
+                    (0..self.next_list).map(|list| self.first_key() + list).collect();
+                all.chunks(LISTS).map(|keys| self.reads_of(keys, Duration::ZERO)).collect()
             }
-            Workload::LongFork => {
-                (0..self.next_list).map(|group| reads_of(&members(group))).collect()
+            Workload::LongFork
+            | Workload::CausalReverse
+            | Workload::Sequential
+            | Workload::Copy => {
+                let read = |group| self.reads_of(&self.members(group), Duration::ZERO);
+                (0..self.next_list).map(read).collect()
             }
+            Workload::Queue => vec![ClientOp::ReadQueue],
+            Workload::Sequence => vec![ClientOp::Generate],
             Workload::Set => (0..self.next_list).map(|set| ClientOp::ReadSet { set }).collect(),
             Workload::Monotonic => {
                 (0..COUNTERS).map(|counter| ClientOp::Increment { counter }).collect()
             }
-            Workload::Locks | Workload::Phantom => Vec::new(),
+            Workload::Locks
+            | Workload::AdvisoryLocks
+            | Workload::Phantom
+            | Workload::Unique
+            | Workload::ForeignKey => Vec::new(),
         }
+    }
+
+    /// Where its keys begin, beside those of other workloads with the same tables.
+    fn first_key(&self) -> u64 {
+        KEYS * match self.workload {
+            Workload::LongFork | Workload::Copy => 1,
+            Workload::CausalReverse => 2,
+            Workload::Sequential => 3,
+            Workload::SchemaChange => 4,
+            _ => 0,
+        }
+    }
+
+    /// The write of a value to a key: to a list, or to a register.
+    fn write(&self, key: u64, value: i64) -> Access {
+        match self.workload {
+            Workload::RwRegister | Workload::Copy => Access::Put { key, value },
+            _ => Access::Append { key, element: value },
+        }
+    }
+
+    /// A transaction that reads these keys.
+    fn reads_of(&self, keys: &[u64], pause: Duration) -> ClientOp {
+        let accesses = keys.iter().map(|key| self.write(*key, 0).read()).collect();
+        ClientOp::Txn { accesses, pause }
+    }
+
+    /// The keys of a group. Those of a COPY are all even, which is to be in one table.
+    fn members(&self, group: u64) -> [u64; GROUP as usize] {
+        let step = if self.workload == Workload::Copy { 2 } else { 1 };
+        std::array::from_fn(|place| self.first_key() + (group * GROUP + place as u64) * step)
+    }
+
+    /// One for each key or two, of clients that come one after the other.
+    fn claim_op(&mut self, guard: Guard) -> ClientOp {
+        let side = *self.rng.pick(&[Side::A, Side::B]);
+        self.next_list += self.rng.below(2);
+        ClientOp::Claim { key: self.next_list, side, guard }
     }
 
     fn register_op(&mut self) -> ClientOp {
@@ -270,18 +338,19 @@ impl Generator {
             }
             if self.rng.percent(50) {
                 let (key, element) = self.element(place, LISTS, APPENDS);
-                return Access::Append { key, element };
+                return self.write(self.first_key() + key, element);
             }
-            match self.lists.get(place) {
-                Some((key, _)) => Access::Read { key: *key },
-                None => Access::Read { key: self.element(place, LISTS, APPENDS).0 },
-            }
+            let key = match self.lists.get(place) {
+                Some((key, _)) => *key,
+                None => self.element(place, LISTS, APPENDS).0,
+            };
+            self.write(self.first_key() + key, 0).read()
         });
         let mut accesses: Vec<Access> = accesses.collect();
         let (_, pause) = self.mode(self.config.slow_lists_percent, 6, 0);
         if let Some((_, before)) = accesses.split_last_mut().filter(|_| !pause.is_zero()) {
             // An append locks, too (G4).
-            before.iter_mut().for_each(|access| *access = Access::Read { key: access.key() });
+            before.iter_mut().for_each(|access| *access = access.read());
         }
         ClientOp::Txn { accesses, pause }
     }
@@ -305,23 +374,31 @@ impl Generator {
         (*key, *next - 1)
     }
 
-    /// A single append to one list of the group, or a read of all, in any order. Half of these rest before their last list: two appends,
-    /// one after the other, may come in between, and the reader must not see the second alone.
-    fn fork_op(&mut self) -> ClientOp {
+    /// A write to the group, or a read of all its keys, in any order. Half of these rest before their last key: two writes, one after the
+    /// other, may come in between, and the reader must not see the second alone.
+    fn group_op(&mut self) -> ClientOp {
         if self.next_list == 0 || self.rng.percent(30) {
-            let (group, element) = self.element(0, 1, 12);
-            let key = *self.rng.pick(&members(group));
+            let share = match self.workload {
+                Workload::Copy => 1,
+                Workload::CausalReverse => GROUP as i64,
+                _ => 12,
+            };
+            let (group, element) = self.element(0, 1, share);
+            let keys = self.members(group);
+            let key = match self.workload {
+                Workload::Copy => return ClientOp::Copy { keys: keys.to_vec() },
+                Workload::CausalReverse => keys[element as usize - 1],
+                // The others follow: see [`Generator::sequel`].
+                Workload::Sequential => keys[0],
+                _ => *self.rng.pick(&keys),
+            };
             let accesses = vec![Access::Append { key, element }];
             return ClientOp::Txn { accesses, pause: Duration::ZERO };
         }
-        let mut keys = members(self.next_list - 1);
+        let mut keys = self.members(self.next_list - 1);
         self.rng.shuffle(&mut keys);
         let rest = if self.rng.percent(50) { FORK_REST } else { Duration::ZERO };
-        let pause = self.rng.duration_between(Duration::ZERO, rest);
-        match reads_of(&keys) {
-            ClientOp::Txn { accesses, .. } => ClientOp::Txn { accesses, pause },
-            other => other,
-        }
+        self.reads_of(&keys, self.rng.duration_between(Duration::ZERO, rest))
     }
 
     fn set_op(&mut self) -> ClientOp {
@@ -354,17 +431,6 @@ impl Generator {
         let rest = if self.rng.percent(LOCKED_REST_PERCENT) { LOCKED_REST } else { Duration::ZERO };
         (ReadMode::Locking, self.rng.duration_between(Duration::ZERO, rest))
     }
-}
-
-/// The lists of a long fork's group.
-fn members(group: u64) -> [u64; GROUP as usize] {
-    std::array::from_fn(|place| FIRST_FORK + group * GROUP + place as u64)
-}
-
-/// A transaction that reads these lists.
-fn reads_of(keys: &[u64]) -> ClientOp {
-    let accesses = keys.iter().map(|key| Access::Read { key: *key }).collect();
-    ClientOp::Txn { accesses, pause: Duration::ZERO }
 }
 
 #[cfg(test)]
@@ -450,7 +516,8 @@ mod tests {
             let mut generator = generator(7, workload);
             (0..1_000).for_each(|_| drop(generator.next_op()));
             let reads = generator.final_reads();
-            let none = matches!(workload, Workload::Locks | Workload::Phantom);
+            let none =
+                ["locks", "advisory-locks", "phantom", "unique", "foreign-key"].contains(&name);
             assert_eq!(reads.is_empty(), none, "{name}");
         }
     }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use crate::checker::transactions::{self, Model};
-use crate::checker::{Verdict, bank, linearizable, locks, monotonic, pairs, phantom, set};
+use crate::checker::{
+    Verdict, bank, linearizable, locks, monotonic, pairs, phantom, queue, sequence, set,
+};
 use crate::client::Workload;
 use crate::generator::{ACCOUNTS, INITIAL_BALANCE};
 use crate::history::History;
@@ -30,10 +32,18 @@ pub fn judge(workload: Workload, history: &History, promise: &Promise) -> Verdic
         Workload::Register => linearizable::check(history, linearizable::DEFAULT_BUDGET),
         Workload::Bank => bank::check(history, ACCOUNTS, ACCOUNTS as i64 * INITIAL_BALANCE),
         Workload::Pairs => pairs::check(history),
-        Workload::ListAppend | Workload::LongFork => transactions::check(history, promise.model),
-        Workload::Locks => locks::check(history, promise.locks_from),
+        Workload::ListAppend
+        | Workload::LongFork
+        | Workload::RwRegister
+        | Workload::CausalReverse
+        | Workload::Sequential
+        | Workload::Copy
+        | Workload::SchemaChange => transactions::check(history, promise.model),
+        Workload::Locks | Workload::AdvisoryLocks => locks::check(history, promise.locks_from),
         Workload::Set => set::check(history),
         Workload::Monotonic => monotonic::check(history),
-        Workload::Phantom => phantom::check(history),
+        Workload::Phantom | Workload::Unique | Workload::ForeignKey => phantom::check(history),
+        Workload::Queue => queue::check(history),
+        Workload::Sequence => sequence::check(history),
     }
 }

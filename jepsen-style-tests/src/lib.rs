@@ -18,9 +18,14 @@
 //! | register | single keys are linearizable | [`checker::linearizable`] |
 //! | bank | reads are consistent cuts, no update is lost | [`checker::bank`] |
 //! | pairs | transactions are serializable: no write skew | [`checker::pairs`] |
-//! | list-append, long-fork | the same, for everything that a cycle of dependencies shows | [`checker::transactions`] |
-//! | phantom | the same, for what a search did not find | [`checker::phantom`] |
-//! | locks | a row that is locked is locked | [`checker::locks`] |
+//! | list-append, rw-register, long-fork | the same, for everything that a cycle of dependencies shows | [`checker::transactions`] |
+//! | copy, schema-change | the same, for rows that come by COPY, and while tables change | [`checker::transactions`] |
+//! | causal-reverse, sequential | with commit wait, they take effect in the order of real time | [`checker::transactions`] |
+//! | phantom | transactions are serializable, for what a search did not find | [`checker::phantom`] |
+//! | unique, foreign-key | constraints hold between transactions | [`checker::phantom`] |
+//! | locks, advisory-locks | what is locked is locked | [`checker::locks`] |
+//! | queue | a task is done once | [`checker::queue`] |
+//! | sequence | a number is given out once | [`checker::sequence`] |
 //! | set | what was added stays | [`checker::set`] |
 //! | monotonic | no increment is lost, none is seen twice | [`checker::monotonic`] |
 //!

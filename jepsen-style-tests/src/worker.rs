@@ -98,7 +98,10 @@ impl Worker {
         while self.start.elapsed() < end {
             let op = self.generator.borrow_mut().next_op();
             let op = if self.is_witness { op.at_once() } else { op };
-            let done = self.invoke_elsewhere(&op, None).await;
+            let (mut done, mut op) = (self.invoke_elsewhere(&op, None).await, op);
+            while let Some(next) = done.and_then(|_| self.generator.borrow().sequel(&op)) {
+                (done, op) = (self.invoke_elsewhere(&next, done).await, next);
+            }
             if let (Some(at), ClientOp::Write { key, .. } | ClientOp::Cas { key, .. }) = (done, op)
                 && self.rng.percent(READ_BACK_PERCENT)
             {
@@ -170,12 +173,13 @@ fn clients_of(workload: Workload) -> (usize, Duration) {
         Workload::Register => (6, 60),
         Workload::Bank => (5, 80),
         Workload::Pairs => (14, 60),
-        Workload::ListAppend => (8, 60),
-        Workload::LongFork => (5, 60),
-        Workload::Locks => (4, 40),
-        Workload::Set => (4, 60),
-        Workload::Monotonic => (4, 60),
-        Workload::Phantom => (4, 60),
+        Workload::ListAppend | Workload::RwRegister | Workload::SchemaChange => (8, 60),
+        Workload::LongFork | Workload::CausalReverse | Workload::Sequential | Workload::Copy => {
+            (5, 60)
+        }
+        Workload::Locks | Workload::AdvisoryLocks => (4, 40),
+        Workload::Set | Workload::Queue | Workload::Monotonic | Workload::Sequence => (4, 60),
+        Workload::Phantom | Workload::Unique | Workload::ForeignKey => (4, 60),
     };
     (clients, Duration::from_millis(pause))
 }

@@ -4,7 +4,11 @@
 
 use std::num::NonZero;
 use std::sync::Mutex;
+use std::time::Duration;
 
+use jepsen_style_tests::checker::transactions::{self, Model};
+use jepsen_style_tests::client::{Through, Workload};
+use jepsen_style_tests::nemesis::FaultKind;
 use jepsen_style_tests::sim::{Hunts, SeedOptions, run_seed};
 use kv::mutant::Mutant;
 
@@ -29,6 +33,43 @@ fn a_cluster_that_places_its_replicas_itself_holds_the_same() {
     let report = run_seed(&SeedOptions { seed: 0, grows: true, ..SeedOptions::default() }).report;
     assert!(report.verdict.is_valid(), "{:?}", report.verdict.violations());
     assert!(report.shortfalls().is_empty(), "{:?}", report.shortfalls());
+}
+
+/// Those that no seed has unless it is asked to.
+#[test]
+fn the_workloads_of_sql_hold_what_is_promised() {
+    let all = Workload::ALL.into_iter().map(|(_, workload)| workload);
+    let workloads =
+        all.filter(|workload| workload.needs_sql() || *workload == Workload::RwRegister);
+    let outcome = run_seed(&SeedOptions {
+        seed: 1,
+        through: Some(Through::Sql),
+        duration: Duration::from_secs(15),
+        workloads: Some(workloads.collect()),
+        ..SeedOptions::default()
+    });
+    assert!(outcome.report.verdict.is_valid(), "{}", outcome.report.verdict);
+}
+
+/// What docs/isolation.md says of real time: where clocks differ, it takes commit wait.
+#[test]
+fn later_writes_are_seen_without_earlier_ones_unless_commits_wait() {
+    for strict in [false, true] {
+        let outcome = run_seed(&SeedOptions {
+            seed: 2,
+            through: Some(Through::Kv),
+            duration: Duration::from_secs(30),
+            workloads: Some(vec![Workload::CausalReverse, Workload::Sequential]),
+            faults: Some(vec![FaultKind::ClockOffset]),
+            strict,
+            ..SeedOptions::default()
+        });
+        assert!(outcome.report.verdict.is_valid(), "{}", outcome.report.verdict);
+        let is_strict = |(_, history): &(_, _)| {
+            transactions::check(history, Model::StrictSerializable).is_valid()
+        };
+        assert_eq!(outcome.histories.iter().all(is_strict), strict);
+    }
 }
 
 /// Deliberate bugs of one kind each, that any seed finds. `sim --mutants` looks for all, as optimised as a release.

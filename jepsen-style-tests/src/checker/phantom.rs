@@ -1,7 +1,7 @@
 //! Phantoms: of several transactions that insert a row only where a search finds none, one succeeds.
 //!
 //! After Jepsen's test of Adya's phenomenon of predicates: what each has searched would have a row by the other's insertion, so that one of them comes too
-//! late in any serial order.
+//! late in any serial order. The same is asked of keys that a constraint guards.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +24,7 @@ pub fn check(history: &History) -> Verdict {
         return Verdict::Unknown("nothing was claimed".into());
     }
     let twice = claims.into_iter().filter(|(_, entries)| entries.len() > 1);
-    let said =
-        |(key, entries)| format!("phantom: key {key} was claimed by the entries {entries:?}");
+    let said = |(key, entries)| format!("key {key} was claimed by the entries {entries:?}");
     Verdict::of(twice.map(said).collect())
 }
 
@@ -34,7 +33,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::client::{Answer, ClientOp, Side};
+    use crate::client::{Answer, ClientOp, Guard, Side};
     use crate::history::Recorder;
 
     #[test]
@@ -43,7 +42,7 @@ mod tests {
         let verdict = |keys: &[u64]| {
             let mut recorder = Recorder::new(1);
             for key in keys {
-                let op = ClientOp::Claim { key: *key, side: Side::B };
+                let op = ClientOp::Claim { key: *key, side: Side::B, guard: Guard::Search };
                 recorder.invoke(0, now, op.f(), op.value());
                 recorder.ok(0, now, op.ok_value(&Answer::Done));
             }

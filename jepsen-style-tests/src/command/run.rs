@@ -54,9 +54,12 @@ pub(crate) struct Run {
     /// How clients speak to the simulated database: sql or kv.
     #[arg(long, value_parser = super::through, default_value = "sql")]
     through: Through,
-    /// The isolation level that clients ask real servers for.
+    /// The isolation level that clients ask real servers for; or mixed: serializable, and a weaker one now and then where that is enough.
     #[arg(long, default_value = "serializable")]
     isolation: String,
+    /// Clients ask for Meridian's commit wait, with which it is strictly serializable.
+    #[arg(long)]
+    commit_wait: bool,
     /// What has to hold; see `check`.
     #[arg(long, value_parser = super::model, default_value = "linearizable-keys")]
     model: Model,
@@ -102,12 +105,17 @@ impl Run {
     }
 
     fn in_the_simulated_world(&self) -> anyhow::Result<Outcome> {
+        let needs_sql = self.workloads.iter().find(|workload| workload.needs_sql());
+        if let Some(workload) = needs_sql.filter(|_| self.through == Through::Kv) {
+            bail!("the workload {} takes --through sql", workload.name());
+        }
         let outcome = run_seed(&SeedOptions {
             seed: self.seed,
             through: Some(self.through),
             duration: self.time,
             workloads: Some(self.workloads.clone()),
             faults: Some(self.faults(&FaultKind::ALL)?),
+            strict: self.commit_wait,
             ..SeedOptions::default()
         });
         let SeedOutcome { histories, complaints, locks_from, availability, .. } = outcome;
@@ -140,11 +148,12 @@ impl Run {
             faults: self.faults(&possible)?,
             duration: self.time,
             isolation: self.isolation.clone(),
+            commit_wait: self.commit_wait,
             replace: self.replace,
         };
         let outcome = live::run(world, &options, &|line| eprintln!("{line}"))?;
         // Below this level clients rightly see what they would have to complain of.
-        let strict = self.isolation == "serializable";
+        let strict = ["serializable", live::MIXED].contains(&&self.isolation[..]);
         let complaints = if strict { outcome.complaints } else { Vec::new() };
         Ok(Outcome { complaints, ..outcome })
     }
@@ -165,6 +174,9 @@ impl Run {
             World::Processes => text += &format!(" --isolation \"{}\"", self.isolation),
             // A URL may have a password.
             World::Url => text += &format!(" --isolation \"{}\" --url URL", self.isolation),
+        }
+        if self.commit_wait {
+            text += " --commit-wait";
         }
         if self.nemesis_command.is_some() {
             text += " --nemesis-command COMMAND";

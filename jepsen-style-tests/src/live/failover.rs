@@ -86,7 +86,7 @@ pub fn measure(
 ) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(LocalSet::new().run_until(async {
-        let processes = Rc::new(Processes::start(binary, directory, "serializable", &[]).await?);
+        let processes = Rc::new(Processes::start(binary, directory, &[]).await?);
         let nodes = processes.nodes();
         let table = "CREATE TABLE t (node bigint PRIMARY KEY, n bigint); INSERT INTO t VALUES (1, 0), (2, 0), (3, 0)";
         connect(&processes, nodes[0]).await.batch_execute(table).await?;

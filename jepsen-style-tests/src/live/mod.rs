@@ -17,6 +17,7 @@
     reason = "real servers have sockets, files and real time"
 )]
 
+mod asking;
 mod commands;
 pub mod failover;
 mod links;
@@ -42,6 +43,8 @@ use crate::rng::SeedRng;
 use crate::sql_client::{self, Servers, SqlClient};
 use crate::worker::{Loads, Pace, Way, drain};
 
+use asking::Asking;
+pub use asking::MIXED;
 use commands::Commands;
 pub use processes::Processes;
 pub use servers::Url;
@@ -76,8 +79,10 @@ pub struct Options {
     pub faults: Vec<FaultKind>,
     /// The time of load and faults.
     pub duration: Duration,
-    /// The isolation level that clients ask for, as SQL names it.
+    /// The isolation level that clients ask for, as SQL names it, or [`MIXED`].
     pub isolation: String,
+    /// They ask for Meridian's commit wait.
+    pub commit_wait: bool,
     /// Tables of a former run are dropped first.
     pub replace: bool,
 }
@@ -112,7 +117,7 @@ pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Re
     runtime.block_on(LocalSet::new().run_until(async {
         match world {
             World::Url(url, command) => {
-                let url = Rc::new(Url::parse(&url, &options.isolation)?);
+                let url = Rc::new(Url::parse(&url)?);
                 url.make_room(&options.workloads, options.replace).await?;
                 let command = command.map(Commands);
                 let nemesis = command.as_ref().map(|command| command as &dyn Nemesis);
@@ -124,8 +129,7 @@ pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Re
                 outcome
             }
             World::Processes(binary, directory) => {
-                let processes =
-                    Processes::start(binary, directory, &options.isolation, &options.faults);
+                let processes = Processes::start(binary, directory, &options.faults);
                 let processes = Rc::new(processes.await?);
                 let outcome = load(processes.clone(), Some(&*processes), options, tell).await;
                 outcome.map(|mut outcome| {
@@ -144,6 +148,8 @@ async fn load(
     tell: &dyn Fn(String),
 ) -> anyhow::Result<Outcome> {
     let (seed, workloads) = (options.seed, &options.workloads);
+    let (isolation, commit_wait) = (options.isolation.clone(), options.commit_wait);
+    let servers: Rc<dyn Servers> = Rc::new(Asking { servers, isolation, commit_wait });
     let rows = workloads.iter().flat_map(|workload| generator::initial_rows(*workload));
     let rows: Vec<(Key, i64)> = rows.collect();
     let creation = workloads.iter().flat_map(|workload| sql_client::creation(*workload));

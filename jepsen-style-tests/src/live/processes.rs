@@ -59,7 +59,6 @@ struct Seat {
 /// A cluster of processes. They end with it.
 pub struct Processes {
     binary: PathBuf,
-    isolation: String,
     links: Links,
     machines: Option<Machines>,
     seats: RefCell<BTreeMap<NodeId, Seat>>,
@@ -81,7 +80,6 @@ impl Processes {
     pub async fn start(
         binary: PathBuf,
         directory: PathBuf,
-        isolation: &str,
         faults: &[FaultKind],
     ) -> anyhow::Result<Self> {
         std::fs::create_dir_all(&directory)?;
@@ -105,7 +103,6 @@ impl Processes {
         let seats = NODES.iter().enumerate().map(seat).collect();
         let processes = Processes {
             binary,
-            isolation: isolation.to_owned(),
             links: Links::default(),
             machines,
             seats: RefCell::new(seats),
@@ -389,10 +386,6 @@ impl Servers for Processes {
         let mut config = Config::new();
         config.user("root").dbname("defaultdb");
         config
-    }
-
-    fn isolation(&self) -> Option<&str> {
-        Some(&self.isolation)
     }
 
     fn bears(&self, code: &str) -> bool {

@@ -36,7 +36,6 @@ enum Address {
 pub struct Url {
     config: Config,
     addresses: Vec<Address>,
-    isolation: String,
     complaints: RefCell<Vec<String>>,
 }
 
@@ -45,7 +44,7 @@ impl Url {
     ///
     /// # Errors
     /// When it is none, or names no host.
-    pub fn parse(url: &str, isolation: &str) -> anyhow::Result<Url> {
+    pub fn parse(url: &str) -> anyhow::Result<Url> {
         let config: Config = url.parse().with_context(|| format!("no URL of a server: {url}"))?;
         let ports = config.get_ports();
         let port = |place: usize| ports.get(place).or(ports.first()).copied().unwrap_or(5432);
@@ -59,12 +58,7 @@ impl Url {
         if addresses.is_empty() {
             bail!("the URL names no host: {url}");
         }
-        Ok(Url {
-            config,
-            addresses,
-            isolation: isolation.to_owned(),
-            complaints: RefCell::default(),
-        })
+        Ok(Url { config, addresses, complaints: RefCell::default() })
     }
 
     /// What is wrong and in no history.
@@ -132,10 +126,6 @@ impl Servers for Url {
 
     fn config(&self) -> Config {
         self.config.clone()
-    }
-
-    fn isolation(&self) -> Option<&str> {
-        Some(&self.isolation)
     }
 
     fn bears(&self, code: &str) -> bool {

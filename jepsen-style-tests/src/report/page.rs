@@ -25,7 +25,7 @@ impl<'a> Part<'a> {
     /// Judges the history of a workload.
     pub fn judged(workload: Workload, history: &'a History, promise: &Promise) -> Self {
         let (verdict, analysis) = match workload {
-            Workload::ListAppend | Workload::LongFork => match transactions::analyse(history) {
+            _ if workload.has_transactions() => match transactions::analyse(history) {
                 Ok(analysis) => (analysis.verdict(promise.model), Some(analysis)),
                 Err(why) => (Verdict::Unknown(why), None),
             },

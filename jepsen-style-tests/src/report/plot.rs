@@ -1,5 +1,6 @@
 //! What a run looked like over its time: latency, throughput, and the faults, as pictures in SVG.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use super::page::escape;
@@ -71,6 +72,11 @@ fn faults(history: &History, end: f64) -> Vec<(f64, f64, String)> {
     faults
 }
 
+/// A fault's name without whom it strikes.
+fn kind_of(name: &str) -> &str {
+    name.split_once(' ').map_or(name, |(kind, _)| kind)
+}
+
 /// The pictures, one below the other, over one time.
 pub(super) fn plots(ended: &[Ended], history: Option<&History>) -> String {
     let end = ended.last().map_or(1.0, |last| last.at).max(0.001);
@@ -89,7 +95,8 @@ pub(super) fn plots(ended: &[Ended], history: Option<&History>) -> String {
         }
     }
     columns.iter_mut().for_each(|(times, _)| times.sort_by(f64::total_cmp));
-    let lanes = faults.len().min(40) as f64 * LANE;
+    let kinds: BTreeSet<&str> = faults.iter().map(|(.., name)| kind_of(name)).collect();
+    let lanes = kinds.len() as f64 * LANE;
     let mut out = String::new();
     let mut draw = |text: std::fmt::Arguments<'_>| {
         out.write_fmt(text).expect("a string takes every write");
@@ -178,19 +185,18 @@ pub(super) fn plots(ended: &[Ended], history: Option<&History>) -> String {
             (at * 10.0).round() / 10.0
         ));
     }
-    for (lane, (from, until, name)) in faults.iter().take(40).enumerate() {
-        let (top, name) = (base + 22.0 + lane as f64 * LANE, escape(name));
-        let (from, width) = (x(*from), (x(*until) - x(*from)).max(2.0));
-        // Towards the end the name goes before the bar.
-        let (label, anchor) = match from + width > WIDTH - 160.0 {
-            true => (from - 4.0, "end"),
-            false => (from + width + 4.0, "start"),
-        };
-        draw(format_args!(
-            "<rect class=\"bar\" x=\"{from:.1}\" y=\"{top:.1}\" width=\"{width:.1}\" height=\"12\"/>\
-             <text x=\"{label:.1}\" y=\"{:.1}\" text-anchor=\"{anchor}\">{name}</text>",
-            top + 10.0
-        ));
+    // A lane for each kind, with its name where runs are calm: at the end.
+    for (lane, kind) in kinds.into_iter().enumerate() {
+        let top = base + 22.0 + lane as f64 * LANE;
+        for (from, until, name) in faults.iter().filter(|(.., name)| kind_of(name) == kind) {
+            let (from, width, name) = (x(*from), (x(*until) - x(*from)).max(2.0), escape(name));
+            draw(format_args!(
+                "<rect class=\"bar\" x=\"{from:.1}\" y=\"{top:.1}\" width=\"{width:.1}\" height=\"12\">\
+                 <title>{name}</title></rect>"
+            ));
+        }
+        let (at, kind) = (top + 10.0, escape(kind));
+        draw(format_args!("<text x=\"{WIDTH}\" y=\"{at:.1}\" text-anchor=\"end\">{kind}</text>"));
     }
     out.push_str("</svg>");
     out

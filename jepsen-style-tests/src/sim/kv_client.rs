@@ -196,7 +196,17 @@ async fn body(txn: &mut Txn, clock: &Clock, op: &ClientOp) -> Result<Answer, Fai
                 if place + 1 == accesses.len() {
                     clock.sleep(pause).await;
                 }
-                lists.push(access_list(txn, *access).await?);
+                lists.push(match *access {
+                    Access::Append { key, element } => access_list(txn, key, Some(element)).await?,
+                    Access::Read { key } => access_list(txn, key, None).await?,
+                    Access::Put { key, value } => {
+                        write(txn, Key::Cell(key), Some(value)).await?;
+                        None
+                    }
+                    Access::Get { key } => {
+                        Some(Vec::from_iter(read(txn, Key::Cell(key), ReadMode::Plain).await?))
+                    }
+                });
             }
             Ok(Answer::Lists(lists))
         }
@@ -226,7 +236,7 @@ async fn body(txn: &mut Txn, clock: &Clock, op: &ClientOp) -> Result<Answer, Fai
             write(txn, Key::Counter(counter), Some(value)).await?;
             Ok(Answer::Counted(value))
         }
-        ClientOp::Claim { key, side } => {
+        ClientOp::Claim { key, side, .. } => {
             for side in [Side::A, Side::B] {
                 if !values_below(txn, Key::Claim(key, side)).await?.is_empty() {
                     return Err(Failure::Fail("taken".into()));
@@ -295,31 +305,41 @@ async fn body(txn: &mut Txn, clock: &Clock, op: &ClientOp) -> Result<Answer, Fai
             }
             Ok(Answer::Pair { a, b, wrote })
         }
+        ClientOp::HoldAdvisory { .. }
+        | ClientOp::Enqueue { .. }
+        | ClientOp::Dequeue
+        | ClientOp::ReadQueue
+        | ClientOp::Generate
+        | ClientOp::Copy { .. }
+        | ClientOp::Alter => Err(Failure::Fail("it takes SQL".into())),
     }
 }
 
-/// A third of the lists has a row for each element, as through SQL. The others are texts.
-async fn access_list(txn: &mut Txn, access: Access) -> Result<Option<Vec<i64>>, TxnError> {
-    let key = access.key();
+/// Appends an element, or reads. A third of the lists has a row for each element, as through SQL. The others are texts.
+async fn access_list(
+    txn: &mut Txn,
+    key: u64,
+    element: Option<i64>,
+) -> Result<Option<Vec<i64>>, TxnError> {
     if key % 3 == 2 {
         let list = values_below(txn, Key::Item(key, 0)).await?;
-        let Access::Append { element, .. } = access else { return Ok(Some(list)) };
+        let Some(element) = element else { return Ok(Some(list)) };
         write(txn, Key::Item(key, list.len() as u64 + 1), Some(element)).await?;
         return Ok(None);
     }
     let key = key_bytes(Key::List(key));
-    let text = match (access, lot(txn, 6) % 4) {
-        (Access::Append { .. }, 0) => txn.get_for_update(key.clone()).await?,
+    let text = match (element, lot(txn, 6) % 4) {
+        (Some(_), 0) => txn.get_for_update(key.clone()).await?,
         (_, 1) => txn.scan(key.clone(), successor(&key), 1).await?.pop().map(|row| row.value),
         _ => txn.get(key.clone()).await?,
     };
     let text = text.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default();
-    match access {
-        Access::Read { .. } => {
+    match element {
+        None => {
             let elements = text.split(',').filter(|element| !element.is_empty());
             Ok(Some(elements.map(|element| element.parse().unwrap_or(i64::MIN)).collect()))
         }
-        Access::Append { element, .. } => {
+        Some(element) => {
             let comma = if text.is_empty() { "" } else { "," };
             txn.put(key, Bytes::from(format!("{text}{comma}{element}")))?;
             txn.make_room().await?;

@@ -24,7 +24,7 @@ struct Hunt {
     seen: String,
 }
 
-/// The search for several bugs. Whoever has time takes the next seed: what takes longest is begun first.
+/// The search for several bugs. Whoever has time takes the next seed. Each bug has its first before any has its second: most need no more.
 #[derive(Debug)]
 pub struct Hunts {
     hunts: Vec<Hunt>,
@@ -37,10 +37,11 @@ impl Hunts {
     /// Each of the bugs in the seeds in which its row says that it must be found; to be found `finds` times, in so many times the
     /// seeds.
     pub fn new(mutants: &[Mutant], finds: usize) -> Self {
-        let mut sought = mutants.to_vec();
-        sought.sort_by_key(|mutant| std::cmp::Reverse(mutant.sought().1));
         let last = |mutant: &Mutant| mutant.sought().1 * finds.max(1) as u64;
-        let seeds = sought.iter().flat_map(|mutant| (1..=last(mutant)).map(|seed| (*mutant, seed)));
+        let seeds =
+            mutants.iter().flat_map(|mutant| (1..=last(mutant)).map(|seed| (*mutant, seed)));
+        let mut left: Vec<_> = seeds.collect();
+        left.sort_by_key(|(_, seed)| *seed);
         let hunt = |mutant: &Mutant| Hunt {
             mutant: *mutant,
             tried: 0,
@@ -48,7 +49,7 @@ impl Hunts {
             found: Vec::new(),
             seen: String::new(),
         };
-        Hunts { hunts: mutants.iter().map(hunt).collect(), left: seeds.collect(), finds }
+        Hunts { hunts: mutants.iter().map(hunt).collect(), left: left.into(), finds }
     }
 
     /// The next seed to run, until everything is found or tried.

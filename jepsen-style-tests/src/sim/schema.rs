@@ -20,14 +20,20 @@ const SECOND_INDEX: IndexId = IndexId(FIRST_INDEX.0 + 1);
 /// Tables in which ranges are split.
 const SPLIT: [&str; 6] = ["register", "account", "pair", "sweep_0", "list", "item"];
 
+/// Workloads whose tables are split, and changed, whether they run or not.
+const ALWAYS: [Workload; 4] =
+    [Workload::Register, Workload::Bank, Workload::Pairs, Workload::ListAppend];
+
 /// Creates the tables and writes the first rows. Returns the ids of those to split.
 pub(super) async fn load(
     cluster: &Rc<Cluster>,
     rng: SeedRng,
+    workloads: &[Workload],
     rows: &[(Key, i64)],
 ) -> Result<[TableId; SPLIT.len()], String> {
     let mut creation: Vec<String> = (0..linger::TABLES).flat_map(linger::creation).collect();
-    let tables = Workload::ALL.iter().flat_map(|(_, workload)| sql_client::creation(*workload));
+    let tables =
+        ALWAYS.iter().chain(workloads).flat_map(|workload| sql_client::creation(*workload));
     creation.extend(
         tables
             .chain(&sweep::CREATION)

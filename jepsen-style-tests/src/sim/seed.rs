@@ -187,9 +187,8 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
         };
         Rc::new(Loads::new(seed, start, &workloads, pace, Box::new(way)))
     };
-    let rows: Vec<(Key, i64)> =
-        workloads.iter().flat_map(|workload| generator::initial_rows(*workload)).collect();
-    let loaded = tokio::time::timeout(LOAD_MAX, load_rows(through, &cluster, seed, &rows)).await;
+    let loaded =
+        tokio::time::timeout(LOAD_MAX, load_rows(through, &cluster, seed, &workloads)).await;
     let splits = loaded.unwrap_or_else(|late| Err(late.to_string())).unwrap_or_else(|error| {
         violations.push(format!("a healthy cluster took no first rows: {error}"));
         Vec::new()
@@ -341,17 +340,19 @@ async fn load_rows(
     through: Through,
     cluster: &Rc<Cluster>,
     seed: u64,
-    rows: &[(Key, i64)],
+    workloads: &[Workload],
 ) -> Result<Vec<Bytes>, String> {
+    let rows: Vec<(Key, i64)> =
+        workloads.iter().flat_map(|workload| generator::initial_rows(*workload)).collect();
     match through {
         Through::Kv => {
             let (first, _) = cluster.node(NODES[0]).ok_or("a fresh cluster is down")?;
-            kv_client::load(&first, rows).await.map_err(|error| error.to_string())?;
+            kv_client::load(&first, &rows).await.map_err(|error| error.to_string())?;
             Ok(kv_client::split_keys())
         }
         Through::Sql => {
             let rng = SeedRng::stream(seed, "load", 0);
-            let tables = schema::load(cluster, rng, rows).await?;
+            let tables = schema::load(cluster, rng, workloads, &rows).await?;
             Ok(schema::split_keys(tables))
         }
     }

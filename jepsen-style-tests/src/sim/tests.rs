@@ -235,7 +235,7 @@ async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
 async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
     let (seed, start) = (1, Instant::now());
     let cluster = Rc::new(Cluster::start(seed, mutant, None).await);
-    schema::load(&cluster, SeedRng::stream(seed, "load", 0), &[]).await.unwrap();
+    schema::load(&cluster, SeedRng::stream(seed, "load", 0), &[], &[]).await.unwrap();
     let servers = cluster.clone();
     let way =
         move |name, rng| -> Rc<dyn Way> { Rc::new(SqlClient::new(name, servers.clone(), rng)) };

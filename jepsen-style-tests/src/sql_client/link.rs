@@ -131,7 +131,7 @@ impl Link {
     }
 
     /// Hangs up, without a farewell.
-    fn cut(&mut self) {
+    pub(super) fn cut(&mut self) {
         self.broken = true;
         if let Some(task) = self.task.take() {
             task.abort();
@@ -208,6 +208,13 @@ impl Link {
         self.settle(text, params, result)
     }
 
+    /// Runs a COPY FROM STDIN, with its rows as text.
+    pub(super) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, Trouble> {
+        self.doubt(text);
+        let result = self.statements.copy(text, rows).await;
+        self.settle(text, &[], result)
+    }
+
     /// A query's plan.
     pub async fn explain(&self, query: &str) -> Result<String, String> {
         self.statements.explain(query).await.map_err(|error| describe(&error))
@@ -258,7 +265,7 @@ impl Link {
 
     /// Opens a block that may be at a weaker level than SERIALIZABLE, and is now and then, unless all blocks are at one.
     pub async fn begin_at(&mut self, enough: Enough) -> Result<(), Trouble> {
-        if self.servers.isolation().is_some() {
+        if !self.servers.mixes_levels() {
             return self.begin().await;
         }
         let text = match (self.roll(4), enough) {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::cells;
 use super::link::Link;
 use super::outcome::Trouble;
 use super::statement::Param;
@@ -34,12 +35,35 @@ pub(super) async fn run(
                 append(link, key, element, alone).await?;
                 None
             }
+            Access::Get { key } => Some(cells::get(link, key).await?),
+            Access::Put { key, value } => {
+                cells::put(link, key, value).await?;
+                None
+            }
         });
     }
     if !alone {
         link.commit().await?;
     }
     Ok(Answer::Lists(lists))
+}
+
+/// Changes a table in a way that its lists must not notice.
+pub(super) async fn alter(link: &mut Link) -> Result<Answer, Trouble> {
+    const CHANGES: [&str; 8] = [
+        "CREATE INDEX IF NOT EXISTS list_twin ON list (twin)",
+        "DROP INDEX IF EXISTS list_twin",
+        "CREATE INDEX IF NOT EXISTS item_v ON item (k, place, v)",
+        "DROP INDEX IF EXISTS item_v",
+        "ALTER TABLE list ADD COLUMN IF NOT EXISTS more INT NOT NULL DEFAULT 7",
+        "ALTER TABLE list DROP COLUMN IF EXISTS more",
+        "ALTER TABLE item ADD COLUMN IF NOT EXISTS twice BIGINT GENERATED ALWAYS AS (2 * v) STORED",
+        "ALTER TABLE item DROP COLUMN IF EXISTS twice",
+    ];
+    // Another client is at the same.
+    link.expect(&["23505", "42P07", "55000", "55006"]);
+    let change = CHANGES[link.roll(CHANGES.len() as u64) as usize];
+    link.run(change, &[]).await.map(|_| Answer::Done)
 }
 
 async fn read(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> {

@@ -2,7 +2,7 @@
 //! pipe in memory to a simulated node's SQL port.
 //!
 //! ```text
-//!  ClientOp ─▶ register, bank, pairs, lists, rows (statements) ─▶ Link (a connection) ─▶ Servers::dial
+//!  ClientOp ─▶ register, bank, pairs, lists, … (statements) ─▶ Link (a connection) ─▶ Servers::dial
 //! ```
 //!
 //! What clients do here is what clients do: connections live for many operations, and end with the node, by a farewell
@@ -21,10 +21,13 @@
 )]
 
 mod bank;
+mod cells;
+mod claims;
 mod link;
 mod lists;
 mod outcome;
 mod pairs;
+mod queue;
 mod register;
 mod rows;
 mod servers;
@@ -158,7 +161,14 @@ async fn body(link: &mut Link, op: &ClientOp) -> Result<Answer, Trouble> {
         ClientOp::Add { set, element } => rows::add(link, set, element).await,
         ClientOp::ReadSet { set } => rows::read_set(link, set).await,
         ClientOp::Increment { counter } => rows::increment(link, counter).await,
-        ClientOp::Claim { key, side } => rows::claim(link, key, side).await,
+        ClientOp::HoldAdvisory { lock, pause } => rows::hold_advisory(link, lock, pause).await,
+        ClientOp::Generate => rows::generate(link).await,
+        ClientOp::Claim { key, side, guard } => claims::claim(link, key, side, guard).await,
+        ClientOp::Enqueue { element } => queue::enqueue(link, element).await,
+        ClientOp::Dequeue => queue::dequeue(link).await,
+        ClientOp::ReadQueue => queue::read(link).await,
+        ClientOp::Copy { ref keys } => cells::copy(link, keys).await,
+        ClientOp::Alter => lists::alter(link).await,
         ClientOp::Read { key } => register::read(link, key).await,
         ClientOp::Write { key, value } => register::write(link, key, value).await,
         ClientOp::Cas { key, old, new } => register::cas(link, key, old, new).await,

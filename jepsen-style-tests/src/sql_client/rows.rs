@@ -1,4 +1,4 @@
-//! Workloads of a statement or two: locks, sets, counters and claims.
+//! Workloads of a statement or two: locks, sets, counters and sequences.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::link::Link;
 use super::outcome::Trouble;
 use super::statement::Param;
-use crate::client::{Answer, Side};
+use crate::client::Answer;
 
 /// Locks a row, waits, and commits.
 pub(super) async fn hold(link: &mut Link, lock: u64, pause: Duration) -> Result<Answer, Trouble> {
@@ -26,6 +26,38 @@ pub(super) async fn hold(link: &mut Link, lock: u64, pause: Duration) -> Result<
     let committing = Instant::now();
     link.commit().await?;
     Ok(Answer::Held(locked.elapsed(), committing.elapsed()))
+}
+
+/// Takes an advisory lock, waits, and gives it back: by a commit, or by a call that says whether the session still had it.
+pub(super) async fn hold_advisory(
+    link: &mut Link,
+    lock: u64,
+    pause: Duration,
+) -> Result<Answer, Trouble> {
+    let (param, is_of_session) = ([Param::key(lock)], link.roll(2) == 0);
+    let work = async {
+        if is_of_session {
+            link.run("SELECT 1 FROM pg_advisory_lock($1)", &param).await?;
+        } else {
+            link.begin().await?;
+            link.run("SELECT 1 FROM pg_advisory_xact_lock($1)", &param).await?;
+        }
+        let locked = Instant::now();
+        tokio::time::sleep(pause).await;
+        let ending = Instant::now();
+        if !is_of_session {
+            link.commit().await?;
+        } else if link.run("SELECT pg_advisory_unlock($1)::int", &param).await?.value() != Some(1) {
+            return Err(Trouble::Fail("the lock was lost".into()));
+        }
+        Ok(Answer::Held(locked.elapsed(), ending.elapsed()))
+    };
+    let held = work.await;
+    if held.is_err() && is_of_session {
+        // It may have the lock, and would keep it.
+        link.cut();
+    }
+    held
 }
 
 /// Writes a row that others lock.
@@ -87,23 +119,14 @@ pub(super) async fn increment(link: &mut Link, counter: u64) -> Result<Answer, T
     })
 }
 
-/// Inserts a row for the key if neither table has one that counts. Each attempt's row has a number of its own.
-pub(super) async fn claim(link: &mut Link, key: u64, side: Side) -> Result<Answer, Trouble> {
-    link.begin().await?;
-    let param = [Param::key(key)];
-    for text in [
-        "SELECT id FROM claim_a WHERE k = $1 AND v % 3 = 0",
-        "SELECT id FROM claim_b WHERE k = $1 AND v % 3 = 0",
-    ] {
-        if !link.run(text, &param).await?.rows.is_empty() {
-            return Err(Trouble::Fail("taken".into()));
-        }
-    }
-    let insert = match side {
-        Side::A => "INSERT INTO claim_a (id, k, v) VALUES ($2, $1, 30)",
-        Side::B => "INSERT INTO claim_b (id, k, v) VALUES ($2, $1, 30)",
+/// Takes a number from a sequence, with a row or by itself.
+pub(super) async fn generate(link: &mut Link) -> Result<Answer, Trouble> {
+    let text = match link.roll(2) {
+        0 => "INSERT INTO numbered DEFAULT VALUES RETURNING id",
+        _ => "SELECT nextval('numbered_id_seq')",
     };
-    link.run(insert, &[param[0], Param::key(link.roll(1 << 31))]).await?;
-    link.commit().await?;
-    Ok(Answer::Done)
+    link.run(text, &[]).await?.value().map(Answer::Counted).ok_or_else(|| {
+        link.complain(format!("{text} gives no number"));
+        Trouble::Fail("no number".into())
+    })
 }

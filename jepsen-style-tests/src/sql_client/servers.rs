@@ -26,6 +26,11 @@ pub trait Servers {
         None
     }
 
+    /// True iff blocks for which a weaker level is enough are at that one now and then.
+    fn mixes_levels(&self) -> bool {
+        true
+    }
+
     /// True for the SQLSTATEs with which clients have to live here, beyond those with which they always have to.
     fn bears(&self, _code: &str) -> bool {
         false

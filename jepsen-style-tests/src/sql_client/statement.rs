@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use futures::TryStreamExt;
+use bytes::Bytes;
+use futures::{SinkExt, TryStreamExt};
 use tokio_postgres::error::Error;
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{CancelToken, Client, RowStream, SimpleQueryMessage, Statement};
@@ -147,6 +148,13 @@ impl Statements {
         params: &[Param],
     ) -> Result<Reply, Error> {
         collect(self.client.query_raw(statement, params.iter().copied()).await?).await
+    }
+
+    /// A COPY FROM STDIN, with its rows as text.
+    pub(super) async fn copy(&self, text: &str, rows: String) -> Result<Reply, Error> {
+        let mut sink = std::pin::pin!(self.client.copy_in(text).await?);
+        sink.send(Bytes::from(rows)).await?;
+        Ok(Reply { rows: Vec::new(), count: sink.finish().await? })
     }
 
     /// A query's plan.

@@ -34,7 +34,11 @@ pub fn creation(workload: Workload) -> &'static [&'static str] {
         ],
         Workload::Pairs => &["CREATE TABLE IF NOT EXISTS pair \
              (side INT, id INT, v BIGINT NOT NULL, PRIMARY KEY (side, id))"],
-        Workload::ListAppend | Workload::LongFork => &[
+        Workload::ListAppend
+        | Workload::LongFork
+        | Workload::CausalReverse
+        | Workload::Sequential
+        | Workload::SchemaChange => &[
             "CREATE TABLE IF NOT EXISTS list (k INT PRIMARY KEY, twin INT NOT NULL, v TEXT NOT NULL)",
             "CREATE INDEX IF NOT EXISTS list_twin ON list (twin)",
             "CREATE TABLE IF NOT EXISTS item (k INT, place INT, v BIGINT NOT NULL, PRIMARY KEY (k, place))",
@@ -53,6 +57,23 @@ pub fn creation(workload: Workload) -> &'static [&'static str] {
             "CREATE TABLE IF NOT EXISTS claim_b (id INT PRIMARY KEY, k INT NOT NULL, v INT NOT NULL)",
             "CREATE INDEX IF NOT EXISTS claim_b_k ON claim_b (k)",
         ],
+        Workload::RwRegister | Workload::Copy => &[
+            "CREATE TABLE IF NOT EXISTS cell_0 (k INT PRIMARY KEY, twin INT NOT NULL, v BIGINT NOT NULL)",
+            "CREATE TABLE IF NOT EXISTS cell_1 (k INT PRIMARY KEY, twin INT NOT NULL, v BIGINT NOT NULL)",
+            "CREATE INDEX IF NOT EXISTS cell_0_twin ON cell_0 (twin)",
+            "CREATE INDEX IF NOT EXISTS cell_1_twin ON cell_1 (twin, v)",
+        ],
+        Workload::AdvisoryLocks => &[],
+        Workload::Unique => {
+            &["CREATE TABLE IF NOT EXISTS seat (id INT PRIMARY KEY, k INT NOT NULL UNIQUE)"]
+        }
+        Workload::ForeignKey => &[
+            "CREATE TABLE IF NOT EXISTS parent (id INT PRIMARY KEY, k INT UNIQUE)",
+            "CREATE TABLE IF NOT EXISTS child (k INT PRIMARY KEY REFERENCES parent (k))",
+        ],
+        Workload::Queue => &["CREATE TABLE IF NOT EXISTS job (v BIGINT PRIMARY KEY)"],
+        // Without a key: a number that comes twice is for the checker to find.
+        Workload::Sequence => &["CREATE TABLE IF NOT EXISTS numbered (id BIGSERIAL)"],
     }
 }
 

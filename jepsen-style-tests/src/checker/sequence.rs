@@ -1,0 +1,53 @@
+//! Sequences: no number is given out twice. Gaps and the order are a server's own affair.
+
+use std::collections::BTreeMap;
+
+use super::Verdict;
+use crate::history::{History, Kind};
+
+/// Judges a history of numbers that were asked for.
+pub fn check(history: &History) -> Verdict {
+    let (mut given, mut violations) = (BTreeMap::new(), Vec::new());
+    for ok in history
+        .calls()
+        .into_iter()
+        .filter_map(|call| call.completion)
+        .filter(|op| op.kind == Kind::Ok)
+    {
+        let Some(number) = ok.value.as_int().filter(|_| ok.f == "generate") else {
+            return Verdict::Unknown(format!("no number: {}", ok.to_value().edn()));
+        };
+        if let Some(other) = given.insert(number, ok.index) {
+            violations.push(format!("sequence: the entries {other} and {} got {number}", ok.index));
+        }
+    }
+    if given.is_empty() {
+        Verdict::Unknown("no number was given out".into())
+    } else {
+        Verdict::of(violations)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::client::{Answer, ClientOp};
+    use crate::history::Recorder;
+
+    #[test]
+    fn a_number_is_given_out_once() {
+        let verdict = |numbers: &[i64]| {
+            let (mut recorder, now, op) = (Recorder::new(1), Duration::ZERO, ClientOp::Generate);
+            for number in numbers {
+                recorder.invoke(0, now, op.f(), op.value());
+                recorder.ok(0, now, op.ok_value(&Answer::Counted(*number)));
+            }
+            check(&recorder.finish(now))
+        };
+        assert_eq!(verdict(&[7, 2]), Verdict::Valid);
+        assert_eq!(verdict(&[7, 2, 7]).violations().len(), 1);
+        assert!(matches!(verdict(&[]), Verdict::Unknown(_)));
+    }
+}

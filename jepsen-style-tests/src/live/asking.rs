@@ -1,0 +1,59 @@
+//! Real servers as a run's clients speak to them: at an isolation level, and with settings.
+
+use std::rc::Rc;
+
+use futures::future::LocalBoxFuture;
+use kv::ids::NodeId;
+use tokio_postgres::Config;
+
+use crate::sql_client::{Pipe, Servers};
+
+/// What stands for an isolation level: SERIALIZABLE, and now and then a weaker one where that is enough.
+pub const MIXED: &str = "mixed";
+
+/// Servers, and what is asked of them.
+pub(super) struct Asking {
+    pub(super) servers: Rc<dyn Servers>,
+    /// As SQL names it, or [`MIXED`].
+    pub(super) isolation: String,
+    pub(super) commit_wait: bool,
+}
+
+impl Servers for Asking {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.servers.nodes()
+    }
+
+    fn dial(&self, at: NodeId) -> LocalBoxFuture<'_, Option<Box<dyn Pipe>>> {
+        self.servers.dial(at)
+    }
+
+    fn config(&self) -> Config {
+        let mut config = self.servers.config();
+        if self.commit_wait {
+            let others = config.get_options().unwrap_or_default();
+            config.options(format!("{others} -c commit_wait=on"));
+        }
+        config
+    }
+
+    fn isolation(&self) -> Option<&str> {
+        Some(if self.mixes_levels() { "serializable" } else { &self.isolation })
+    }
+
+    fn mixes_levels(&self) -> bool {
+        self.isolation == MIXED
+    }
+
+    fn bears(&self, code: &str) -> bool {
+        self.servers.bears(code)
+    }
+
+    fn complain(&self, what: String) {
+        self.servers.complain(what);
+    }
+
+    fn note(&self, line: &dyn Fn() -> String) {
+        self.servers.note(line);
+    }
+}

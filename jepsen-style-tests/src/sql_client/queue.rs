@@ -1,0 +1,35 @@
+//! A queue as applications make one: a table of tasks, of which each worker takes the first that nobody else is at.
+
+use super::link::{Enough, Link};
+use super::outcome::Trouble;
+use super::statement::Param;
+use crate::client::Answer;
+
+const FIRST: &str = "SELECT v FROM job ORDER BY v LIMIT 1 FOR UPDATE SKIP LOCKED";
+
+/// Adds a task.
+pub(super) async fn enqueue(link: &mut Link, element: i64) -> Result<Answer, Trouble> {
+    link.run("INSERT INTO job (v) VALUES ($1)", &[Param::Big(element)]).await?;
+    Ok(Answer::Done)
+}
+
+/// Takes one away: by one statement, or by a block that locks it first.
+pub(super) async fn dequeue(link: &mut Link) -> Result<Answer, Trouble> {
+    if link.roll(2) == 0 {
+        let text = format!("DELETE FROM job WHERE v = ({FIRST}) RETURNING v");
+        return Ok(Answer::Register(link.run(&text, &[]).await?.value()));
+    }
+    link.begin_at(Enough::ReadCommitted).await?;
+    let task = link.run(FIRST, &[]).await?.value();
+    if let Some(task) = task {
+        link.run("DELETE FROM job WHERE v = $1", &[Param::Big(task)]).await?;
+    }
+    link.commit().await?;
+    Ok(Answer::Register(task))
+}
+
+/// Reads those that are left.
+pub(super) async fn read(link: &mut Link) -> Result<Answer, Trouble> {
+    let rows = link.run("SELECT v FROM job", &[]).await?.rows;
+    Ok(Answer::Elements(rows.into_iter().flatten().flatten().collect()))
+}
