@@ -44,7 +44,7 @@ fn the_workloads_of_sql_hold_what_is_promised() {
     let outcome = run_seed(&SeedOptions {
         seed: 1,
         through: Some(Through::Sql),
-        duration: Duration::from_secs(15),
+        duration: Duration::from_secs(40),
         workloads: Some(workloads.collect()),
         ..SeedOptions::default()
     });
