@@ -457,7 +457,8 @@ mod tests {
     fn the_seed_decides_every_operation() {
         for (_, workload) in Workload::ALL {
             assert_eq!(ops(1, workload), ops(1, workload));
-            assert_ne!(ops(1, workload), ops(2, workload));
+            // That one has a single operation.
+            assert_eq!(ops(1, workload) == ops(2, workload), workload == Workload::Sequence);
         }
     }
 
