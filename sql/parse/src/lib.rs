@@ -67,6 +67,7 @@ pub use change::*;
 pub use clause::{AsOf, ConflictKey, Cycle, Excluded, Positioned, Recursion, Search};
 pub use control::*;
 use cursor::Cursor;
+pub use dialect::operators::symmetric;
 pub use parts::{ALL_FIELDS, VARIADIC};
 pub use place::Overriding;
 pub use relation::{

@@ -1,4 +1,7 @@
 //! Where tokens stand in the text.
+//!
+//! What a statement says beyond sqlparser's tree is found by the place of a name or of one token. Never by where an expression begins
+//! or ends: some, such as `ARRAY[]`, have no place, which may cost an error its position and must not cost more.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +22,6 @@ pub struct Places {
     marks: Arc<Marks>,
     /// Operators in order: sqlparser's tree does not hold where they are.
     operators: Vec<Location>,
-    /// Where SYMMETRIC was written.
-    symmetric: Vec<Location>,
     /// What an INSERT overrides.
     overriding: Option<Overriding>,
     /// Which time the statement reads.
@@ -133,7 +134,6 @@ impl Places {
         }
     }
 
-    /// Remembers SYMMETRIC.
     pub(crate) fn note_overriding(&mut self, overriding: Overriding) {
         self.overriding = Some(overriding);
     }
@@ -175,10 +175,6 @@ impl Places {
     pub fn positioned_at(&self, condition: &ast::Expr) -> Option<&Positioned> {
         let (location, positioned) = self.positioned.as_ref()?;
         (start(condition) == *location).then_some(positioned)
-    }
-
-    pub(crate) fn note_symmetric(&mut self, location: Location) {
-        self.symmetric.push(location);
     }
 
     /// Remembers that FOR NO KEY UPDATE or FOR KEY SHARE was written, by the name after its OF.
@@ -282,13 +278,6 @@ impl Places {
     /// The byte of the places' text at a location.
     pub(crate) fn byte_at(&self, text: &str, location: Location) -> usize {
         self.at(location).map_or(text.len(), |position| self.byte_of(text, position))
-    }
-
-    /// True iff SYMMETRIC was written between two expressions.
-    pub fn symmetric_between(&self, left: &ast::Expr, right: &ast::Expr) -> bool {
-        let (from, to) = (end(left), start(right));
-        let index = self.symmetric.partition_point(|location| *location < from);
-        self.symmetric.get(index).is_some_and(|location| *location < to)
     }
 
     /// The operator after an expression.

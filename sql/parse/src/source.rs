@@ -96,7 +96,7 @@ impl<'a> Text<'a> {
         bounds::check(tokens, &places)?;
         as_of::patch(self.text, tokens, &mut places)?;
         only::patch(tokens, &mut places);
-        patch(tokens, &mut places);
+        patch(tokens);
         frame::patch(tokens, &mut places);
         recursion::patch(tokens, &mut places);
         row_lock::patch(tokens, &mut places);
@@ -279,10 +279,9 @@ fn unterminated(text: &str, places: &Places, message: &str, location: Location) 
 }
 
 /// Rewrites what PostgreSQL knows and sqlparser does not:
-/// `TABLE t` becomes `SELECT * FROM t`; SYMMETRIC and ASYMMETRIC go, and the places remember SYMMETRIC; ROWS FROM becomes a
-/// function.
-fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
-    let words = [Keyword::TABLE, Keyword::SYMMETRIC, Keyword::ASYMMETRIC, Keyword::ROWS];
+/// `TABLE t` becomes `SELECT * FROM t`, and ROWS FROM a function.
+fn patch(tokens: &mut Vec<TokenWithSpan>) {
+    let words = [Keyword::TABLE, Keyword::ROWS];
     if !tokens.iter().any(|token| words.iter().any(|word| is(Some(token), *word))) {
         return;
     }
@@ -306,9 +305,7 @@ fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
             rest.next();
             let name = Token::make_word(ROWS_FROM, Some('"'));
             patched.push(TokenWithSpan::new(name, token.span));
-        } else if is(before, Keyword::BETWEEN) && is(here, Keyword::SYMMETRIC) {
-            places.note_symmetric(token.span.start);
-        } else if !(is(before, Keyword::BETWEEN) && is(here, Keyword::ASYMMETRIC)) {
+        } else {
             patched.push(token);
         }
     }

@@ -52,6 +52,17 @@ pub(crate) enum Kind {
     Plain,
 }
 
+/// sqlparser's BETWEEN has no room for this word, so it stands in front of the first bound, as an operator would. None has such a name.
+const SYMMETRIC: &str = "SYMMETRIC";
+
+/// The first bound of a BETWEEN, if that is SYMMETRIC.
+pub fn symmetric(low: &Expr) -> Option<&Expr> {
+    match low {
+        Expr::Prefixed { prefix, value } if prefix.value == SYMMETRIC => Some(value),
+        _ => None,
+    }
+}
+
 /// The levels that sqlparser asks for by name.
 pub(crate) fn level(level: Precedence) -> u8 {
     match level {
@@ -400,7 +411,11 @@ fn form(
             Ok(Expr::InList { expr: left, list, negated })
         }
         Keyword::BETWEEN => {
-            let low = Box::new(operand(dialect, parser, NONE, Kind::Plain)?);
+            let word = parser.parse_one_of_keywords(&[Keyword::SYMMETRIC, Keyword::ASYMMETRIC]);
+            let mut low = Box::new(operand(dialect, parser, NONE, Kind::Plain)?);
+            if word == Some(Keyword::SYMMETRIC) {
+                low = Box::new(Expr::Prefixed { prefix: Ident::new(SYMMETRIC), value: low });
+            }
             parser.expect_keyword_is(Keyword::AND)?;
             let high = Box::new(operand(dialect, parser, LIKE, kind)?);
             not_associative(parser, LIKE, kind)?;

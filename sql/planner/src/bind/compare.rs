@@ -222,7 +222,10 @@ impl Binder<'_> {
         types.extend(list.iter().map(|(expr, place)| (expr.ty(), *place)));
         // All of one type: the list stays a list, which spans are made of.
         let common = if is_row { None } else { self.common_type(&types, "IN").ok() };
-        if let Some(common) = common.filter(|ty| *ty != SqlType::Record) {
+        // PostgreSQL makes an array of the list, and has none of arrays: those it compares as they are.
+        let is_one = types.iter().all(|(ty, _)| Some(*ty) == common || *ty == SqlType::Unknown);
+        let stays = |ty: &SqlType| is_one || !matches!(ty, SqlType::Array(_));
+        if let Some(common) = common.filter(|ty| *ty != SqlType::Record && stays(ty)) {
             let fits = types.iter().all(|(ty, _)| {
                 self.can_coerce(*ty, common, sql_catalog::function::CastContext::Implicit)
             });

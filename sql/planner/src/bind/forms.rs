@@ -45,9 +45,10 @@ impl Binder<'_> {
             }
             E::Between { expr, negated, low, high } => {
                 let position = self.places.operator_before(low);
+                let symmetric = sql_parse::symmetric(low);
                 let value = self.placed(expr)?;
-                let (from, to) = (self.placed(low)?, self.placed(high)?);
-                if !self.places.symmetric_between(expr, low) {
+                let (from, to) = (self.placed(symmetric.unwrap_or(low))?, self.placed(high)?);
+                if symmetric.is_none() {
                     return self.between(value, from, to, *negated, position);
                 }
                 let again = self.copy_placed(&value)?;

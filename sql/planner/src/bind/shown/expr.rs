@@ -256,15 +256,12 @@ impl Printer<'_, '_> {
             }
             E::InList { expr, list, negated } => self.in_list(expr, list, *negated),
             E::Between { expr: value, negated, low, high } => {
-                if self.binder.places.symmetric_between(value, low) {
-                    return Err(unknown(expr));
-                }
-                let (first, second) = if *negated { ("<", ">") } else { (">=", "<=") };
-                let sides = vec![self.expr(value)?, self.expr(low)?];
-                let above = self.operation(first, sides)?;
-                let sides = vec![self.expr(value)?, self.expr(high)?];
-                let below = self.operation(second, sides)?;
-                Ok(self.logic(if *negated { "OR" } else { "AND" }, &[above, below]))
+                let Some(low) = sql_parse::symmetric(low) else {
+                    return self.between(value, [low, high], *negated);
+                };
+                let one = self.between(value, [low, high], *negated)?;
+                let other = self.between(value, [high, low], *negated)?;
+                Ok(self.logic(if *negated { "AND" } else { "OR" }, &[one, other]))
             }
             E::Like { negated, any: false, expr, pattern, escape_char } => {
                 let name = if *negated { "!~~" } else { "~~" };
@@ -401,6 +398,21 @@ impl Printer<'_, '_> {
         };
         let texts: Vec<&str> = elements.iter().map(|element| element.text.as_str()).collect();
         Ok(Piece::new(format!("ARRAY[{}]", texts.join(", ")), ty, Shape::Plain))
+    }
+
+    /// BETWEEN, as two comparisons.
+    fn between(
+        &mut self,
+        value: &ast::Expr,
+        [low, high]: [&ast::Expr; 2],
+        negated: bool,
+    ) -> SqlResult<Piece> {
+        let (first, second) = if negated { ("<", ">") } else { (">=", "<=") };
+        let sides = vec![self.expr(value)?, self.expr(low)?];
+        let above = self.operation(first, sides)?;
+        let sides = vec![self.expr(value)?, self.expr(high)?];
+        let below = self.operation(second, sides)?;
+        Ok(self.logic(if negated { "OR" } else { "AND" }, &[above, below]))
     }
 
     /// IN: what reads columns is compared by itself.
