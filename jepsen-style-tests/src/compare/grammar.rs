@@ -334,9 +334,12 @@ impl<'a> Grammar<'a> {
     fn windows(&mut self, depth: u32) {
         let scope = self.scopes.last().cloned().unwrap_or_default();
         let mut made = Vec::new();
+        let mut has_total = false;
         for _ in 0..3 {
-            // By all that a row has: those that are equal look alike to every function.
-            let is_total = scope.len() <= TOTAL_MAX && self.rng.percent(40);
+            // By all that a row has: those that are equal look alike to every function. But once only: which of them is the first in
+            // one order says nothing of the other.
+            let is_total = scope.len() <= TOTAL_MAX && self.rng.percent(40) && !has_total;
+            has_total |= is_total;
             let (of, rule) = match is_total {
                 true => *self.rng.pick(rules::ORDERED_WINDOWS),
                 false => {

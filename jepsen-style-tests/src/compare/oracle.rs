@@ -4,6 +4,10 @@ use super::Run;
 
 /// What stands between a query and the condition by which [`Oracle::Partitions`] parts its rows.
 pub(super) const PARTED_BY: &str = " /* parted by */ ";
+/// Stands before a condition in parentheses, which the other side gets as the argument of a `coalesce`: that is the same, and its planner
+/// concludes nothing from it. PostgreSQL 15 takes `x = ANY (array)` within a function for NULL where `x` is, though it is false of an empty
+/// array, and makes an inner join of an outer one.
+const OPAQUE: &str = "/* opaque */";
 
 /// What an answer is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,10 +47,10 @@ impl Oracle {
     }
 }
 
-/// What Meridian is asked for a statement, and what the other side is: the same, unless it has [`PARTED_BY`].
+/// What Meridian is asked for a statement, and what the other side is: the same, unless it has [`PARTED_BY`] or [`OPAQUE`].
 pub(super) fn questions(text: &str) -> [String; 2] {
     let Some((whole, condition)) = text.split_once(PARTED_BY) else {
-        return [text.to_owned(), text.to_owned()];
+        return [text.to_owned(), text.replace(OPAQUE, "coalesce")];
     };
     let union = if whole.starts_with("SELECT DISTINCT") { " UNION " } else { " UNION ALL " };
     let parts = [("", ""), ("NOT ", ""), ("", " IS NULL")]

@@ -24,6 +24,14 @@ const PREPARED: u64 = 8;
 const STAYS: u64 = 25;
 /// What stays leaves as many rows in each table: with fewer, the next statements would find nothing.
 const ROWS: std::ops::RangeInclusive<usize> = 4..=200;
+/// Why that is set aside of which [`is_tied_in_error`] holds.
+const TIED: &str = "min or max beside WITH TIES";
+
+/// PostgreSQL 15 finds min and max by a subquery with a limit, and gives that the WITH TIES of the query.
+fn is_tied_in_error(text: &str, theirs: &Said) -> bool {
+    matches!(theirs, Said::Refused(_, what) if what.starts_with("more than one row"))
+        && text.contains("WITH TIES")
+}
 
 /// Two sessions with equal tables.
 pub(super) struct Pair {
@@ -127,14 +135,11 @@ impl Pair {
             let is_ordered = order.is_some_and(|order| tree.to_string().ends_with(order));
             let (ours, theirs) = self.both(&text).await;
             return match (&ours, &theirs) {
-                // PostgreSQL 15 finds min and max by a subquery with a limit, and gives that the WITH TIES of the query.
-                (_, Said::Refused(state, _)) if state == "21000" && text.contains("WITH TIES") => {
-                    Verdict::Aside("min or max beside WITH TIES".into())
-                }
                 // The whole has no condition that could be wrong.
                 (Said::Refused(state, _), _) if text.contains(PARTED_BY) && state != "XX000" => {
                     Verdict::Aside("a condition that is refused".into())
                 }
+                _ if is_tied_in_error(&text, &theirs) => Verdict::Aside(TIED.into()),
                 _ => compare(&ours, &theirs, is_ordered, usize::MAX),
             };
         }
@@ -148,8 +153,10 @@ impl Pair {
         let tables = said.len();
         let stored = self.tables.iter().filter(|table| !table.is_view);
         said.extend(stored.map(|table| format!("TABLE {}", table.name)));
-        let (ours, theirs) = self.both(&said.join("; ")).await;
+        let text = said.join("; ");
+        let (ours, theirs) = self.both(&text).await;
         let verdict = match (&ours, &theirs) {
+            _ if is_tied_in_error(&text, &theirs) => Verdict::Aside(TIED.into()),
             // Here rows may exchange their keys, in any order (docs/sql.md).
             (Said::Rows(_), Said::Refused(state, _)) if state == "23505" && is_update => {
                 Verdict::Aside("unique keys of rows that are updated".into())

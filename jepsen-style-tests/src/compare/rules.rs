@@ -2,6 +2,7 @@
 //!
 //! Holes are letters in braces: a type's own ([`hole`]), `{k}` a small number, `{p}` a pattern, `{x}` any type, the same in the
 //! whole row, and `{y}` the type that is asked for. `{q}` is a query of one integer, `{e}` any query. `{1}` repeats the first hole.
+//! Comments are for [`super::oracle`].
 //!
 //! What rows say must not depend on anything but their arguments, nor on the order in which rows come. Divisions are by what is not
 //! zero: which rows a server computes an expression for is its own affair.
@@ -270,7 +271,7 @@ const BOOL: &[&str] = &[
     "({t} ~ '^[a-c]')",
     "({t} !~* 'B$')",
     "starts_with({t}, {t})",
-    "({i} = ANY ({a}))",
+    "(/* opaque */({i} = ANY ({a})))",
     "({i} > ALL ({a}))",
     "({i} = ANY (ARRAY[{i}, {i}]))",
     "({a} @> {a})",
@@ -289,7 +290,7 @@ const BOOL: &[&str] = &[
     "(({d}, {d}) OVERLAPS ({d}, {d}))",
     "(ROW({i}, {t}) IS NULL)",
     "(({i}, {b}) IS DISTINCT FROM ({i}, {b}))",
-    "({i} = ANY (ARRAY({q})))",
+    "(/* opaque */({i} = ANY (ARRAY({q}))))",
     "(({i}, {i}) = ANY (SELECT m.c, m.c FROM ({q}) AS m(c)))",
     "({t} = ANY (string_to_array('a,b,ab', ',')))",
     "({j} @? '$.a')",
@@ -307,8 +308,8 @@ const BOOL: &[&str] = &[
     "({r} @> {r})",
     "isempty({r})",
     "upper_inf({r})",
-    "({t} = ANY ({c}))",
-    "({t} LIKE ANY ({c}))",
+    "(/* opaque */({t} = ANY ({c})))",
+    "(/* opaque */({t} LIKE ANY ({c})))",
     "({c} && {c})",
     "({c} <@ {c})",
     "({t} ^@ {t})",

@@ -27,9 +27,9 @@ fn is_loose(state: &str, what: &str) -> bool {
     is_cut_short(state) || state.starts_with("22") || what.starts_with("cannot convert")
 }
 
-/// What a row's values say: that they do not compute, or that a constraint or a view does not take them.
+/// What a row's values say: that they come twice, that they do not compute, or that a constraint or a view does not take them.
 fn is_of_data(state: &str) -> bool {
-    ["22", "23", "44"].contains(&&state[..2])
+    ["21", "22", "23", "44"].contains(&&state[..2])
 }
 
 /// Compares what the two say, as bags of rows, or as they come. Answers from number `tables` on are what is in the tables afterwards.
