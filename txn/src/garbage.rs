@@ -104,8 +104,7 @@ impl Collector {
             // Without them nobody knows what is kept for longer than elsewhere.
             let Some(rules) = rules else { continue };
             let age = |range: &HeldRange| {
-                let terms = rules.of(&range.descriptor.start);
-                terms.garbage_age.unwrap_or(self.config.age)
+                rules.garbage_age(&range.descriptor.start, &range.descriptor.end, self.config.age)
             };
             let due = |range: &HeldRange, protected: Option<Timestamp>| {
                 let (age, last) = (age(range), protected.map(|ts| ts.prev().unwrap_or_default()));

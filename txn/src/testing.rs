@@ -25,6 +25,7 @@ use kv::env::{Env, Rng, RpcError, TaskScope, Transport};
 use kv::ids::{NodeId, RangeId, ReplicaId};
 use kv::keys::{self, Space};
 use kv::mutant::Mutant;
+use kv::placement::{Rule, SpanRules};
 use kv::range::descriptor::{RangeDescriptor, Replica};
 use kv::range::lease::Lease;
 use kv::range::spans::SpanEntries;
@@ -272,6 +273,7 @@ pub struct LocalCluster {
     first: OnceLock<Arc<LocalCluster>>,
     /// What the versions of all ranges take.
     size: Arc<Mutex<Size>>,
+    rules: Mutex<Arc<SpanRules>>,
     /// How many batches were applied.
     applied: Arc<AtomicU64>,
     apply_delay_ms: AtomicU64,
@@ -377,6 +379,7 @@ impl LocalCluster {
             second: OnceLock::new(),
             first: OnceLock::new(),
             size: Arc::default(),
+            rules: Mutex::default(),
             applied: Arc::default(),
             apply_delay_ms: AtomicU64::new(0),
             answers_first: AtomicBool::new(false),
@@ -601,6 +604,14 @@ impl Ranges for LocalCluster {
             HeldRange { descriptor, floor, size, span_entries, applied_index }
         };
         ranges.iter().map(held).collect()
+    }
+
+    fn rules(&self) -> Option<Arc<SpanRules>> {
+        Some(self.rules.lock().unwrap().clone())
+    }
+
+    fn learn_rules(&self, rules: Vec<(Range<Bytes>, Rule)>) {
+        *self.rules.lock().unwrap() = Arc::new(SpanRules::new(Arc::default(), rules));
     }
 
     fn raise_floor(

@@ -9,7 +9,7 @@
 //! - U1. Spans lie within each other or apart. What a rule does not say is said by the span around it, and at last by the
 //!   node's own settings: so every key has complete [`Terms`].
 //! - U2. Where the terms change no range goes on: it is split there (`service::splits`). Until then the range is on the terms of its
-//!   first key.
+//!   first key, but for what cannot be undone: old versions stay for as long as any of its keys wants them.
 //! - U3. Who knows a change later acts by the old terms until then; nothing here needs all nodes to agree.
 //!
 //! kv knows no tables: who has made the spans, and keeps the rules, knows what lies in them.
@@ -309,6 +309,14 @@ impl SpanRules {
     pub fn border(&self, start: &[u8], end: &[u8]) -> Option<&Bytes> {
         let behind = self.parts.partition_point(|(border, _)| border <= start);
         self.parts.get(behind).map(|(border, _)| border).filter(|border| *border < end)
+    }
+
+    /// For how long the old versions of a range over a half-open span are kept, `told` where nothing is said. By U2.
+    pub fn garbage_age(&self, start: &[u8], end: &[u8], told: Duration) -> Duration {
+        let behind = self.parts.partition_point(|(border, _)| border <= start);
+        let later = self.parts[behind..].iter().take_while(|(border, _)| border < end);
+        let age = |terms: &Terms| terms.garbage_age.unwrap_or(told);
+        later.map(|(_, terms)| age(terms)).fold(age(self.of(start)), Duration::max)
     }
 
     /// The shortest time for which old versions are kept anywhere, `told` where nothing is said.

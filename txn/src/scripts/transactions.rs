@@ -15,6 +15,8 @@ use goldenscript::Command as Line;
 use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::mutant::Mutant;
+use kv::placement::Rule;
+use kv::seam::Ranges;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
@@ -560,6 +562,13 @@ impl World {
                     db,
                 };
                 self.runtime.spawn(collector.run());
+            }
+            // The only rule: for how many seconds old versions are kept from one key to another.
+            "rule" => {
+                let end = args.next_pos().ok_or("up to where?")?;
+                let span = Bytes::from(first.to_owned())..Bytes::from(end.to_owned());
+                let garbage_seconds = Some(args.take_key("seconds").ok_or("how long?")?.parse()?);
+                self.cluster.learn_rules(vec![(span, Rule { garbage_seconds, ..Rule::default() })]);
             }
             // The next answer gets lost.
             "lose" => self.cluster.lose_answers(1),
