@@ -251,14 +251,15 @@ impl Binder<'_> {
         }
         // Of several rows of one type that read no column PostgreSQL makes an array, whose elements are whole values. All other rows
         // that are written out it compares part by part, whatever they are cast to.
-        let is_fixed = |item: &Expr| item.slots().is_empty();
-        let fixed = || list.iter().filter(|(item, _)| is_fixed(item));
-        let has_array = fixed().count() > 1 && input.0.ty() != SqlType::Record;
+        let reads = |item: &Expr| self.levels.last().is_some_and(|level| level.is_read_by(item));
+        let fixed: Vec<bool> = list.iter().map(|(item, _)| !reads(item)).collect();
+        let has_array =
+            fixed.iter().filter(|is| **is).count() > 1 && input.0.ty() != SqlType::Record;
         let mut tests = Vec::new();
-        for item in list {
+        for (item, is_fixed) in list.into_iter().zip(fixed) {
             let mut input = self.copy_placed(&input)?;
             let mut item = item;
-            if !(has_array && is_fixed(&item.0))
+            if !(has_array && is_fixed)
                 && let (Some(left), Some(right)) = (written_parts(&input.0), written_parts(&item.0))
             {
                 (input.0, item.0) =

@@ -199,6 +199,25 @@ pub(crate) const WINDOWS: usize = 1 << 42;
 pub(crate) const GROUPINGS: usize = 1 << 43;
 
 impl Level {
+    /// True iff an expression names one of its columns, be it as an argument of an aggregate or the like.
+    pub(crate) fn is_read_by(&self, expr: &Expr) -> bool {
+        let reads = |expr: &Expr| self.is_read_by(expr);
+        let call_reads = |call: &AggregateCall| {
+            let keys = call.order.iter().map(|key| &key.expr);
+            call.args.iter().chain(&call.filter).chain(keys).any(reads)
+        };
+        expr.slots().into_iter().any(|slot| match slot {
+            AGGREGATES..SETS => self.aggregates.get(slot - AGGREGATES).is_none_or(call_reads),
+            SETS..WINDOWS => {
+                self.sets.get(slot - SETS).is_none_or(|set| set.args.iter().any(reads))
+            }
+            WINDOWS..GROUPINGS => {
+                self.windows.get(slot - WINDOWS).is_none_or(|(_, call)| call_reads(call))
+            }
+            _ => true,
+        })
+    }
+
     pub(crate) fn new(scope: Scope, clause: Clause) -> Self {
         Level {
             scope,
