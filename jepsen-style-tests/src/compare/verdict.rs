@@ -49,6 +49,14 @@ pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usiz
         }
         (Said::Nothing(why), _) => Verdict::Different(format!("{SILENT}: {why}")),
         (_, Said::Nothing(why)) => Verdict::Aside(format!("the other says nothing: {why}")),
+        // Whatever the other says: that may be the same server.
+        (Said::Refused(state, what), _) if state == "XX000" => {
+            Verdict::Different(format!("refused here: {state} {what}"))
+        }
+        // PostgreSQL 15 finds no order for some lateral joins beside a full one.
+        (_, Said::Refused(_, what)) if what.starts_with("failed to build any") => {
+            Verdict::Aside("no plan there".into())
+        }
         (Said::Refused(ours, _), Said::Refused(theirs, _)) if ours == theirs => {
             Verdict::BothRefuse(ours.clone())
         }
@@ -103,4 +111,18 @@ fn difference(ours: &[String], theirs: &[String], is_ordered: bool) -> Option<St
     let (here, there) = (only(ours, theirs), only(theirs, ours));
     let rows = (ours.len() - 1, theirs.len() - 1);
     Some(format!("{} and {} rows; only here: {here}; only there: {there}", rows.0, rows.1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_internal_error_is_a_difference_whatever_the_other_says() {
+        let refused = |state: &str| Said::Refused(state.into(), String::new());
+        for theirs in ["XX000", "57014"] {
+            let verdict = compare(&refused("XX000"), &refused(theirs), false, 0);
+            assert!(matches!(verdict, Verdict::Different(_)), "{verdict:?}");
+        }
+    }
 }
