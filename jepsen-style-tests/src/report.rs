@@ -18,6 +18,8 @@ pub use page::{Page, Part};
 
 /// Operations with a known outcome that a seed has at least.
 pub(crate) const OPERATIONS_MIN: u64 = 2_000;
+/// A seed that lasts so long has had a night, in which little is asked.
+const LONG: Duration = Duration::from_secs(3_600);
 
 /// What one seed showed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,6 +103,8 @@ pub struct Summary {
     pub short: Vec<u64>,
     /// Processor time of all.
     pub cpu: Duration,
+    /// Simulated time and processor time of the long seeds alone.
+    pub long: (Duration, Duration),
 }
 
 impl Summary {
@@ -110,6 +114,9 @@ impl Summary {
         self.simulated += report.simulated;
         self.counts = self.counts + report.counts;
         self.cpu += report.cpu;
+        if report.simulated >= LONG {
+            self.long = (self.long.0 + report.simulated, self.long.1 + report.cpu);
+        }
         self.violations += report.verdict.violations().len() as u64;
         match report.verdict {
             Verdict::Valid => {}
@@ -133,9 +140,12 @@ impl fmt::Display for Summary {
         write!(f, "{} seeds, {}.{} simulated hours, ", self.seeds, tenths / 10, tenths % 10)?;
         write!(f, "{}, {} violations, ", Outcomes(self.counts), self.violations)?;
         write!(f, "{} operations per CPU-second, ", per_second(self.counts, self.cpu))?;
-        let hours = self.simulated.as_nanos().checked_div(self.cpu.as_nanos());
-        let hours = hours.map_or("-".to_owned(), |hours| hours.to_string());
-        write!(f, "{hours} simulated hours per CPU-hour")?;
+        write!(f, "{} simulated hours per CPU-hour", speed(self.simulated, self.cpu))?;
+        let (long, long_cpu) = self.long;
+        if !long.is_zero() && long < self.simulated {
+            let others = speed(self.simulated - long, self.cpu - long_cpu);
+            write!(f, " ({} in the long seeds, {others} in the others)", speed(long, long_cpu))?;
+        }
         let lists =
             [("VIOLATED", &self.violated), ("UNKNOWN", &self.unknown), ("TOO THIN", &self.short)];
         for (name, seeds) in lists {
@@ -147,6 +157,12 @@ impl fmt::Display for Summary {
         }
         Ok(())
     }
+}
+
+/// A dash where no time was measured.
+fn speed(simulated: Duration, cpu: Duration) -> String {
+    let hours = simulated.as_nanos().checked_div(cpu.as_nanos());
+    hours.map_or("-".to_owned(), |hours| hours.to_string())
 }
 
 /// A dash where no time was measured.
@@ -233,6 +249,16 @@ mod tests {
         assert!(unknown.to_string().contains(", UNKNOWN (no final read), "));
         let unmeasured = SeedReport { cpu: Duration::ZERO, ..unknown };
         assert!(unmeasured.to_string().ends_with(", - operations per CPU-second"));
+    }
+
+    #[test]
+    fn long_seeds_do_not_hide_what_the_others_cost() {
+        let (mut summary, short) = (Summary::default(), report(Verdict::Valid));
+        summary.add(&short);
+        assert!(summary.to_string().ends_with(", 50 simulated hours per CPU-hour"));
+        summary.add(&SeedReport { simulated: LONG, cpu: Duration::from_secs(10), ..short });
+        let end = "319 simulated hours per CPU-hour (360 in the long seeds, 50 in the others)";
+        assert!(summary.to_string().ends_with(end), "{summary}");
     }
 
     #[test]

@@ -108,7 +108,7 @@ impl Worker {
                 self.invoke_elsewhere(&ClientOp::Read { key }, Some(at)).await;
             }
             let pause = self.rng.duration_between(Duration::ZERO, self.think);
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(pause.min(end.saturating_sub(self.start.elapsed()))).await;
         }
     }
 
@@ -247,13 +247,19 @@ impl Loads {
 
     /// Starts all clients; they work until `end`, since the start of the test.
     pub fn begin(&self, end: Duration) -> Vec<JoinHandle<()>> {
-        let mut tasks = Vec::new();
-        for load in &self.loads {
-            for number in 0..self.pace.clients(load.workload) {
-                tasks.push(tokio::task::spawn_local(self.worker(load, number).run(end)));
-            }
-        }
-        tasks
+        self.workers().map(|worker| tokio::task::spawn_local(worker.run(end))).collect()
+    }
+
+    /// The same with pauses of up to `think` between their operations.
+    pub fn begin_slowly(&self, end: Duration, think: Duration) -> Vec<JoinHandle<()>> {
+        let slow = self.workers().map(|worker| Worker { think, ..worker });
+        slow.map(|worker| tokio::task::spawn_local(worker.run(end))).collect()
+    }
+
+    fn workers(&self) -> impl Iterator<Item = Worker> {
+        self.loads.iter().flat_map(|load| {
+            (0..self.pace.clients(load.workload)).map(|number| self.worker(load, number))
+        })
     }
 
     /// Writes into every history what is done to the database.

@@ -9,7 +9,7 @@
 //!
 //! A seed is at least 60 simulated seconds. Faults come and go for four fifths of it; then everything is healed,
 //! and the last fifth must show progress. At the end all replicas of a range must hold the same bytes at the
-//! same applied index, and the checkers read the histories.
+//! same applied index, and the checkers read the histories. A long seed has two such minutes, and a [`night`] between them.
 //!
 //! - I1. The same seed gives the same run: nothing here asks the operating system for time, order or chance.
 //! - I2. A client reports `fail` only when the database said that nothing was committed; a crash, a timeout and
@@ -32,6 +32,7 @@ mod linger;
 mod moves;
 mod mutants;
 mod nemesis;
+mod night;
 mod parcels;
 mod past;
 mod present;

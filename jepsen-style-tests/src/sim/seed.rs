@@ -32,7 +32,7 @@ use crate::sim::past::Historian;
 use crate::sim::present::Watch;
 use crate::sim::replicas::ReplicaCheck;
 use crate::sim::sweep::Sweeps;
-use crate::sim::{changer, growth, nemesis, schema, settings, sought};
+use crate::sim::{changer, growth, nemesis, night, schema, settings, sought};
 use crate::sql_client::SqlClient;
 use crate::worker::{Loads, Pace, Way, drain};
 
@@ -168,6 +168,9 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let cluster = Rc::new(cluster);
     let mut violations = Vec::new();
 
+    // What is asked for by name, or sought, takes no longer than it has to.
+    let is_plain = options.workloads.is_none() && options.mutant.is_none() && !options.grows;
+    let is_long = settings::is_long(seed) && is_plain && options.duration == DURATION;
     let workloads = options.workloads.unwrap_or_else(|| match options.strict {
         true => OBSERVERS.to_vec(),
         false => sought::workloads_of(seed, options.mutant),
@@ -206,8 +209,6 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
             Some(kinds) => FaultPlan::generate_of(&rng, &NODES, &limits, kinds),
         }
     };
-    let plan = plan_of(0);
-    let (mut faults, mut kinds) = (plan.faults(), BTreeSet::from_iter(plan.kinds()));
     let mut tasks = loads.begin(end);
     tasks.push(tokio::task::spawn_local(merge(cluster.clone(), seed, splits.clone(), end)));
     tasks.push(tokio::task::spawn_local(split(cluster.clone(), seed, splits)));
@@ -244,16 +245,25 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
             sink(&format!("{:>10} {action:?}", now.as_micros()));
         }
     };
-    nemesis::run(cluster.clone(), plan, Instant::now(), &note).await;
-    let mut calm_from = start.elapsed();
-    violations.extend(drain(tasks, DRAIN_MAX).await);
-    // Where nodes are far apart and faults long, a minute is too little to count as a seed: there is another one, with other faults.
-    let is_thin = options.duration >= DURATION && loads.counts().known() < OPERATIONS_MIN;
-    if is_thin && violations.is_empty() {
-        let (plan, tasks) = (plan_of(1), loads.begin(start.elapsed() + options.duration));
+    let (mut rounds, mut faults, mut kinds) = (0, 0, BTreeSet::new());
+    let mut inflict = async || {
+        let plan = plan_of(rounds);
+        rounds += 1;
         faults += plan.faults();
         kinds.extend(plan.kinds());
         nemesis::run(cluster.clone(), plan, Instant::now(), &note).await;
+    };
+    inflict().await;
+    let mut calm_from = start.elapsed();
+    violations.extend(drain(tasks, DRAIN_MAX).await);
+    if is_long && violations.is_empty() {
+        violations.extend(night::pass(&cluster, &loads, options.duration, &mut inflict).await);
+    }
+    // Where nodes are far apart and faults long, a minute is too little to count as a seed: there is another one, with other faults.
+    let is_thin = options.duration >= DURATION && loads.counts().known() < OPERATIONS_MIN;
+    if (is_thin || is_long) && violations.is_empty() {
+        let tasks = loads.begin(start.elapsed() + options.duration);
+        inflict().await;
         calm_from = start.elapsed();
         violations.extend(drain(tasks, DRAIN_MAX).await);
     }

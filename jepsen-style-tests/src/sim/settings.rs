@@ -13,6 +13,14 @@ use crate::rng::SeedRng;
 use crate::sim::cluster::{ALL, NODES};
 use crate::sim::sweep;
 
+/// The last two of so many seeds are long: one through keys, one through SQL.
+const LONG_AMONG: u64 = 32;
+
+/// True iff a seed has a [night](super::night), and the bounds and times of production.
+pub(super) fn is_long(seed: u64) -> bool {
+    seed % LONG_AMONG >= LONG_AMONG - 2
+}
+
 /// How far each node is from a place in their middle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Distances([Duration; ALL.len()]);
@@ -67,6 +75,9 @@ pub(super) fn generator_config(seed: u64) -> GeneratorConfig {
 pub(super) fn txn_config(seed: u64) -> Config {
     let rng = SeedRng::stream(seed, "settings", 0);
     let mut config = Config::default();
+    if is_long(seed) {
+        return config;
+    }
     if rng.below(2) == 0 {
         config.flush_keys = rng.below(3) as usize;
     }
@@ -109,6 +120,9 @@ pub(super) fn txn_config(seed: u64) -> Config {
 pub(super) fn store_config(seed: u64) -> StoreConfig {
     let rng = SeedRng::stream(seed, "store settings", 0);
     let mut config = StoreConfig::recommended();
+    if is_long(seed) {
+        return config;
+    }
     if rng.below(6) == 0 {
         config.closed_lag = Duration::from_millis(rng.below(200));
     }
@@ -143,7 +157,7 @@ pub(super) fn store_config(seed: u64) -> StoreConfig {
 /// In half of the seeds old versions go after seconds, while transactions run that may still need them.
 pub(super) fn garbage_config(seed: u64) -> GarbageConfig {
     let rng = SeedRng::stream(seed, "garbage settings", 0);
-    if rng.below(2) == 0 {
+    if is_long(seed) || rng.below(2) == 0 {
         return GarbageConfig::default();
     }
     let age = Duration::from_millis(3_500 + rng.below(12_000));
@@ -151,9 +165,10 @@ pub(super) fn garbage_config(seed: u64) -> GarbageConfig {
     GarbageConfig { abandoned_after, ..GarbageConfig::with_age(age) }
 }
 
-/// Ranges are as large, and old versions as old, as by default.
+/// Ranges are as large as by default, and old versions outlast the seed.
 pub(super) fn keeps_erasures(seed: u64) -> bool {
-    store_config(seed).range_bytes_max == StoreConfig::recommended().range_bytes_max
+    !is_long(seed)
+        && store_config(seed).range_bytes_max == StoreConfig::recommended().range_bytes_max
         && garbage_config(seed).age == GarbageConfig::default().age
 }
 
