@@ -56,6 +56,9 @@ const WARM_UP: Duration = Duration::from_secs(3);
 const RECOVERY: Duration = Duration::from_millis(1500);
 const SHORTEST: Duration = Duration::from_millis(500);
 const LONGEST: Duration = Duration::from_secs(8);
+/// So many of 100 crashes are over within [`AT_ONCE`]: sooner than an election, and than clocks may differ.
+const AT_ONCE_PERCENT: u64 = 30;
+const AT_ONCE: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(200)];
 /// So many of 100 faults that cut a node off, and leave it running, last [`AGES`]: until all that it was promised for a
 /// time is over (a lease on a schema, a transaction's heartbeat), while it goes on as if it were not.
 const AGES_PERCENT: u64 = 55;
@@ -207,6 +210,9 @@ fn fresh_deck(rng: &SeedRng, kinds: &[FaultKind]) -> Vec<FaultKind> {
 
 fn lasting(rng: &SeedRng, kind: FaultKind) -> Duration {
     let longest = match kind {
+        FaultKind::Crash | FaultKind::CrashAll if rng.percent(AT_ONCE_PERCENT) => {
+            return rng.duration_between(AT_ONCE[0], AT_ONCE[1]);
+        }
         FaultKind::CrashAll | FaultKind::DiskShort => Duration::from_secs(3),
         FaultKind::ClockBeyond => OUT_OF_TIME,
         FaultKind::Isolate | FaultKind::Partition | FaultKind::Pause | FaultKind::BlackHole
@@ -278,6 +284,7 @@ fn draw(
         FaultKind::DuplicateAndReorder => Fault::DuplicateAndReorder {
             duplicate_percent: rng.between(5, 40) as u32,
             reorder_percent: rng.between(5, 40) as u32,
+            loss_percent: rng.between(0, 5) as u32,
         },
         FaultKind::ClockOffset => Fault::ClockOffset { node, offset_us: signed(bound_us) },
         FaultKind::ClockRate => {

@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::task::Poll;
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 
 use crate::clock::Clock;
 use crate::ids::NodeId;
@@ -94,6 +94,12 @@ pub trait TaskScope: Send + Sync {
     /// The calling task has been computing for long and cannot give way yet: the other tasks of its thread go on
     /// elsewhere, if there is another thread.
     fn hand_over(&self) {}
+
+    /// Asked where it matters that other threads go on while this one does not: the time for which it loses its processor here, if it
+    /// does. A world with one thread has no other way to let that happen; a real one needs none.
+    fn preemption(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
 }
 
 /// One node's injected world. Cheap to clone.
@@ -114,6 +120,11 @@ pub struct Env {
 }
 
 impl Env {
+    /// A place at which other threads may go on: [`TaskScope::preemption`].
+    pub fn preemption(&self) -> OptionFuture<BoxFuture<'static, ()>> {
+        self.tasks.preemption().into()
+    }
+
     /// True iff the deliberate bug `mutant` is selected.
     pub fn mutation(&self, mutant: Mutant) -> bool {
         let is_selected = self.mutant == Some(mutant);

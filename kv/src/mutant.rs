@@ -216,6 +216,10 @@ mutants! {
     WriteOverLocks "write-over-locks" Keys 10;
     /// What is known of one node's clock is taken for true of all (breaks T3 of `coordinator::state`).
     ClockOfAnotherNode "clock-of-another-node" Keys 60;
+    /// A write counts as made when the lease holder's clock showed its timestamp, though that is of a clock ahead (breaks I1 of `mvcc::read`).
+    WrittenAtItsTimestamp "written-at-its-timestamp" Keys 60;
+    /// A reading of a node's clock from before its lease is believed of what was written under the lease before (breaks I1 of `mvcc::read`).
+    ObservedBeforeLease "observed-before-lease" Keys 60;
     /// A transaction does not see in a scan what it has written itself (breaks R1 of `coordinator::read`).
     OwnWritesUnseen "own-writes-unseen" Keys 10;
     /// A scan that goes on in the next range leaves out its first key (breaks R2 of `coordinator::read`).

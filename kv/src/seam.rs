@@ -303,6 +303,18 @@ impl Consequences for () {
 pub trait Ranges: Send + Sync {
     /// May this replica serve that? Never waits.
     fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, Refusal>;
+    /// [`Ranges::begin`] by a thread that is [preempted](crate::env::TaskScope::preemption) between its look at the lease and its snapshot.
+    fn begin_preempted<'a>(
+        &'a self,
+        range: RangeId,
+        access: &'a Access<'a>,
+        preemption: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'a, Result<Eval, Refusal>> {
+        Box::pin(async move {
+            preemption.await;
+            self.begin(range, access)
+        })
+    }
     /// As [`Ranges::begin`] on whichever range has the span; none where that cannot be served here, whatever the reason is.
     fn begin_here(&self, _access: &Access<'_>) -> Option<Eval> {
         None

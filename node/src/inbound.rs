@@ -1,7 +1,8 @@
 //! What arrives at a node: the receiving half of [`kv::env::Transport`], the same in both worlds.
 //!
 //! - I1. Every message between nodes carries a reading of its sender's hybrid logical clock, taken after the
-//!   message was made. [`ClockGate`] admits it and moves the own clock beyond it before the message is seen.
+//!   message was made. [`ClockGate`] admits it and moves the own clock beyond it before the message is seen. That spares
+//!   readers uncertainty, and no promise rests on it: the simulated world also runs without.
 //! - I2. A message from a clock beyond the maximum offset is refused without effect, and counted.
 //! - I3. Before a node has registered its [`Inbound`], and after it was unregistered, nothing is delivered.
 //! - I4. Every message says by how much its sender's clock is off the receiver's ([`ClockReading`]): a node whose clock
@@ -62,12 +63,19 @@ impl InboundSlot {
 pub struct ClockGate {
     clock: Clock,
     refused: AtomicU64,
+    /// The clock follows what is admitted.
+    forwards: bool,
 }
 
 impl ClockGate {
     /// A gate in front of the node with this clock.
     pub fn new(clock: Clock) -> Self {
-        ClockGate { clock, refused: AtomicU64::new(0) }
+        ClockGate { clock, refused: AtomicU64::new(0), forwards: true }
+    }
+
+    /// A gate that admits the same, and leaves the clock where it is.
+    pub(crate) fn without_forwarding(clock: Clock) -> Self {
+        ClockGate { forwards: false, ..ClockGate::new(clock) }
     }
 
     /// The clock behind the gate.
@@ -81,7 +89,8 @@ impl ClockGate {
         if let Some(reading) = reading {
             self.clock.observe(from, reading);
         }
-        match self.clock.update(ts) {
+        let admitted = if self.forwards { self.clock.update(ts) } else { self.clock.check(ts) };
+        match admitted {
             Ok(()) => true,
             Err(error) => {
                 self.refused.fetch_add(1, Ordering::Relaxed);

@@ -144,12 +144,14 @@ pub enum Fault {
         /// By this.
         factor: u32,
     },
-    /// Messages between nodes arrive twice, or late.
+    /// Messages between nodes arrive twice, or late, or not at all.
     DuplicateAndReorder {
         /// How many of 100 are repeated.
         duplicate_percent: u32,
         /// How many of 100 are held back behind later ones.
         reorder_percent: u32,
+        /// How many of 100 are lost.
+        loss_percent: u32,
     },
     /// The node's clock jumps to this distance from the true time. Healed by a jump back to the true time.
     ClockOffset {
@@ -339,9 +341,9 @@ impl Fault {
                 Value::List(nodes.iter().map(node).collect())
             }
             Fault::SlowLinks { factor } => Value::Int(i64::from(*factor)),
-            Fault::DuplicateAndReorder { duplicate_percent, reorder_percent } => {
+            Fault::DuplicateAndReorder { duplicate_percent, reorder_percent, loss_percent } => {
                 let percent = |number: &u32| Value::Int(i64::from(*number));
-                Value::List(vec![percent(duplicate_percent), percent(reorder_percent)])
+                Value::List([duplicate_percent, reorder_percent, loss_percent].map(percent).into())
             }
             Fault::ClockOffset { node: n, offset_us: number }
             | Fault::ClockRate { node: n, drift_ppm: number }

@@ -30,6 +30,7 @@ use txn::db::Db;
 use crate::rng::SeedRng;
 use crate::sim::growth::Growth;
 use crate::sim::settings::{self, Distances};
+use crate::sim::sought;
 use crate::sql_client::{Pipe, Servers};
 
 /// The nodes to which faults happen, and to which most clients speak. At the beginning every range has a replica on each.
@@ -112,6 +113,9 @@ impl Cluster {
     ) -> Cluster {
         let rng = Arc::new(SeedRng::stream(seed, "network", 0));
         let network = SimNetwork::new(rng, sink.clone());
+        if sought::keeps_clocks_apart(seed, mutant) {
+            network.keep_clocks_apart();
+        }
         let start = Instant::now();
         let founders = growth.as_ref().map_or(&NODES[..], |growth| growth.founders);
         let mut seats = Vec::new();
@@ -128,7 +132,7 @@ impl Cluster {
             let latency = SyncLatency {
                 time: Arc::new(time.clone()),
                 rng: Arc::new(SeedRng::stream(seed, "disk", id.0)),
-                range: Duration::from_micros(200)..Duration::from_millis(3),
+                range: settings::sync_latency(seed, id),
             };
             disk.set_latency(Some(latency));
             seats.push(Seat {
@@ -433,7 +437,8 @@ fn live(
     let unsafe_log = mutant == Some(Mutant::AckBeforeFsync);
     let engine = Arc::new(SimEngine::open(seat.disk.clone()).map_err(|error| error.to_string())?);
     let log = SimLog::open(seat.disk.clone(), unsafe_log).map_err(|error| error.to_string())?;
-    let scope = SimScope::new();
+    let rng = SeedRng::stream(seed, &format!("preemptions {}", seat.id), seat.lives);
+    let scope = SimScope::new().preempted(Arc::new(rng), settings::preemptions_per_mille(seed));
     let clock = Clock::new(Arc::new(seat.time.clone()), MAX_OFFSET);
     let transport = network.connect(seat.id, clock.clone(), Arc::new(scope.clone()));
     let env = Env {

@@ -170,9 +170,10 @@ impl InForce {
                     profile.base *= *factor;
                     profile.tail *= *factor;
                 }
-                Fault::DuplicateAndReorder { duplicate_percent, reorder_percent } => {
+                Fault::DuplicateAndReorder { duplicate_percent, reorder_percent, loss_percent } => {
                     profile.duplicate = per_mille(*duplicate_percent);
                     profile.reorder = per_mille(*reorder_percent);
+                    profile.loss = per_mille(*loss_percent);
                     profile.reorder_delay = Duration::from_millis(80);
                     profile.tail *= 4;
                 }

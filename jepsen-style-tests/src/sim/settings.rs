@@ -1,5 +1,6 @@
 //! What a seed's world is like, by lot: bounds that are reached, times that are short, and how far apart the nodes are.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use kv::env::Rng;
@@ -63,6 +64,22 @@ pub(super) fn gateways(seed: u64, strict: bool) -> &'static [NodeId] {
     if all { &ALL } else { &NODES }
 }
 
+/// In a third of the seeds messages do not move clocks.
+pub(super) fn keeps_clocks_apart(seed: u64) -> bool {
+    !is_long(seed) && SeedRng::stream(seed, "clocks apart", 0).below(3) == 0
+}
+
+/// In half of the seeds threads are preempted: at so many of a thousand places where that may matter.
+pub(super) fn preemptions_per_mille(seed: u64) -> u16 {
+    *SeedRng::stream(seed, "preemptions", 0).pick(&[0, 0, 0, 5, 30, 100])
+}
+
+/// How long a sync of a node's disk takes. One disk in twelve is slow.
+pub(super) fn sync_latency(seed: u64, node: NodeId) -> Range<Duration> {
+    let is_slow = SeedRng::stream(seed, "slow disk", node.0).below(12) == 0;
+    Duration::from_micros(200)..Duration::from_millis(if is_slow { 40 } else { 3 })
+}
+
 /// How much of what a seed's clients do. In a quarter of them some locks are kept beyond a lease, which may end meanwhile.
 pub(super) fn generator_config(seed: u64) -> GeneratorConfig {
     let has_long_locks = SeedRng::stream(seed, "long locks", 0).below(4) == 0;
@@ -110,6 +127,13 @@ pub(super) fn txn_config(seed: u64) -> Config {
         // Some commits take two phases.
         config.staged_writes = rng.below(3) as usize;
     }
+    let times = SeedRng::stream(seed, "times", 0);
+    if times.below(3) == 0 {
+        // Requests are given up while they are under way, and those who wait ask again and again.
+        config.op_timeout = Duration::from_millis(times.between(2_000, 10_000));
+        config.lock_poll = Duration::from_millis(times.between(10, 300));
+        config.heartbeat_interval = Duration::from_millis(times.between(100, 2_000));
+    }
     // Few rows are much, and mostly a table's are.
     config.erase_from = 1 + rng.below(sweep::MUCH) as usize;
     config
@@ -137,6 +161,16 @@ pub(super) fn store_config(seed: u64) -> StoreConfig {
         config.log_bytes_max = 1 << (15 + rng.below(6));
         config.snapshot_part_bytes = 1_000 << rng.below(6);
         config.snapshot_bytes_per_second = 1_000_000 << rng.below(4);
+    }
+    // In a third of them leases, elections and the engine's syncs have other times.
+    let times = SeedRng::stream(seed, "store times", 0);
+    if times.below(3) == 0 {
+        let longer = Duration::from_millis(times.below(2_000));
+        let quarter = Duration::from_millis(250);
+        config.lease_duration = config.lease_duration - quarter + longer;
+        config.support_duration = config.lease_duration - quarter;
+        config.tick = Duration::from_millis(times.between(30, 120));
+        config.sync_interval = Duration::from_millis(times.between(20, 2_000));
     }
     // In most of them ranges sleep between two writes.
     if rng.below(4) > 0 {

@@ -6,7 +6,7 @@ use kv::mutant::Mutant;
 use crate::client::Workload;
 use crate::nemesis::FaultKind;
 use crate::rng::SeedRng;
-use crate::sim::settings::Distances;
+use crate::sim::settings::{self, Distances};
 
 /// What a seed's clients do. The deliberate bugs that only one workload can see have that one.
 pub(super) fn workloads_of(seed: u64, mutant: Option<Mutant>) -> Vec<Workload> {
@@ -39,6 +39,9 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         Mutant::HandOverWhileServing | Mutant::HandOverWithoutWaiting | Mutant::ReadSummaryLost => {
             vec![MoveLeases, Drain, SlowLinks, ClockOffset]
         }
+        Mutant::WrittenAtItsTimestamp | Mutant::ObservedBeforeLease => {
+            vec![ClockOffset, MoveLeases, SlowLinks]
+        }
         Mutant::LeaseOfFormerLife => vec![Crash, CrashAll, ClockOffset],
         Mutant::TimestampCacheLostOnLeaseChange => vec![Crash, Isolate, Pause, BlackHole],
         // A store that fails, under a commit that others have in their logs.
@@ -58,4 +61,10 @@ pub(super) fn distances_of(seed: u64, mutant: Option<Mutant>) -> Distances {
         Some(Mutant::StagedTakenForFailed | Mutant::ListensTooLate) => Distances::apart(seed),
         _ => Distances::of_seed(seed),
     }
+}
+
+/// True iff messages do not move clocks.
+pub(super) fn keeps_clocks_apart(seed: u64, mutant: Option<Mutant>) -> bool {
+    matches!(mutant, Some(Mutant::WrittenAtItsTimestamp | Mutant::ObservedBeforeLease))
+        || settings::keeps_clocks_apart(seed)
 }

@@ -251,15 +251,21 @@ impl Clock {
         forward(&self.0.hlc.lock().expect("no panic while the clock is held"), ts);
     }
 
-    /// Makes every later reading greater than `remote`. Refuses, without effect, a timestamp that is further
-    /// ahead of the steady time than the maximum offset: one broken clock must not drag the others along.
-    pub fn update(&self, remote: Timestamp) -> Result<(), ClockError> {
+    /// Refuses a timestamp that is further ahead of the steady time than the maximum offset: one broken clock must not drag
+    /// the others along.
+    pub fn check(&self, remote: Timestamp) -> Result<(), ClockError> {
         let wall = self.steady_ms();
         let max_offset_ms = self.0.max_offset.as_millis() as u64;
         let ahead_ms = remote.wall_ms().saturating_sub(wall);
         if ahead_ms > max_offset_ms && !self.0.is_credulous.load(Ordering::Relaxed) {
             return Err(ClockError { ahead_ms, max_offset_ms });
         }
+        Ok(())
+    }
+
+    /// Makes every later reading greater than `remote`, unless [`Clock::check`] refuses that.
+    pub fn update(&self, remote: Timestamp) -> Result<(), ClockError> {
+        self.check(remote)?;
         let hlc = self.0.hlc.lock().expect("no panic while the clock is held");
         self.set_physical(&hlc);
         forward(&hlc, remote);

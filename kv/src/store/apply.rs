@@ -133,7 +133,7 @@ impl Applier {
                 backlog.await;
             }
             let done = match next {
-                Next::Work(first) => self.take(first),
+                Next::Work(first) => self.take(first).await,
                 Next::Stage(stage) => self.stage(stage),
                 Next::Portion => self.portion(),
                 Next::Over => return,
@@ -175,7 +175,7 @@ impl Applier {
     }
 
     /// Does what is ready: entries go into the engine together.
-    fn take(&mut self, first: Work) -> Result<(), EngineError> {
+    async fn take(&mut self, first: Work) -> Result<(), EngineError> {
         let mut next = Some(first);
         let (mut tasks, mut bytes) = (Vec::new(), 0);
         while let Some(Work::Apply(task)) = next {
@@ -185,7 +185,9 @@ impl Applier {
             next = if is_full { None } else { self.tasks.try_recv().ok() };
         }
         if !tasks.is_empty() {
-            self.apply(tasks)?;
+            let done = self.apply(tasks)?;
+            self.env.preemption().await;
+            done.into_iter().for_each(|done| self.announce(done));
         }
         match next {
             Some(order) => self.work(order),
@@ -196,7 +198,10 @@ impl Applier {
     /// Does what the core asks for.
     pub(super) fn work(&mut self, work: Work) -> Result<(), EngineError> {
         match work {
-            Work::Apply(task) => self.apply(vec![task]),
+            Work::Apply(task) => {
+                self.apply(vec![task])?.into_iter().for_each(|done| self.announce(done));
+                Ok(())
+            }
             Work::Install(staged) => self.install(*staged),
             Work::Discard(range) => {
                 self.staging = None;
@@ -321,8 +326,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies committed entries, of several ranges perhaps, by one engine batch.
-    pub(super) fn apply(&mut self, tasks: Vec<ApplyTask>) -> Result<(), EngineError> {
+    /// Applies committed entries, of several ranges perhaps, by one engine batch. Says what is to be announced.
+    fn apply(&mut self, tasks: Vec<ApplyTask>) -> Result<Vec<Done>, EngineError> {
         let mut pass = Pass::default();
         let mut done = Vec::with_capacity(tasks.len());
         for task in tasks {
@@ -332,8 +337,7 @@ impl Applier {
             }
         }
         self.write(&mut pass)?;
-        done.into_iter().for_each(|done| self.announce(done));
-        Ok(())
+        Ok(done)
     }
 
     /// Gives the engine what there is so far.

@@ -577,15 +577,22 @@ impl StoreHandle {
         }
     }
 
-    /// [`Ranges::begin`] on a range as it is shown. `hidden`: as it was before anybody looked at the table.
-    fn begin_on(
+    /// The first half of [`Ranges::begin`]: the look at the lease.
+    fn admit(&self, range: RangeId, access: &Access<'_>) -> Result<Admitted, Refusal> {
+        let hidden = self.shared.hidden();
+        match self.shared.published(range) {
+            Some(published) => self.admit_to(published, hidden, access),
+            None => Err(self.refuse_span(range, None, access.span)),
+        }
+    }
+
+    fn admit_to(
         &self,
-        range: RangeId,
         published: Arc<Published>,
         hidden: u64,
         access: &Access<'_>,
-    ) -> Result<Eval, Refusal> {
-        let (start, end) = access.span;
+    ) -> Result<Admitted, Refusal> {
+        let (range, (start, end)) = (published.descriptor.id(), access.span);
         if self.shared.failure.get().is_some() {
             return Err(self.refuse(range, None, RefusalReason::Unavailable));
         }
@@ -600,6 +607,13 @@ impl StoreHandle {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
         published.load.note(start, end);
+        Ok(Admitted { published, hidden, lease, slot })
+    }
+
+    /// The second half of [`Ranges::begin`]: the snapshot.
+    fn eval(&self, admitted: Admitted, access: &Access<'_>) -> Result<Eval, Refusal> {
+        let Admitted { published, hidden, lease, slot } = admitted;
+        let (range, (start, end)) = (published.descriptor.id(), access.span);
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         // Of before the snapshot is enough: whoever says something of a span has it latched until that is published.
         let snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end)
@@ -645,19 +659,37 @@ impl StoreHandle {
     }
 }
 
+/// Who may be served, and has no snapshot yet.
+struct Admitted {
+    published: Arc<Published>,
+    /// As it was before anybody looked at the table.
+    hidden: u64,
+    lease: Lease,
+    slot: Slot,
+}
+
 impl Ranges for StoreHandle {
     fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, Refusal> {
-        let hidden = self.shared.hidden();
-        match self.shared.published(range) {
-            Some(published) => self.begin_on(range, published, hidden, access),
-            None => Err(self.refuse_span(range, None, access.span)),
-        }
+        self.eval(self.admit(range, access)?, access)
+    }
+
+    fn begin_preempted<'a>(
+        &'a self,
+        range: RangeId,
+        access: &'a Access<'a>,
+        preemption: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'a, Result<Eval, Refusal>> {
+        Box::pin(async move {
+            let admitted = self.admit(range, access)?;
+            preemption.await;
+            self.eval(admitted, access)
+        })
     }
 
     fn begin_here(&self, access: &Access<'_>) -> Option<Eval> {
         let hidden = self.shared.hidden();
         let published = self.shared.table().covering(access.span.0)?.clone();
-        self.begin_on(published.descriptor.id(), published, hidden, access).ok()
+        self.eval(self.admit_to(published, hidden, access).ok()?, access).ok()
     }
 
     fn look_back(

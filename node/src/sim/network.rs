@@ -75,6 +75,8 @@ pub(super) struct State {
     nodes: BTreeMap<NodeId, Endpoint>,
     calls: BTreeMap<u64, PendingCall>,
     stats: NetworkStats,
+    /// See [`SimNetwork::keep_clocks_apart`].
+    keeps_clocks_apart: bool,
 }
 
 /// One life of a node, as the network knows it.
@@ -116,6 +118,12 @@ impl SimNetwork {
         network
     }
 
+    /// Messages do not move the clocks of the lives that are connected from now on. Where they do, clocks are as good as one, and what the
+    /// protocols do about those that are not is hardly ever needed.
+    pub fn keep_clocks_apart(&self) {
+        self.state().keeps_clocks_apart = true;
+    }
+
     /// Connects a new life of `node`. It receives nothing before it registers on the transport.
     pub fn connect(
         self: &Arc<Self>,
@@ -126,9 +134,13 @@ impl SimNetwork {
         self.crash(node);
         let mut state = self.state();
         state.next_number += 1;
+        let gate = match state.keeps_clocks_apart {
+            true => ClockGate::without_forwarding(clock.clone()),
+            false => ClockGate::new(clock.clone()),
+        };
         let endpoint = Endpoint {
             life: state.next_number,
-            gate: Arc::new(ClockGate::new(clock.clone())),
+            gate: Arc::new(gate),
             scope,
             slot: InboundSlot::default(),
         };

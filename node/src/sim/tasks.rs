@@ -1,21 +1,37 @@
-//! A simulated node's tasks: they crash together, and pause together.
+//! A simulated node's tasks: they crash together, and pause together; and each may lose its processor for a while.
+
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use kv::env::TaskScope;
+use kv::env::{Rng, TaskScope};
 
+use super::link::chance;
 use crate::scope::ScopeHandle;
+
+/// The longest preemptions, with how many of a thousand are up to so long: a slice of the scheduler, a page fault on a busy disk. The rest
+/// last until all that is ready has run.
+const PREEMPTIONS: [(u16, Duration); 2] =
+    [(10, Duration::from_millis(200)), (300, Duration::from_millis(4))];
 
 /// One life of a simulated node: a restarted node gets a new scope. Clones share it.
 #[derive(Clone)]
 pub struct SimScope {
     handle: ScopeHandle,
+    /// See [`SimScope::preempted`].
+    preemptions: Option<(Arc<dyn Rng>, u16)>,
 }
 
 impl SimScope {
     /// An empty scope. Tasks run on the runtime that is current when they are spawned.
     #[expect(clippy::new_without_default, reason = "a node's life begins explicitly")]
     pub fn new() -> Self {
-        SimScope { handle: ScopeHandle::new(None) }
+        SimScope { handle: ScopeHandle::new(None), preemptions: None }
+    }
+
+    /// Its tasks lose their processor at so many of a thousand of the places that ask ([`TaskScope::preemption`]).
+    pub fn preempted(self, rng: Arc<dyn Rng>, per_mille: u16) -> Self {
+        SimScope { preemptions: Some((rng, per_mille)), ..self }
     }
 
     /// Ends every task where it stands, and drops later ones unstarted. No task is polled again, but they are
@@ -58,5 +74,16 @@ impl SimScope {
 impl TaskScope for SimScope {
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.handle.spawn(name, task);
+    }
+
+    fn preemption(&self) -> Option<BoxFuture<'static, ()>> {
+        let (rng, _) = self.preemptions.as_ref().filter(|(rng, often)| chance(&**rng, *often))?;
+        Some(match PREEMPTIONS.iter().find(|(often, _)| chance(&**rng, *often)) {
+            Some((_, longest)) => {
+                let micros = rng.below(longest.as_micros() as u64);
+                Box::pin(tokio::time::sleep(Duration::from_micros(micros)))
+            }
+            None => Box::pin(tokio::task::yield_now()),
+        })
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
+use kv::mutant::Mutant;
 use kv::seam::{Eval, MAX_BATCH_BYTES, Shortage, WriteBatch};
 
 use super::Inner;
@@ -223,6 +224,14 @@ impl<'a> Evaluation<'a> {
             answer_bytes: 0,
             move_to: Timestamp::ZERO,
             effects: Vec::new(),
+        }
+    }
+
+    /// By which reading of this node's clock the batch's writes are made.
+    pub(super) fn written_by(&self) -> Timestamp {
+        match self.server.env.mutation(Mutant::WrittenAtItsTimestamp) {
+            true => Timestamp::MAX,
+            false => self.now,
         }
     }
 

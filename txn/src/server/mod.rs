@@ -412,6 +412,7 @@ impl Inner {
                 false => self.env.clock.sleep(EVALUATION_PAUSE).await,
             }
             let guards = self.latch(plan).await?;
+            self.env.preemption().await;
             let stop = match self.evaluate(range, request, plan, attempt, guards).await? {
                 Ok((responses, proposal)) => {
                     if let Some(proposal) = proposal {
@@ -484,7 +485,11 @@ impl Inner {
             oldest_read: plan.reads.then(|| plan.refreshes_from.unwrap_or(attempt.read_ts)),
             min_write_ts: plan.writes.then_some(if plan.puts { attempt.write_ts } else { now }),
         };
-        let eval = self.ranges.begin(range, &access)?;
+        let eval = match self.env.tasks.preemption() {
+            None => self.ranges.begin(range, &access)?,
+            Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
+        };
+        self.env.preemption().await;
         if self.unread.has(range) {
             return Ok(Err(Stop::UnreadLocks));
         }
@@ -504,9 +509,11 @@ impl Inner {
             guards.clear();
             self.env.tasks.give_way().await;
         }
+        self.env.preemption().await;
         for (start, end) in &reads {
             self.reads.add(start, end, read_ts, owner);
         }
+        self.env.preemption().await;
         attempt.read_ts = read_ts;
         attempt.write_ts = write_ts;
         if batch.is_empty() {

@@ -34,8 +34,12 @@ impl Inner {
             return Uncertainty::NONE;
         }
         let global_limit = Timestamp::from_raw(txn.global_limit);
-        let local_limit = observed
-            .map_or(global_limit, |observed| global_limit.min(observed.max(lease.start_ts())));
+        let began = match self.env.mutation(Mutant::ObservedBeforeLease) {
+            true => Timestamp::ZERO,
+            false => lease.start_ts(),
+        };
+        let local_limit =
+            observed.map_or(global_limit, |observed| global_limit.min(observed.max(began)));
         Uncertainty { global_limit, local_limit }
     }
 }

@@ -113,7 +113,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
 impl Evaluation<'_> {
     /// Writes what was noted, at the commit timestamp.
     pub(super) fn commit_deletions(&mut self) {
-        let at = Times::new(self.write_ts, self.now);
+        let at = Times::new(self.write_ts, self.written_by());
         for span in std::mem::take(&mut self.deleted) {
             self.batch.put_span(&Erasure { start: span.start, end: span.end, at }.entry());
             self.batch_ts = self.write_ts;

@@ -102,7 +102,7 @@ impl Evaluation<'_> {
         let versions = std::mem::take(&mut self.versions);
         self.batch.ops.reserve(2 * versions.len());
         for (key, NewVersion { value, newest, .. }) in versions {
-            let version = Version::new(self.write_ts, self.now, value);
+            let version = Version::new(self.write_ts, self.written_by(), value);
             mvcc::put_version_over(&mut self.batch, key, &version, newest.as_ref());
             self.batch_ts = self.write_ts;
             // With old versions that move into the history it may be more than the gateway knows.

@@ -104,7 +104,9 @@ impl Command for Put {
             return Ok(Response::default());
         }
         let intent = match existing {
-            None => Intent::new(txn, ts, evaluation.now, self.sequence, self.value.clone()),
+            None => {
+                Intent::new(txn, ts, evaluation.written_by(), self.sequence, self.value.clone())
+            }
             Some(mut own) => {
                 own.add((self.sequence, self.value.clone()), txn.keep);
                 if evaluation.server.env.mutation(Mutant::IntentsMoveUp) {
