@@ -93,7 +93,9 @@ pub fn initial_rows(workload: Workload) -> Vec<(Key, i64)> {
     match workload {
         Workload::Locks => (0..LOCKS).map(|n| (Key::Lock(n), 0)).collect(),
         Workload::Monotonic => (0..COUNTERS).map(|n| (Key::Counter(n), 0)).collect(),
-        Workload::Bank => (0..ACCOUNTS).map(|n| (Key::Account(n), INITIAL_BALANCE)).collect(),
+        Workload::Bank | Workload::BankDeletes => {
+            (0..ACCOUNTS).map(|n| (Key::Account(n), INITIAL_BALANCE)).collect()
+        }
         Workload::Pairs => (0..PAIRS)
             .flat_map(|n| [(Key::PairA(n), pairs::INITIAL.0), (Key::PairB(n), pairs::INITIAL.1)])
             .collect(),
@@ -147,7 +149,8 @@ impl Generator {
     pub fn next_op(&mut self) -> ClientOp {
         match self.workload {
             Workload::Register => self.register_op(),
-            Workload::Bank => self.bank_op(),
+            Workload::Bank => self.bank_op(&[1, 2, 3, 4, 5]),
+            Workload::BankDeletes => self.bank_op(&[INITIAL_BALANCE / 2, INITIAL_BALANCE]),
             Workload::Pairs => self.pairs_op(),
             Workload::SchemaChange if self.rng.percent(ALTER_PERCENT) => ClientOp::Alter,
             Workload::ListAppend | Workload::RwRegister | Workload::SchemaChange => self.lists_op(),
@@ -196,7 +199,7 @@ impl Generator {
             Workload::Register => {
                 (0..self.next_register).map(|key| ClientOp::Read { key }).collect()
             }
-            Workload::Bank => vec![ClientOp::ReadAccounts { scan: true }],
+            Workload::Bank | Workload::BankDeletes => vec![ClientOp::ReadAccounts { scan: true }],
             Workload::Pairs => (0..PAIRS).map(|pair| ClientOp::ReadPair { pair }).collect(),
             Workload::ListAppend | Workload::RwRegister | Workload::SchemaChange => {
                 let all: Vec<u64> =
@@ -299,7 +302,7 @@ impl Generator {
         Register { key, left, recent: Vec::new() }
     }
 
-    fn bank_op(&mut self) -> ClientOp {
+    fn bank_op(&mut self, amounts: &[i64]) -> ClientOp {
         if self.rng.percent(30) {
             if self.rng.percent(self.config.totals_percent) {
                 return ClientOp::ReadTotal;
@@ -308,7 +311,7 @@ impl Generator {
         }
         let from = self.rng.below(ACCOUNTS);
         let to = (from + self.rng.between(1, ACCOUNTS - 1)) % ACCOUNTS;
-        let amount = self.rng.between(1, 5) as i64;
+        let amount = *self.rng.pick(amounts);
         let (mode, pause) = self.mode(self.config.slow_transfers_percent, 6, 50);
         ClientOp::Transfer { from, to, amount, mode, pause }
     }

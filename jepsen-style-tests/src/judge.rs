@@ -30,7 +30,9 @@ impl Default for Promise {
 pub fn judge(workload: Workload, history: &History, promise: &Promise) -> Verdict {
     match workload {
         Workload::Register => linearizable::check(history, linearizable::DEFAULT_BUDGET),
-        Workload::Bank => bank::check(history, ACCOUNTS, ACCOUNTS as i64 * INITIAL_BALANCE),
+        Workload::Bank | Workload::BankDeletes => {
+            bank::check(history, ACCOUNTS, ACCOUNTS as i64 * INITIAL_BALANCE)
+        }
         Workload::Pairs => pairs::check(history),
         Workload::ListAppend
         | Workload::LongFork

@@ -16,7 +16,7 @@
 //! | workload | promise it tests | checker |
 //! |---|---|---|
 //! | register | single keys are linearizable | [`checker::linearizable`] |
-//! | bank | reads are consistent cuts, no update is lost | [`checker::bank`] |
+//! | bank, bank-deletes | reads are consistent cuts, no update is lost | [`checker::bank`] |
 //! | pairs | transactions are serializable: no write skew | [`checker::pairs`] |
 //! | list-append, rw-register, long-fork | the same, for everything that a cycle of dependencies shows | [`checker::transactions`] |
 //! | copy, schema-change | the same, for rows that come by COPY, and while tables change | [`checker::transactions`] |

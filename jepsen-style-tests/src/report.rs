@@ -6,6 +6,7 @@
 mod cycle;
 mod page;
 mod plot;
+mod timeline;
 
 use std::fmt;
 use std::time::Duration;

@@ -171,7 +171,7 @@ fn stays(number: usize) -> bool {
 fn clients_of(workload: Workload) -> (usize, Duration) {
     let (clients, pause) = match workload {
         Workload::Register => (6, 60),
-        Workload::Bank => (5, 80),
+        Workload::Bank | Workload::BankDeletes => (5, 80),
         Workload::Pairs => (14, 60),
         Workload::ListAppend | Workload::RwRegister | Workload::SchemaChange => (8, 60),
         Workload::LongFork | Workload::CausalReverse | Workload::Sequential | Workload::Copy => {

@@ -8,6 +8,7 @@
 //! was under way when it ended. What comes later does not matter.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use super::Verdict;
 use super::register::{Action, Event, events_by_key};
@@ -16,26 +17,41 @@ use crate::history::History;
 
 /// Steps for one key before the checker gives up. A sound key of 400 operations takes some thousands.
 pub const DEFAULT_BUDGET: u64 = 1_000_000;
+/// So many of the operations before a violation are shown.
+const FITTING_SHOWN: usize = 8;
 
 /// Judges every key of a register history. `budget` bounds the steps of each search on one key.
 pub fn check(history: &History, budget: u64) -> Verdict {
+    analyse(history, budget).0
+}
+
+/// As [`check`], and where each key that is not linearizable stops being so.
+pub fn analyse(history: &History, budget: u64) -> (Verdict, Vec<Stuck>) {
     let keys = match events_by_key(history) {
         Ok(keys) => keys,
-        Err(why) => return Verdict::Unknown(why),
+        Err(why) => return (Verdict::Unknown(why), Vec::new()),
     };
-    keys.into_iter().fold(Verdict::Valid, |verdict, (key, events)| {
-        verdict.and(match search(&events, budget) {
+    let (mut verdict, mut all) = (Verdict::Valid, Vec::new());
+    for (key, events) in keys {
+        verdict = verdict.and(match search(&events, budget) {
             Outcome::Linearizable(_) => Verdict::Valid,
             Outcome::OutOfBudget => {
                 Verdict::Unknown(format!("key {key}: no verdict within {budget} steps"))
             }
-            Outcome::Stuck => Verdict::Invalid(vec![Stuck::find(&events, budget).explain(key)]),
-        })
-    })
+            Outcome::Stuck => {
+                let stuck = Stuck::find(key, &events, budget);
+                let text = stuck.to_string();
+                all.push(stuck);
+                Verdict::Invalid(vec![text])
+            }
+        });
+    }
+    (verdict, all)
 }
 
-/// Where a history stops being linearizable.
-struct Stuck {
+/// Where a key's history stops being linearizable.
+pub struct Stuck {
+    key: i64,
     /// How many operations returned before.
     returned: usize,
     /// A legal order of them, with others that were under way.
@@ -46,9 +62,30 @@ struct Stuck {
     beside: Vec<Event>,
 }
 
+/// What an operation has to do with a violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    /// It has a place in a legal order of what came before.
+    Fits,
+    /// With its return no legal order is left.
+    Broken,
+    /// It was under way then.
+    Beside,
+}
+
+impl Role {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Role::Fits => "fits",
+            Role::Broken => "broken",
+            Role::Beside => "beside",
+        }
+    }
+}
+
 impl Stuck {
     /// `events` are not linearizable.
-    fn find(events: &[Event], budget: u64) -> Self {
+    fn find(key: i64, events: &[Event], budget: u64) -> Self {
         let mut returns: Vec<u64> = events.iter().filter_map(|event| event.returned).collect();
         returns.sort_unstable();
         let (mut sound, mut broken) = (0, returns.len());
@@ -72,6 +109,7 @@ impl Stuck {
         };
         let culprit = events.iter().find(|event| event.returned == Some(end));
         Stuck {
+            key,
             returned: sound,
             culprit: *culprit.expect("every return is of an operation"),
             beside: events.iter().filter(under_way).copied().collect(),
@@ -80,25 +118,30 @@ impl Stuck {
         }
     }
 
-    fn explain(&self, key: i64) -> String {
-        const SHOWN: usize = 8;
-        let mut text = format!(
-            "key {key}: not linearizable; the first {} operations to return have a legal order, with the next \
+    /// The operations that tell it: the last that fit, in their legal order; the culprit; and those beside it.
+    pub(crate) fn shown(&self) -> impl Iterator<Item = (Role, &Event)> {
+        let fitting = self.prefix[self.hidden()..].iter().map(|event| (Role::Fits, event));
+        let beside = self.beside.iter().map(|event| (Role::Beside, event));
+        fitting.chain([(Role::Broken, &self.culprit)]).chain(beside)
+    }
+
+    fn hidden(&self) -> usize {
+        self.prefix.len().saturating_sub(FITTING_SHOWN)
+    }
+}
+
+impl fmt::Display for Stuck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "key {}: not linearizable; the first {} operations to return have a legal order, with the next \
              there is none",
-            self.returned
-        );
-        let hidden = self.prefix.len().saturating_sub(SHOWN);
-        if hidden > 0 {
-            text += &format!("\n  after {hidden} operations that fit:");
+            self.key, self.returned
+        )?;
+        if self.hidden() > 0 {
+            write!(f, "\n  after {} operations that fit:", self.hidden())?;
         }
-        for event in &self.prefix[hidden..] {
-            text += &format!("\n  fits    {event}");
-        }
-        text += &format!("\n  broken  {}", self.culprit);
-        for event in &self.beside {
-            text += &format!("\n  beside  {event}");
-        }
-        text
+        self.shown().try_for_each(|(role, event)| write!(f, "\n  {:8}{event}", role.name()))
     }
 }
 

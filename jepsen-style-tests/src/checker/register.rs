@@ -7,11 +7,11 @@ use crate::history::{Call, History, Kind, Process};
 use crate::value::Value;
 
 /// What a register holds; nothing at first.
-pub(super) type State = Option<i64>;
+pub(crate) type State = Option<i64>;
 
 /// One operation on a register, with the result that a read was given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(crate) enum Action {
     /// A read that returned this.
     Read(State),
     /// A write.
@@ -61,15 +61,15 @@ impl fmt::Display for Action {
 
 /// An operation that took effect, or may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Event {
+pub(crate) struct Event {
     /// Index of the invocation in the history.
-    pub(super) invoked: u64,
+    pub(crate) invoked: u64,
     /// Index of the `ok`. `None`: the outcome is unknown, so it may happen at any time after, or never.
-    pub(super) returned: Option<u64>,
+    pub(crate) returned: Option<u64>,
     /// Who.
-    pub(super) process: Process,
+    pub(crate) process: Process,
     /// What.
-    pub(super) action: Action,
+    pub(crate) action: Action,
 }
 
 impl fmt::Display for Event {

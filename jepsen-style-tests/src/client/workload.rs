@@ -42,11 +42,13 @@ pub enum Workload {
     Copy,
     /// As list-append, while the indexes and columns of its tables come and go.
     SchemaChange,
+    /// The bank, with transfers so large that accounts are emptied all the time: their rows go and come.
+    BankDeletes,
 }
 
 impl Workload {
     /// Every workload with its command-line name.
-    pub const ALL: [(&'static str, Workload); 19] = [
+    pub const ALL: [(&'static str, Workload); 20] = [
         ("register", Workload::Register),
         ("bank", Workload::Bank),
         ("pairs", Workload::Pairs),
@@ -66,6 +68,7 @@ impl Workload {
         ("sequence", Workload::Sequence),
         ("copy", Workload::Copy),
         ("schema-change", Workload::SchemaChange),
+        ("bank-deletes", Workload::BankDeletes),
     ];
 
     /// The command-line name.

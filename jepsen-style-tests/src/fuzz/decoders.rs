@@ -1,20 +1,22 @@
 //! What is stored, with bytes changed, for everything that takes stored or received bytes apart.
 //!
 //! Checksums keep most of it away from these decoders. They are what is left when a peer is of another build, or mistaken.
+//! Those that a crate keeps to itself are given damaged bytes by its own tests (`kv::sim::damage`).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use kv::engine::EngineSnapshot;
-use kv::keys;
+use kv::keys::{self, Space};
 use kv::range::command::Command;
 use kv::range::descriptor::RangeDescriptor;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse, SnapshotPart};
 use prost::Message;
 use sql::row;
 use sql::types::SqlType;
-use txn::api::{BatchRequest, BatchResponse, TxnRecord};
-use txn::mvcc::Version;
+use txn::api::{BatchRequest, BatchResponse, KeyLocks, TxnRecord};
+use txn::mvcc::{self, Version};
+use txn::rows::Rows;
 
 use super::messages::change;
 use crate::rng::SeedRng;
@@ -24,12 +26,18 @@ const SAMPLES_MAX: usize = 5_000;
 
 type Decoder = (&'static str, fn(&Bytes));
 
-const DECODERS: [Decoder; 13] = [
+const DECODERS: [Decoder; 16] = [
     ("a key of the engine", |bytes| drop(keys::decode_engine_key(bytes))),
     ("an entry of the log", |bytes| drop(Command::from_entry_data(bytes))),
     ("a range", |bytes| drop(RangeDescriptor::decode(bytes.clone()))),
     ("a version", |bytes| drop(Version::decode(bytes.clone()))),
+    ("an intent, an erasure or a record, as they are stored", |bytes| {
+        let suffix = bytes.slice(..bytes.len().min(8));
+        Space::KEYED.into_iter().for_each(|space| drop(mvcc::describe(space, &suffix, bytes)));
+    }),
+    ("rows of an answer", |bytes| drop(Rows::unpack(bytes.clone()).map(|rows| rows.to_vec()))),
     ("a transaction's record", |bytes| drop(TxnRecord::decode(bytes.clone()))),
+    ("a lock", |bytes| drop(KeyLocks::decode(bytes.clone()))),
     ("a request", |bytes| drop(RpcRequest::decode(bytes.clone()))),
     ("an answer", |bytes| drop(RpcResponse::decode(bytes.clone()))),
     ("a message of Raft", |bytes| drop(RaftMessage::decode(bytes.clone()))),
@@ -42,7 +50,7 @@ const DECODERS: [Decoder; 13] = [
     }),
     ("a value", |bytes| drop(row::decode_datum(bytes))),
     ("a key", |bytes| {
-        for ty in [SqlType::Int8, SqlType::Text, SqlType::Bytea, SqlType::Jsonb] {
+        for ty in SqlType::all() {
             drop(row::decode_key_datum(&mut &bytes[..], ty, false));
             drop(row::decode_key_datum(&mut &bytes[..], ty, true));
         }

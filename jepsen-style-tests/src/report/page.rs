@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
-use super::{Grouped, Outcomes, cycle, plot};
+use super::{Grouped, Outcomes, cycle, plot, timeline};
 use crate::checker::Verdict;
+use crate::checker::linearizable::{self, Stuck};
 use crate::checker::transactions::{self, Analysis, Model};
 use crate::client::Workload;
 use crate::history::History;
@@ -19,19 +20,29 @@ pub struct Part<'a> {
     pub verdict: Verdict,
     /// All that was found, whichever model forbids it, where transactions were judged by their dependencies.
     pub analysis: Option<Analysis>,
+    /// The registers that are not linearizable.
+    pub stuck: Vec<Stuck>,
 }
 
 impl<'a> Part<'a> {
     /// Judges the history of a workload.
     pub fn judged(workload: Workload, history: &'a History, promise: &Promise) -> Self {
-        let (verdict, analysis) = match workload {
+        let name = workload.name();
+        let part = |verdict| Part { name, history, verdict, analysis: None, stuck: Vec::new() };
+        match workload {
+            Workload::Register => {
+                let (verdict, stuck) = linearizable::analyse(history, linearizable::DEFAULT_BUDGET);
+                Part { stuck, ..part(verdict) }
+            }
             _ if workload.has_transactions() => match transactions::analyse(history) {
-                Ok(analysis) => (analysis.verdict(promise.model), Some(analysis)),
-                Err(why) => (Verdict::Unknown(why), None),
+                Ok(analysis) => {
+                    let verdict = analysis.verdict(promise.model);
+                    Part { analysis: Some(analysis), ..part(verdict) }
+                }
+                Err(why) => part(Verdict::Unknown(why)),
             },
-            other => (judge(other, history, promise), None),
-        };
-        Part { name: workload.name(), history, verdict, analysis }
+            other => part(judge(other, history, promise)),
+        }
     }
 
     /// Judges several.
@@ -118,8 +129,11 @@ impl Page<'_> {
             let (name, figures) = (escape(part.name), figures(part));
             add(format_args!("<h2>{name} {}</h2><p>{figures}</p>", badge(&part.verdict)));
             let Some(analysis) = &part.analysis else {
+                // Of registers each violation has its picture.
+                let mut pictures = part.stuck.iter().map(timeline::picture);
                 for violation in part.verdict.violations() {
-                    add(format_args!("<pre>{}</pre>", escape(violation)));
+                    let picture = pictures.next().unwrap_or_default();
+                    add(format_args!("{picture}<pre>{}</pre>", escape(violation)));
                 }
                 continue;
             };
@@ -224,6 +238,8 @@ section{display:flex;flex-wrap:wrap;gap:0 1rem;background:var(--panel);border-le
 section.wrong{border-color:var(--bad)}section div{flex:1;min-width:300px}section p{margin:.25rem 0}
 .cycle{flex:0 0 300px;width:300px}.cycle path{fill:none;stroke:currentColor;stroke-width:1.8}.cycle .tip{fill:currentColor;stroke:none}
 .cycle circle{fill:var(--paper);stroke:var(--ink);stroke-width:1.5}.cycle g text{fill:currentColor;font-weight:600}.cycle text.txn{fill:var(--ink);font-weight:600;font-size:12px}
+.timeline{margin-top:1rem}.timeline text{font-size:13px}.timeline .place{fill:var(--paper);font-size:11px;font-weight:600}.timeline path{stroke:var(--bad);stroke-dasharray:3 3}
+.fits{fill:var(--good)}.broken{fill:var(--bad)}.beside{fill:var(--soft)}.open{opacity:.5}
 g.ww,p.ww b{color:var(--bad)}g.wr,p.wr b{color:var(--good)}g.rw,p.rw b{color:var(--blue)}g.process,g.realtime,p.process b,p.realtime b{color:var(--odd)}
 ";
 
@@ -259,10 +275,8 @@ mod tests {
     #[test]
     fn a_page_is_whole_and_asks_for_nothing_else() {
         let history = skewed();
-        let analysis = transactions::analyse(&history).expect("it can be judged");
-        let verdict = analysis.verdict(Model::Serializable);
-        let part =
-            Part { name: "list-append", history: &history, verdict, analysis: Some(analysis) };
+        let promise = Promise { model: Model::Serializable, ..Promise::default() };
+        let part = Part::judged(Workload::ListAppend, &history, &promise);
         let page = Page {
             title: "a <b> & c".into(),
             model: Model::Serializable,
@@ -293,10 +307,29 @@ mod tests {
     }
 
     #[test]
+    fn a_stale_read_has_a_timeline() {
+        let ms = Duration::from_millis;
+        let of = |value: i64| Value::List(vec![Value::Int(7), Value::Int(value)]);
+        let mut recorder = Recorder::new(2);
+        recorder.invoke(1, ms(0), "write", of(3));
+        for (at, f, value) in [(1, "write", 1), (3, "write", 2), (5, "read", 1)] {
+            recorder.invoke(0, ms(at), f, of(value));
+            recorder.ok(0, ms(at + 1), of(value));
+        }
+        let history = recorder.finish(ms(9));
+        let part = Part::judged(Workload::Register, &history, &Promise::default());
+        let [stuck] = &part.stuck[..] else { panic!("{}", part.verdict) };
+        let picture = timeline::picture(stuck);
+        let bars = picture.split("<rect class=\"").skip(1).filter_map(|bar| bar.split('"').next());
+        assert_eq!(bars.collect::<Vec<_>>(), ["fits", "fits", "broken", "beside open"]);
+        assert!(picture.contains("process 0: read 1"), "{picture}");
+    }
+
+    #[test]
     fn a_run_without_operations_has_a_page_too() {
         let history = History::default();
         let verdict = Verdict::Unknown("nothing".into());
-        let part = Part { name: "set", history: &history, verdict, analysis: None };
+        let part = Part { name: "set", history: &history, verdict, analysis: None, stuck: vec![] };
         let (title, replay) = (String::new(), String::new());
         let model = Model::LinearizableKeys;
         let page = Page {

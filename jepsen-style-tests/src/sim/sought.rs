@@ -12,7 +12,7 @@ use crate::sim::settings::{self, Distances};
 pub(super) fn workloads_of(seed: u64, mutant: Option<Mutant>) -> Vec<Workload> {
     let others = [
         Workload::Bank,
-        Workload::Bank,
+        Workload::BankDeletes,
         Workload::LongFork,
         Workload::Locks,
         Workload::Set,
@@ -24,6 +24,7 @@ pub(super) fn workloads_of(seed: u64, mutant: Option<Mutant>) -> Vec<Workload> {
         Some(Mutant::LockHeldTwice | Mutant::WriteOverLocks | Mutant::LocksStayBehind) => {
             Workload::Locks
         }
+        Some(Mutant::ForgetReplicatedLocks) => Workload::Bank,
         _ => *rng.pick(&others),
     };
     vec![Workload::Register, Workload::Pairs, Workload::ListAppend, other]

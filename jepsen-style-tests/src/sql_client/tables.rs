@@ -27,7 +27,7 @@ pub fn creation(workload: Workload) -> &'static [&'static str] {
         Workload::Register => {
             &["CREATE TABLE IF NOT EXISTS register (k INT PRIMARY KEY, v BIGINT NOT NULL)"]
         }
-        Workload::Bank => &[
+        Workload::Bank | Workload::BankDeletes => &[
             "CREATE TABLE IF NOT EXISTS account (id INT PRIMARY KEY, branch INT NOT NULL, \
              balance BIGINT NOT NULL CHECK (balance >= 0))",
             "CREATE INDEX IF NOT EXISTS account_branch ON account (branch, balance)",

@@ -118,7 +118,7 @@ fn a_violation_is_explained() {
         (6, None, w(3)),
         (7, Some(8), r(2)),
     ];
-    let text = Stuck::find(&events(&rows), DEFAULT_BUDGET).explain(7);
+    let text = Stuck::find(7, &events(&rows), DEFAULT_BUDGET).to_string();
     let expected = "\
 key 7: not linearizable; the first 3 operations to return have a legal order, with the next there is none
   fits    [1..2] process 0: write 1
@@ -265,7 +265,7 @@ fn a_spoilt_history_of_the_usual_size_is_found() {
             matches!(search(&events, 100_000), Outcome::Stuck),
             "case {case}, {unknown} % unknown"
         );
-        let stuck = Stuck::find(&events, 100_000);
+        let stuck = Stuck::find(0, &events, 100_000);
         assert_eq!(stuck.culprit, events[spoilt], "case {case}, {unknown} % unknown");
     }
 }
