@@ -245,3 +245,19 @@ impl Protection {
         Some(Protection { ts: read()?, until: read()? })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kv::sim::damage::damaged;
+
+    use super::*;
+
+    #[test]
+    fn a_protection_that_is_cut_short_or_of_another_version_is_none() {
+        let whole = Protection::default().encode();
+        for bytes in damaged(&whole) {
+            let is_whole = bytes.len() >= whole.len() && bytes[0] == VERSION;
+            assert_eq!(Protection::decode(bytes).is_some(), is_whole);
+        }
+    }
+}

@@ -119,6 +119,7 @@ fn decode_entry(entry: LogEntry) -> Option<Entry> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::sim::damage::damaged;
 
     #[test]
     fn messages_round_trip_and_local_ones_are_refused() {
@@ -140,6 +141,10 @@ mod tests {
         for kind in [MessageType::MsgHup as i32, MessageType::MsgPropose as i32, 99] {
             assert_eq!(decode(RaftMessage { kind, ..ours.clone() }), None);
         }
+        let damaged: Vec<_> = damaged(&prost::Message::encode_to_vec(&ours)).collect();
+        let read =
+            damaged.iter().filter_map(|bytes| decode(prost::Message::decode(&bytes[..]).ok()?));
+        assert!(read.count() < damaged.len());
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! They live here and not in `node` because [`crate::sim::engine::SimEngine`] and [`crate::sim::log::SimLog`]
 //! must be comparable, in this crate's tests, with the stores they stand for.
 
+pub mod damage;
 pub mod disk;
 pub mod engine;
 pub(crate) mod journal;

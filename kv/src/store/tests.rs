@@ -12,13 +12,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::TimeSource;
 use crate::clock::{Clock, Timestamp};
-use crate::engine::Engine;
+use crate::engine::{Engine, EngineBatch};
 use crate::env::{Env, RpcError, TaskScope, Transport};
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::keys::Space;
 use crate::log::RaftLog;
 use crate::mutant::Mutant;
-use crate::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap};
+use crate::range::bootstrap::{FIRST_DATA_RANGE, StoreIdent, bootstrap, read_ident};
 use crate::range::command::{
     Batch, Command, CommandKind, LeaseChange, MAX_COMMAND_BYTES, Truncate,
 };
@@ -31,6 +31,7 @@ use crate::rpc::{
 use crate::seam::{
     Consequences, Eval, MAX_BATCH_BYTES, ProposeError, RangeSnapshot, Ranges, Settled, WriteBatch,
 };
+use crate::sim::damage::damaged;
 use crate::sim::disk::{SimDisk, Stall};
 use crate::sim::engine::SimEngine;
 use crate::sim::log::SimLog;
@@ -38,6 +39,7 @@ use crate::sim::testing::Seeded;
 use crate::store::apply::{ApplyTask, Work};
 use crate::store::core::Input;
 use crate::store::driver::{Seat, check_size};
+use crate::store::gone;
 use crate::store::proposal::{Fate, Proposal, Waiter};
 use crate::store::snapshot::Staged;
 use crate::store::snapshot::install::InstallNote;
@@ -494,4 +496,34 @@ fn a_clock_that_is_far_ahead_drags_no_store_along() {
     };
     assert!(!is_dragged(None));
     assert!(is_dragged(Some(Mutant::ClockFollowsAnybody)));
+}
+
+/// All that a store reads of its engine when it starts.
+#[tokio::test(start_paused = true)]
+async fn what_a_store_knows_of_itself_is_refused_or_understood_when_it_is_damaged() {
+    let engine = SimEngine::open(SimDisk::new()).expect("an empty disk opens");
+    bootstrap(&engine, &StoreIdent::first(1, NodeId(1)), &[NodeId(1)]).await.expect("it has room");
+    let descriptor =
+        RangeState::load_all(&*engine.snapshot()).expect("it is whole")[0].descriptor.clone();
+    let mut notes = EngineBatch::default();
+    gone::note(&descriptor, &mut notes);
+    InstallNote { descriptor, ..InstallNote::default() }.save(&mut notes);
+    engine.apply(notes).expect("it has room");
+    let is_read_with = |key: &Bytes, value: Bytes| {
+        let mut batch = EngineBatch::default();
+        batch.put(key.clone(), value);
+        engine.apply(batch).expect("it has room");
+        let view = engine.snapshot();
+        read_ident(&engine).is_ok()
+            & RangeState::load_all(&*view).is_ok()
+            & gone::load_all(&*view).is_ok()
+            & InstallNote::load_all(&*view).is_ok()
+    };
+    let all = Bytes::new()..Bytes::from_static(&[Space::RangeLocal as u8]);
+    let entries: Vec<_> = engine.snapshot().scan(all).flatten().collect();
+    for (key, whole) in entries {
+        let refused = damaged(&whole).filter(|value| !is_read_with(&key, value.clone())).count();
+        assert!(refused > 0 || whole.is_empty(), "nothing reads {key:?}");
+        assert!(is_read_with(&key, whole));
+    }
 }

@@ -534,6 +534,11 @@ fn decode_up_to<M: Message + Default>(newest: u8, bytes: &[u8]) -> SqlResult<M> 
     }
 }
 
+/// True iff this build reads a value as a descriptor, as what has a name, or as where a sequence stands.
+pub fn is_readable(bytes: &[u8]) -> bool {
+    decode_table(bytes).is_ok() | decode_object(bytes).is_ok() | decode_state(bytes).is_ok()
+}
+
 /// A descriptor as it is stored.
 pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
     let columns = table.columns.iter().map(|column| Column {

@@ -24,4 +24,5 @@ mod testing;
 pub mod view;
 pub(crate) mod zone;
 
+pub use codec::is_readable;
 pub use sql_catalog::{CatalogView, descriptor};

@@ -7,6 +7,7 @@ mod bulk;
 mod columns;
 mod copy;
 mod cursors;
+mod damage;
 mod enums;
 mod indexed;
 mod jobs;

@@ -116,3 +116,36 @@ fn remember(cache: &TimestampCache, memory: Memory, start: &Bytes, end: &Bytes) 
         cache.add(&start, &end, Timestamp::from_raw(ts), owner.as_ref());
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kv::sim::damage::damaged;
+
+    use super::*;
+    use crate::api::{LockStrength, TxnMeta};
+
+    #[test]
+    fn a_damaged_summary_is_understood_or_the_strictest() {
+        let key = |text: &'static str| Bytes::from_static(text.as_bytes());
+        let range =
+            RangeDescriptor { start: key("a"), end: key("z"), ..RangeDescriptor::default() };
+        let (ts, lease) = (Timestamp::from_raw(10), Lease { expiration: 99, ..Lease::default() });
+        let memory = || (TimestampCache::new(100), Markers::new(), LockTable::default());
+        let (reads, markers, locks) = memory();
+        let txn = TxnMeta { id: key("sixteen bytes id"), anchor: key("k"), ..TxnMeta::default() };
+        reads.add(&key("c"), &key("f"), ts, Some(&txn.id));
+        markers.refuse(&txn.anchor, &txn.id, ts);
+        locks.acquire(&key("k"), &txn, (1, LockStrength::Update), ts);
+        let (whole, _) = of_range(&range, &reads, &markers, &locks);
+        // When a key counts as read that nobody has read.
+        let learned = |bytes: Bytes| {
+            let (reads, markers, locks) = memory();
+            locks.take_over(&learn(&ReadSummary(bytes), (&range, &lease), &reads, &markers));
+            reads.max(b"x").0
+        };
+        assert!(learned(whole.0.clone()) < ts);
+        assert!(
+            damaged(&whole.0).map(learned).filter(|ts| *ts == lease.expiration_ts()).count() > 0
+        );
+    }
+}

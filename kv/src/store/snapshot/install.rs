@@ -50,7 +50,7 @@ pub(crate) struct InstallNote {
 }
 
 impl InstallNote {
-    fn save(&self, batch: &mut EngineBatch) {
+    pub(crate) fn save(&self, batch: &mut EngineBatch) {
         let mut value = BytesMut::with_capacity(1 + self.encoded_len());
         value.put_u8(VERSION);
         self.encode(&mut value).expect("the buffer grows");
