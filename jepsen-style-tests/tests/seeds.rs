@@ -36,6 +36,8 @@ fn a_cluster_that_places_its_replicas_itself_holds_the_same() {
 }
 
 /// Those that no seed has unless it is asked to.
+///
+/// Caught: a connection was used on after a COPY that did not begin, when its driver is out of step.
 #[test]
 fn the_workloads_of_sql_hold_what_is_promised() {
     let all = Workload::ALL.into_iter().map(|(_, workload)| workload);

@@ -212,7 +212,10 @@ impl Link {
     pub(super) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, Trouble> {
         self.doubt(text);
         let result = self.statements.copy(text, rows).await;
-        self.settle(text, &[], result)
+        // The driver sends a second Sync behind a COPY that did not begin, and takes the answer to it for that of the next statement.
+        // PostgreSQL answers it too.
+        self.broken |= result.is_err();
+        self.settle(text, &[], result.flatten())
     }
 
     /// A query's plan.

@@ -150,11 +150,18 @@ impl Statements {
         collect(self.client.query_raw(statement, params.iter().copied()).await?).await
     }
 
-    /// A COPY FROM STDIN, with its rows as text.
-    pub(super) async fn copy(&self, text: &str, rows: String) -> Result<Reply, Error> {
+    /// A COPY FROM STDIN, with its rows as text. The outer error: the server has not asked for them.
+    pub(super) async fn copy(
+        &self,
+        text: &str,
+        rows: String,
+    ) -> Result<Result<Reply, Error>, Error> {
         let mut sink = std::pin::pin!(self.client.copy_in(text).await?);
-        sink.send(Bytes::from(rows)).await?;
-        Ok(Reply { rows: Vec::new(), count: sink.finish().await? })
+        let copied = async {
+            sink.send(Bytes::from(rows)).await?;
+            Ok(Reply { rows: Vec::new(), count: sink.finish().await? })
+        };
+        Ok(copied.await)
     }
 
     /// A query's plan.
