@@ -304,6 +304,7 @@ pub trait Ranges: Send + Sync {
     /// May this replica serve that? Never waits.
     fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, Refusal>;
     /// [`Ranges::begin`] by a thread that is [preempted](crate::env::TaskScope::preemption) between its look at the lease and its snapshot.
+    /// Where the two are one step, it is preempted before.
     fn begin_preempted<'a>(
         &'a self,
         range: RangeId,
