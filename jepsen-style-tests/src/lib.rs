@@ -47,6 +47,7 @@ pub mod client;
 
 pub mod generator;
 pub mod judge;
+pub mod level;
 pub mod nemesis;
 pub mod report;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jepsen_style_tests::checker::transactions::{self, Model};
 use jepsen_style_tests::client::{Through, Workload};
+use jepsen_style_tests::level::Level;
 use jepsen_style_tests::nemesis::FaultKind;
 use jepsen_style_tests::sim::{Hunts, SeedOptions, run_seed};
 use kv::mutant::Mutant;
@@ -51,6 +52,20 @@ fn the_workloads_of_sql_hold_what_is_promised() {
         ..SeedOptions::default()
     });
     assert!(outcome.report.verdict.is_valid(), "{}", outcome.report.verdict);
+}
+
+/// A level that was not in force would pass for the weaker one that was asked for.
+#[test]
+fn a_weaker_level_holds_its_own_model_and_not_the_next_one() {
+    for (level, next) in [
+        (Level::ReadCommitted, Model::SnapshotIsolation),
+        (Level::RepeatableRead, Model::Serializable),
+    ] {
+        let outcome = run_seed(&SeedOptions { seed: 1, level: Some(level), ..Default::default() });
+        assert!(outcome.report.verdict.is_valid(), "{level:?}: {}", outcome.report.verdict);
+        let (_, lists) = &outcome.histories[0];
+        assert!(!transactions::check(lists, next).violations().is_empty(), "{level:?}");
+    }
 }
 
 /// What docs/isolation.md says of real time: where clocks differ, it takes commit wait.

@@ -15,6 +15,7 @@ use jepsen_style_tests::checker::Verdict;
 use jepsen_style_tests::checker::transactions::Model;
 use jepsen_style_tests::client::{Through, Workload};
 use jepsen_style_tests::history::History;
+use jepsen_style_tests::level::Level;
 
 /// What a command says by its exit code.
 pub(crate) enum Said {
@@ -57,6 +58,11 @@ fn through(name: &str) -> Result<Through, String> {
 
 fn workload(name: &str) -> Result<Workload, String> {
     named(&Workload::ALL, name)
+}
+
+/// As SQL names it, or with a hyphen.
+fn level(name: &str) -> Result<Level, String> {
+    named(&Level::ALL, &name.replace('-', " "))
 }
 
 fn model(name: &str) -> Result<Model, String> {

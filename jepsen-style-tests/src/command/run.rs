@@ -54,7 +54,7 @@ pub(crate) struct Run {
     /// How clients speak to the simulated database: sql or kv.
     #[arg(long, value_parser = super::through, default_value = "sql")]
     through: Through,
-    /// The isolation level that clients ask real servers for; or mixed: serializable, and a weaker one now and then where that is enough.
+    /// The isolation level that clients of SQL ask for; or mixed: serializable, and a weaker one now and then where that is enough.
     #[arg(long, default_value = "serializable")]
     isolation: String,
     /// Clients ask for Meridian's commit wait, with which it is strictly serializable.
@@ -109,6 +109,11 @@ impl Run {
         if let Some(workload) = needs_sql.filter(|_| self.through == Through::Kv) {
             bail!("the workload {} takes --through sql", workload.name());
         }
+        let level = match (self.through, &self.isolation[..]) {
+            (Through::Kv, "serializable") | (_, live::MIXED) => None,
+            (Through::Kv, _) => bail!("--isolation takes --through sql"),
+            (Through::Sql, name) => Some(super::level(name).map_err(anyhow::Error::msg)?),
+        };
         let outcome = run_seed(&SeedOptions {
             seed: self.seed,
             through: Some(self.through),
@@ -116,6 +121,7 @@ impl Run {
             workloads: Some(self.workloads.clone()),
             faults: Some(self.faults(&FaultKind::ALL)?),
             strict: self.commit_wait,
+            level,
             ..SeedOptions::default()
         });
         let SeedOutcome { histories, complaints, locks_from, availability, .. } = outcome;
@@ -169,11 +175,12 @@ impl Run {
             self.seed,
             self.model.name()
         );
+        text += &format!(" --isolation \"{}\"", self.isolation);
         match self.world {
             World::Sim => text += &format!(" --through {}", self.through.name()),
-            World::Processes => text += &format!(" --isolation \"{}\"", self.isolation),
+            World::Processes => {}
             // A URL may have a password.
-            World::Url => text += &format!(" --isolation \"{}\" --url URL", self.isolation),
+            World::Url => text += " --url URL",
         }
         if self.commit_wait {
             text += " --commit-wait";

@@ -8,6 +8,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use jepsen_style_tests::client::Through;
+use jepsen_style_tests::level::Level;
 use jepsen_style_tests::report::Summary;
 use jepsen_style_tests::sim::{Hunts, SeedOptions, SeedOutcome, run_seed};
 use kv::mutant::Mutant;
@@ -33,6 +34,9 @@ pub(crate) struct Sim {
     /// All clients ask for commit wait, and what they see must be strictly serializable.
     #[arg(long)]
     strict: bool,
+    /// All clients speak SQL at this level, and are judged against its model: read-committed, repeatable-read or serializable.
+    #[arg(long, value_parser = super::level, conflicts_with_all = ["through", "strict", "mutants"])]
+    isolation: Option<Level>,
     /// Write every message, fault and operation of the last seed to a file.
     #[arg(long)]
     trace: Option<PathBuf>,
@@ -54,6 +58,20 @@ pub(crate) struct Sim {
     /// Seeds that run at once, each on a thread of its own.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
+}
+
+impl Sim {
+    fn options(&self, seed: u64) -> SeedOptions {
+        SeedOptions {
+            seed,
+            mutant: self.mutant,
+            through: self.through,
+            grows: self.grow,
+            strict: self.strict,
+            level: self.isolation,
+            ..SeedOptions::default()
+        }
+    }
 }
 
 fn parse_mutant(name: &str) -> Result<Mutant, String> {
@@ -85,15 +103,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
                     }
                     let trace = sim.hashes || (sim.trace.is_some() && seed == last);
                     let begin = thread_cpu();
-                    let mut outcome = run_watched(&SeedOptions {
-                        seed,
-                        mutant: sim.mutant,
-                        through: sim.through,
-                        trace,
-                        grows: sim.grow,
-                        strict: sim.strict,
-                        ..SeedOptions::default()
-                    });
+                    let mut outcome = run_watched(&SeedOptions { trace, ..sim.options(seed) });
                     outcome.report.cpu = thread_cpu().saturating_sub(begin);
                     report(&outcome, sim);
                     let hash = xxh3_64(&outcome.trace);
@@ -126,8 +136,8 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
         None => Ok(summary.is_clean()),
         Some(mutant) => {
             match summary.violated.iter().min() {
-                Some(seed) => {
-                    let through = sim.through.unwrap_or(Through::of_seed(*seed)).name();
+                Some(&seed) => {
+                    let through = sim.options(seed).through().name();
                     println!("{mutant:?} found by seed {seed} through {through}");
                 }
                 None => println!("{mutant:?} not found"),
@@ -165,7 +175,7 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
 fn run_watched(options: &SeedOptions) -> SeedOutcome {
     let (_running, ended) = mpsc::channel::<()>();
     let (seed, mutant) = (options.seed, options.mutant);
-    let through = options.through.unwrap_or(Through::of_seed(seed)).name();
+    let through = options.through().name();
     std::thread::spawn(move || {
         if ended.recv_timeout(SEED_MAX) == Err(RecvTimeoutError::Timeout) {
             let mutant = mutant.map_or(String::new(), |mutant| format!(" with {}", mutant.name()));
@@ -196,7 +206,11 @@ fn report(outcome: &SeedOutcome, sim: &Sim) {
         let mutant = mutant.map_or(String::new(), |mutant| format!(" --mutant {}", mutant.name()));
         let grow = if sim.grow { " --grow" } else { "" };
         let strict = if sim.strict { " --strict" } else { "" };
-        let replay = format!("sim --seed {seed} --through {through}{mutant}{grow}{strict}");
+        let way = match sim.isolation {
+            Some(level) => format!("--isolation {}", level.name().replace(' ', "-")),
+            None => format!("--through {through}"),
+        };
+        let replay = format!("sim --seed {seed} {way}{mutant}{grow}{strict}");
         lines.push_str(&format!("\n  replay: {replay} --trace FILE --histories DIR"));
     }
     println!("{lines}");

@@ -27,6 +27,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use txn::db::Db;
 
+use crate::level::Level;
 use crate::rng::SeedRng;
 use crate::sim::growth::Growth;
 use crate::sim::settings::{self, Distances};
@@ -92,6 +93,8 @@ pub struct Cluster {
     pub(super) distances: Cell<Distances>,
     /// Clients ask for commit wait.
     pub(super) strict: Cell<bool>,
+    /// All clients are at this level.
+    pub(super) level: Cell<Option<Level>>,
     /// What went wrong and shows in no history: damaged stores, panics, failed stores, errors that no client should see.
     pub faults: RefCell<Vec<String>>,
     /// Snapshots that took the place of what a replica had, in the lives that are over.
@@ -158,6 +161,7 @@ impl Cluster {
             seats: RefCell::new(seats),
             distances: Cell::default(),
             strict: Cell::default(),
+            level: Cell::default(),
             faults: RefCell::default(),
             snapshots: Cell::default(),
         };
@@ -410,6 +414,19 @@ impl Servers for Cluster {
             config.options("-c commit_wait=on");
         }
         config
+    }
+
+    fn isolation(&self) -> Option<&str> {
+        self.level.get().map(Level::name)
+    }
+
+    fn mixes_levels(&self) -> bool {
+        self.level.get().is_none()
+    }
+
+    /// At READ COMMITTED a key that one statement has found free may be taken before the next one.
+    fn bears(&self, code: &str) -> bool {
+        self.level.get() == Some(Level::ReadCommitted) && code == "23505"
     }
 
     /// The first hundred will do.

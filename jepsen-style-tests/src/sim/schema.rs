@@ -12,7 +12,7 @@ use super::{library, linger, parcels, reshaped, sweep};
 use crate::client::{Key, Workload};
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
-use crate::sql_client;
+use crate::sql_client::{self, Servers};
 
 /// The index that CREATE INDEX makes.
 const SECOND_INDEX: IndexId = IndexId(FIRST_INDEX.0 + 1);
@@ -24,24 +24,22 @@ const SPLIT: [&str; 6] = ["register", "account", "pair", "sweep_0", "list", "ite
 const ALWAYS: [Workload; 4] =
     [Workload::Register, Workload::Bank, Workload::Pairs, Workload::ListAppend];
 
-/// Creates the tables and writes the first rows. Returns the ids of those to split.
+/// Creates the tables and writes the first rows. Returns where ranges may be cut.
 pub(super) async fn load(
     cluster: &Rc<Cluster>,
     rng: SeedRng,
     workloads: &[Workload],
     rows: &[(Key, i64)],
-) -> Result<[TableId; SPLIT.len()], String> {
-    let mut creation: Vec<String> = (0..linger::TABLES).flat_map(linger::creation).collect();
+) -> Result<Vec<Bytes>, String> {
     let tables =
         ALWAYS.iter().chain(workloads).flat_map(|workload| sql_client::creation(*workload));
-    creation.extend(
-        tables
-            .chain(&sweep::CREATION)
-            .chain(&library::CREATION)
-            .chain(&parcels::CREATION)
-            .map(|text| (*text).to_owned()),
-    );
-    creation.extend(reshaped::creation(cluster.seed));
+    let mut creation: Vec<String> =
+        tables.chain(&sweep::CREATION).map(|text| (*text).to_owned()).collect();
+    if cluster.mixes_levels() {
+        creation.splice(..0, (0..linger::TABLES).flat_map(linger::creation));
+        creation.extend(library::CREATION.into_iter().chain(parcels::CREATION).map(str::to_owned));
+        creation.extend(reshaped::creation(cluster.seed));
+    }
     let mut statements: Vec<_> = creation.into_iter().map(|text| (text, Vec::new())).collect();
     statements.extend(rows.iter().map(|(key, value)| sql_client::first_row(*key, *value)));
     let mut link = sql_client::load(cluster.clone(), rng, statements).await?;
@@ -56,7 +54,9 @@ pub(super) async fn load(
         return Err(format!("the index of account is not used, so that it proves nothing: {plan}"));
     }
     let oid = |table: &str| format!("'{table}'::regclass::oid::bigint");
-    let text = format!("SELECT {}", SPLIT.map(oid).join(", "));
+    let others = sql_client::tables(workloads).into_iter().filter(|table| !SPLIT.contains(table));
+    let oids: Vec<String> = SPLIT.into_iter().chain(others).map(oid).collect();
+    let text = format!("SELECT {}", oids.join(", "));
     let reply = loop {
         match link.run(&text, &[]).await {
             Ok(reply) => break reply,
@@ -64,18 +64,16 @@ pub(super) async fn load(
             Err(_) => {}
         }
     };
-    let mut ids = [TableId(0); SPLIT.len()];
-    for (place, id) in ids.iter_mut().enumerate() {
-        let value = reply.rows.first().and_then(|row| *row.get(place)?);
-        *id =
-            value.and_then(|id| u32::try_from(id).ok()).map(TableId).ok_or("a table has no id")?;
-    }
-    Ok(ids)
+    let id = |value: Option<i64>| u32::try_from(value?).ok().map(TableId);
+    let ids: Option<Vec<TableId>> = reply.rows.into_iter().flatten().map(id).collect();
+    let ids = ids.as_ref().and_then(|ids| ids.split_first_chunk());
+    ids.map(|(split, others)| split_keys(*split, others)).ok_or_else(|| "a table has no id".into())
 }
 
 /// Where the ranges may be cut: between tables, between a table and its index, between rows of each.
-pub(super) fn split_keys(
+fn split_keys(
     [register, account, pair, swept, list, item]: [TableId; SPLIT.len()],
+    others: &[TableId],
 ) -> Vec<Bytes> {
     let key = |table: TableId, index: IndexId, columns: &[(SqlType, Datum)]| {
         let mut key = index_prefix(DatabaseId::FIRST.place(table), index);
@@ -86,7 +84,7 @@ pub(super) fn split_keys(
     };
     let int = |value: i32| (SqlType::Int4, Datum::Int4(value));
     let balance = (SqlType::Int8, Datum::Int8(100));
-    vec![
+    let mut keys = vec![
         key(pair, FIRST_INDEX, &[int(1)]),
         key(register, FIRST_INDEX, &[int(3)]),
         key(register, FIRST_INDEX, &[int(7)]),
@@ -100,5 +98,7 @@ pub(super) fn split_keys(
         key(list, FIRST_INDEX, &[int(10)]),
         key(list, SECOND_INDEX, &[]),
         key(item, FIRST_INDEX, &[int(8), int(3)]),
-    ]
+    ];
+    keys.extend(others.iter().map(|table| key(*table, SECOND_INDEX, &[])));
+    keys
 }

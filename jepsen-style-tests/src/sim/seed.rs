@@ -20,6 +20,7 @@ use crate::client::{Key, Through, Workload};
 use crate::generator;
 use crate::history::{Counts, History};
 use crate::judge::{Promise, judge};
+use crate::level::Level;
 use crate::nemesis::{Action, FaultKind, FaultPlan, Limits};
 use crate::report::{OPERATIONS_MIN, SeedReport};
 use crate::rng::SeedRng;
@@ -38,6 +39,8 @@ use crate::worker::{Loads, Pace, Way, drain};
 
 /// Simulated time of a seed's faults and load, unless it is asked to be shorter.
 const DURATION: Duration = Duration::from_secs(60);
+/// So often that is repeated for a seed that has too few operations.
+const MORE_MINUTES_MAX: u32 = 9;
 /// After the load, replicas that moved get this long to be back.
 const SETTLE_MAX: Duration = Duration::from_secs(30);
 /// And all of them so long to agree: in some seeds a node sends a megabyte of snapshots a second, and a range has a hundred.
@@ -83,6 +86,16 @@ pub struct SeedOptions {
     pub grows: bool,
     /// All clients ask for commit wait, and what they see must be strictly serializable.
     pub strict: bool,
+    /// All clients speak SQL at this level, and are judged against its model. A feed is followed beside them; clients that choose their own
+    /// levels stay away.
+    pub level: Option<Level>,
+}
+
+impl SeedOptions {
+    /// How its clients speak to the database.
+    pub fn through(&self) -> Through {
+        self.level.map(|_| Through::Sql).or(self.through).unwrap_or(Through::of_seed(self.seed))
+    }
 }
 
 impl Default for SeedOptions {
@@ -97,6 +110,7 @@ impl Default for SeedOptions {
             faults: None,
             grows: false,
             strict: false,
+            level: None,
         }
     }
 }
@@ -148,7 +162,7 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
 /// Also the nodes' disks, which nothing holds when the world is gone.
 async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let seed = options.seed;
-    let through = options.through.unwrap_or(Through::of_seed(seed));
+    let through = options.through();
     let trace: Arc<Mutex<Vec<u8>>> = Arc::default();
     let sink: Option<TraceSink> = options.trace.then(|| {
         let trace = trace.clone();
@@ -163,17 +177,22 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let growth = options.grows.then(|| growth::growth_of(seed));
     let cluster = Cluster::start_with(seed, options.mutant, sink.clone(), growth).await;
     cluster.strict.set(options.strict);
+    cluster.level.set(options.level);
     cluster.distances.set(sought::distances_of(seed, options.mutant));
     cluster.shape_links(LinkProfile::default());
     let cluster = Rc::new(cluster);
     let mut violations = Vec::new();
 
     // What is asked for by name, or sought, takes no longer than it has to.
-    let is_plain = options.workloads.is_none() && options.mutant.is_none() && !options.grows;
+    let is_plain = options.workloads.is_none()
+        && options.mutant.is_none()
+        && options.level.is_none()
+        && !options.grows;
     let is_long = settings::is_long(seed) && is_plain && options.duration == DURATION;
-    let workloads = options.workloads.unwrap_or_else(|| match options.strict {
-        true => OBSERVERS.to_vec(),
-        false => sought::workloads_of(seed, options.mutant),
+    let workloads = options.workloads.unwrap_or_else(|| match options.level {
+        Some(level) => sought::workloads_at(seed, level),
+        None if options.strict => OBSERVERS.to_vec(),
+        None => sought::workloads_of(seed, options.mutant),
     });
     let loads = {
         let cluster = cluster.clone();
@@ -213,7 +232,8 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     tasks.push(tokio::task::spawn_local(merge(cluster.clone(), seed, splits.clone(), end)));
     tasks.push(tokio::task::spawn_local(split(cluster.clone(), seed, splits)));
     let historian = (through == Through::Kv).then(|| Historian::new(&cluster));
-    let follower = (through == Through::Kv).then(|| Follower::new(&cluster));
+    let mixes_levels = through == Through::Sql && options.level.is_none();
+    let follower = (!mixes_levels).then(|| Follower::new(&cluster));
     let watch = (through == Through::Kv).then(|| Watch::new(&cluster));
     if let Some(watch) = &watch {
         tasks.extend(watch.start(seed, start + end));
@@ -224,17 +244,17 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     if let Some(follower) = &follower {
         tasks.extend(follower.start(seed, start + end));
     }
-    let sweeps = (through == Through::Sql).then(|| Sweeps::new(&cluster));
+    let sweeps = mixes_levels.then(|| Sweeps::new(&cluster));
     if let Some(sweeps) = &sweeps {
         let calm = start + load_start + limits.calm_from();
         tasks.extend(changer::disturb(&cluster, seed, calm, start + end));
         tasks.extend(sweeps.start(seed, start + end));
     }
-    let library = (through == Through::Sql).then(|| Library::new(&cluster));
+    let library = mixes_levels.then(|| Library::new(&cluster));
     if let Some(library) = &library {
         tasks.extend(library.start(seed, start + end));
     }
-    let parcels = (through == Through::Sql).then(|| Parcels::new(&cluster));
+    let parcels = mixes_levels.then(|| Parcels::new(&cluster));
     if let Some(parcels) = &parcels {
         tasks.extend(parcels.start(seed, start + end));
     }
@@ -259,9 +279,13 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     if is_long && violations.is_empty() {
         violations.extend(night::pass(&cluster, &loads, options.duration, &mut inflict).await);
     }
-    // Where nodes are far apart and faults long, a minute is too little to count as a seed: there is another one, with other faults.
-    let is_thin = options.duration >= DURATION && loads.counts().known() < OPERATIONS_MIN;
-    if (is_thin || is_long) && violations.is_empty() {
+    // Where nodes are far apart and faults long, a minute is too little to count as a seed: there are more, with other faults.
+    for minute in 0..MORE_MINUTES_MAX {
+        let is_thin = options.duration >= DURATION && loads.counts().known() < OPERATIONS_MIN;
+        let is_morning = is_long && minute == 0;
+        if !(is_thin || is_morning) || !violations.is_empty() {
+            break;
+        }
         let tasks = loads.begin(start.elapsed() + options.duration);
         inflict().await;
         calm_from = start.elapsed();
@@ -288,10 +312,11 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let availability = loads.availability();
     let (unanswered, histories) = loads.finish().await;
     violations.extend(unanswered);
-    let mut promise = Promise { locks_from: calm_from + LEASES_SETTLE, ..Promise::default() };
-    if options.strict {
-        promise.model = Model::StrictSerializable;
-    }
+    let model = match options.level.unwrap_or(Level::Serializable) {
+        Level::Serializable if options.strict => Model::StrictSerializable,
+        level => level.model(),
+    };
+    let promise = Promise { model, locks_from: calm_from + LEASES_SETTLE };
     let mut counts = Counts::default();
     let mut progress = 0;
     let mut verdict = Verdict::Valid;
@@ -362,8 +387,7 @@ async fn load_rows(
         }
         Through::Sql => {
             let rng = SeedRng::stream(seed, "load", 0);
-            let tables = schema::load(cluster, rng, workloads, &rows).await?;
-            Ok(schema::split_keys(tables))
+            schema::load(cluster, rng, workloads, &rows).await
         }
     }
 }

@@ -4,6 +4,7 @@
 use kv::mutant::Mutant;
 
 use crate::client::Workload;
+use crate::level::Level;
 use crate::nemesis::FaultKind;
 use crate::rng::SeedRng;
 use crate::sim::settings::{self, Distances};
@@ -28,6 +29,15 @@ pub(super) fn workloads_of(seed: u64, mutant: Option<Mutant>) -> Vec<Workload> {
         _ => *rng.pick(&others),
     };
     vec![Workload::Register, Workload::Pairs, Workload::ListAppend, other]
+}
+
+/// What a seed's clients do if all are at one level: list-append, and by turns each other workload that the level is enough for.
+pub(super) fn workloads_at(seed: u64, level: Level) -> Vec<Workload> {
+    let all = Workload::ALL.into_iter().map(|(_, workload)| workload);
+    let fits =
+        |other: &Workload| *other != Workload::ListAppend && Level::needed_by(*other) <= level;
+    let others: Vec<Workload> = all.filter(fits).collect();
+    vec![Workload::ListAppend, others[(seed % others.len() as u64) as usize]]
 }
 
 /// What may break, if not everything.

@@ -12,6 +12,7 @@ use tokio_postgres::error::Error;
 use super::outcome::{Trouble, describe, is_bearable, judge};
 use super::servers::Servers;
 use super::statement::{Param, Reply, Statements};
+use crate::level::Level;
 use crate::rng::SeedRng;
 use crate::worker::Failure;
 
@@ -246,17 +247,20 @@ impl Link {
         params: &[Param],
         result: Result<Reply, Error>,
     ) -> Result<Reply, Trouble> {
-        let said = match &result {
+        let said = || match &result {
             Ok(reply) => format!("{:?}, {}", reply.rows, reply.count),
             Err(error) => describe(error),
         };
         let (name, node) = (&self.name, self.node);
-        self.servers.note(&|| format!("sql {name} {node} {text} {params:?} -> {said}"));
+        self.servers.note(&|| format!("sql {name} {node} {text} {params:?} -> {}", said()));
         let doubt = std::mem::take(&mut self.in_doubt);
         result.map_err(|error| {
+            let said = describe(&error);
+            let read_committed = self.read_committed
+                || self.servers.isolation() == Some(Level::ReadCommitted.name());
             // Nobody expects to have to run a transaction again at that level.
             let is_odd =
-                self.read_committed && said.starts_with("40001") && said.contains(CHANGED_SINCE);
+                read_committed && said.starts_with("40001") && said.contains(CHANGED_SINCE);
             let is_expected = error.code().is_some_and(|code| self.expected.contains(&code.code()));
             if !(is_expected || is_bearable(&error, &*self.servers)) || is_odd {
                 self.complain(&said);

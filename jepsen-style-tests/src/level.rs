@@ -1,0 +1,56 @@
+//! Isolation levels: the model that each is judged against, and the workloads whose checkers ask no more than it promises.
+
+use crate::checker::transactions::Model;
+use crate::client::Workload;
+
+/// An isolation level of SQL, with the meaning that PostgreSQL gives it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Level {
+    /// A snapshot for each statement.
+    ReadCommitted,
+    /// Snapshot isolation.
+    RepeatableRead,
+    /// As if transactions ran one after the other.
+    Serializable,
+}
+
+impl Level {
+    /// Each with its name in SQL.
+    pub const ALL: [(&'static str, Level); 3] = [
+        ("read committed", Level::ReadCommitted),
+        ("repeatable read", Level::RepeatableRead),
+        ("serializable", Level::Serializable),
+    ];
+
+    /// Its name in SQL.
+    pub fn name(self) -> &'static str {
+        Self::ALL[self as usize].0
+    }
+
+    /// What Meridian promises of transactions at this level.
+    pub fn model(self) -> Model {
+        match self {
+            Level::ReadCommitted => Model::ReadCommitted,
+            Level::RepeatableRead => Model::SnapshotIsolation,
+            Level::Serializable => Model::LinearizableKeys,
+        }
+    }
+
+    /// The weakest level at which a workload's history has to be valid.
+    pub fn needed_by(workload: Workload) -> Level {
+        use Workload::*;
+        match workload {
+            // Write skew.
+            Pairs | Phantom => Level::Serializable,
+            // They write what they have computed from a plain read.
+            Register | Bank | BankDeletes | Monotonic => Level::RepeatableRead,
+            // Judged against the level's model.
+            ListAppend | LongFork | RwRegister | CausalReverse | Sequential | Copy
+            | SchemaChange => Level::ReadCommitted,
+            // Locks and constraints hold at every level.
+            Locks | AdvisoryLocks | Set | Unique | ForeignKey | Queue | Sequence => {
+                Level::ReadCommitted
+            }
+        }
+    }
+}
