@@ -4,13 +4,15 @@
 //! that it took then would be nobody's, and others would have to find that out. Best effort: what is forgotten is found
 //! out so.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
+
+use hashbrown::HashTable;
 
 use super::key::Key;
+use super::shards::{SHARDS, Shards};
 use crate::api::LockNumbers;
-use crate::sync::{Mutex, MutexGuard};
 
-/// So many are remembered: the last seconds, under load.
+/// About so many are remembered: the last seconds, under load.
 const CAPACITY: usize = 20_000;
 /// Numbers of locks that are remembered at a time.
 const MAX_NUMBERS: usize = 64;
@@ -21,31 +23,35 @@ fn numbered(txn_id: &[u8], number: u32) -> Vec<u8> {
 
 /// The last transactions that ended.
 #[derive(Debug, Default)]
-pub struct Ended(Mutex<State>);
+pub struct Ended(Shards<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    ids: BTreeSet<Key>,
+    ids: HashTable<Key>,
     order: VecDeque<Key>,
 }
 
-impl Ended {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic under this lock")
+impl State {
+    fn has(&self, id: &Key) -> bool {
+        self.ids.find(id.hash(), |known| known == id).is_some()
     }
+}
 
+impl Ended {
     /// The transaction is over, however it ended.
     pub fn add(&self, txn_id: &[u8]) {
-        let mut state = self.state();
+        let mut state = self.0.of(txn_id);
         let id = Key::new(txn_id);
-        if !state.ids.insert(id.clone()) {
+        if state.has(&id) {
             return;
         }
+        state.ids.insert_unique(id.hash(), id.clone(), Key::hash);
         state.order.push_back(id);
-        if state.order.len() > CAPACITY
+        if state.order.len() > CAPACITY / SHARDS
             && let Some(oldest) = state.order.pop_front()
+            && let Ok(entry) = state.ids.find_entry(oldest.hash(), |id| *id == oldest)
         {
-            state.ids.remove(&oldest);
+            entry.remove();
         }
     }
 
@@ -63,12 +69,13 @@ impl Ended {
 
     #[cfg(test)]
     pub(crate) fn forget(&self) {
-        *self.state() = State::default();
+        (0..SHARDS).for_each(|shard| *self.0.numbered(shard) = State::default());
     }
 
     /// Is the transaction known to be over?
     pub fn has(&self, txn_id: &[u8]) -> bool {
-        self.state().ids.contains(&Key::new(txn_id))
+        let id = Key::new(txn_id);
+        self.0.of(txn_id).has(&id)
     }
 }
 
@@ -79,11 +86,12 @@ mod tests {
     #[test]
     fn the_last_ones_are_remembered() {
         let ended = Ended::default();
-        for n in 0..=CAPACITY {
+        for n in 0..2 * CAPACITY {
             ended.add(&n.to_be_bytes());
             ended.add(&n.to_be_bytes());
         }
-        assert!(!ended.has(&0usize.to_be_bytes()));
-        assert!(ended.has(&1usize.to_be_bytes()) && ended.has(&CAPACITY.to_be_bytes()));
+        let has = |n: usize| ended.has(&n.to_be_bytes());
+        assert!(!(0..CAPACITY * 9 / 10).any(has));
+        assert!((CAPACITY * 11 / 10..2 * CAPACITY).all(has));
     }
 }

@@ -7,17 +7,20 @@
 //! that came before it, so nobody starves and there is no cycle. A request takes all its latches at once.
 //!
 //! - I1. Dropping the guard, or the acquiring future, releases: requests may vanish at any await.
+//! - I2. A request is entered into all shards of its spans while it holds all of them, so two requests are in the same order wherever they
+//!   meet. The later one counts the earlier one once: in the first shard that they have in common.
 //!
 //! A bulk load has thousands of spans in a request and several requests on their way: whether two of them conflict is
 //! found by walking both in order, never by comparing all pairs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use crate::sync::Mutex;
+use super::shards::{SHARDS, ShardSet, Shards};
+use crate::sync::{Mutex, MutexGuard};
 
 /// A span that a request reads or writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,16 +33,9 @@ pub struct LatchSpan {
     pub write: bool,
 }
 
-/// The latches of a node.
+/// The latches of a node: in each shard the requests, held and waiting, by order of arrival.
 #[derive(Clone, Debug, Default)]
-pub struct Latches(Arc<Mutex<State>>);
-
-#[derive(Debug, Default)]
-struct State {
-    next: u64,
-    /// By order of arrival; held and waiting ones.
-    requests: BTreeMap<u64, Request>,
-}
+pub struct Latches(Arc<Shards<Vec<Arc<Request>>>>);
 
 /// The spans of a request: two lists, each ascending and without overlaps.
 #[derive(Debug, Default)]
@@ -50,17 +46,29 @@ struct Footprint {
 
 #[derive(Debug)]
 struct Request {
-    spans: Arc<Footprint>,
+    spans: Footprint,
+    shards: ShardSet,
     /// Earlier conflicting requests that are still there.
-    blockers: usize,
-    wake: Option<oneshot::Sender<()>>,
+    blockers: AtomicUsize,
+    wake: Mutex<Option<oneshot::Sender<()>>>,
+}
+
+impl Request {
+    /// True iff the two conflict, and that is counted in this shard: I2.
+    fn conflicts_in(&self, other: &Request, shard: usize) -> bool {
+        self.shards.meets_first_in(other.shards, shard) && self.spans.conflicts(&other.spans)
+    }
+
+    fn wake(&self) -> MutexGuard<'_, Option<oneshot::Sender<()>>> {
+        self.wake.lock().expect("no panic while a request is woken")
+    }
 }
 
 /// Held latches. Released on drop.
 #[derive(Debug)]
 pub struct LatchGuard {
     latches: Latches,
-    number: u64,
+    request: Arc<Request>,
 }
 
 impl Latches {
@@ -74,43 +82,53 @@ impl Latches {
         guard
     }
 
-    /// True iff somebody who is there already writes a key of the half-open span, or waits to do so.
-    pub(crate) fn is_written(&self, start: &[u8], end: &[u8]) -> bool {
-        let state = self.0.lock().expect("no panic under the latches' lock");
-        state.requests.values().any(|request| {
+    /// True iff somebody who is there already writes the key, or waits to do so.
+    pub(crate) fn is_written(&self, key: &[u8]) -> bool {
+        self.0.of(key).iter().any(|request| {
             let writes = &request.spans.writes;
-            let next = writes.get(writes.partition_point(|(_, to)| *to <= start));
-            next.is_some_and(|(from, _)| *from < end)
+            let next = writes.get(writes.partition_point(|(_, to)| *to <= key));
+            next.is_some_and(|(from, _)| *from <= key)
         })
     }
 
     pub(crate) fn enter(&self, spans: &[LatchSpan]) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
-        let spans = Arc::new(Footprint::of(spans));
-        let mut state = self.0.lock().expect("no panic under the latches' lock");
-        let number = state.next;
-        state.next += 1;
-        let blockers = state.requests.values().filter(|r| r.spans.conflicts(&spans)).count();
-        let (wake, wait) = match blockers {
-            0 => (None, None),
-            _ => {
-                let (wake, wait) = oneshot::channel();
-                (Some(wake), Some(wait))
-            }
-        };
-        state.requests.insert(number, Request { spans, blockers, wake });
-        (LatchGuard { latches: self.clone(), number }, wait)
+        let shards = spans.iter().map(|span| ShardSet::of_span(&span.start, &span.end));
+        let request = Arc::new(Request {
+            spans: Footprint::of(spans),
+            shards: shards.fold(ShardSet::default(), ShardSet::union),
+            blockers: AtomicUsize::new(0),
+            wake: Mutex::default(),
+        });
+        let mut held = [const { None }; SHARDS];
+        let mut blockers = 0;
+        for shard in request.shards.numbers() {
+            let requests = held[shard].insert(self.0.numbered(shard));
+            blockers += requests.iter().filter(|other| request.conflicts_in(other, shard)).count();
+            requests.push(request.clone());
+        }
+        let wait = (blockers > 0).then(|| {
+            let (wake, wait) = oneshot::channel();
+            request.blockers.store(blockers, Ordering::Release);
+            *request.wake() = Some(wake);
+            wait
+        });
+        drop(held);
+        (LatchGuard { latches: self.clone(), request }, wait)
     }
 }
 
 impl Drop for LatchGuard {
     fn drop(&mut self) {
-        let mut state = self.latches.0.lock().expect("no panic under the latches' lock");
-        let Some(gone) = state.requests.remove(&self.number) else { return };
-        for (_, later) in state.requests.range_mut(self.number..) {
-            if later.blockers > 0 && gone.spans.conflicts(&later.spans) {
-                later.blockers -= 1;
-                if later.blockers == 0
-                    && let Some(wake) = later.wake.take()
+        for shard in self.request.shards.numbers() {
+            let mut requests = self.latches.0.numbered(shard);
+            let at = requests.iter().position(|request| Arc::ptr_eq(request, &self.request));
+            let at = at.expect("a request is in its shards as long as it has its guard");
+            requests.remove(at);
+            for later in &requests[at..] {
+                if later.blockers.load(Ordering::Acquire) > 0
+                    && self.request.conflicts_in(later, shard)
+                    && later.blockers.fetch_sub(1, Ordering::AcqRel) == 1
+                    && let Some(wake) = later.wake().take()
                 {
                     let _ = wake.send(());
                 }
@@ -162,8 +180,10 @@ fn overlap(mut a: &[(Bytes, Bytes)], mut b: &[(Bytes, Bytes)]) -> bool {
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use kv::env::Rng;
 
     use super::*;
+    use crate::testing::TestRng;
 
     fn span(start: &'static str, end: &'static str, write: bool) -> Vec<LatchSpan> {
         vec![LatchSpan { start: start.into(), end: end.into(), write }]
@@ -191,8 +211,6 @@ mod tests {
 
     #[test]
     fn a_conflict_is_what_comparing_all_pairs_finds() {
-        use crate::testing::TestRng;
-        use kv::env::Rng;
         let rng = TestRng::new(3);
         let spans = || -> Vec<LatchSpan> {
             let span = |_| {
@@ -214,6 +232,28 @@ mod tests {
     }
 
     #[test]
+    fn a_request_goes_on_exactly_when_the_earlier_ones_in_its_way_are_gone() {
+        let (rng, latches) = (TestRng::new(5), Latches::default());
+        let span = |_| {
+            let start = b'a' + rng.below(20) as u8;
+            let end = if rng.below(8) == 0 { vec![start + 3] } else { vec![start, 0] };
+            LatchSpan { start: vec![start].into(), end: end.into(), write: rng.below(2) == 0 }
+        };
+        let mut there = Vec::new();
+        for _ in 0..5_000 {
+            let spans: Vec<_> = (0..=rng.below(4)).map(span).collect();
+            there.push((Footprint::of(&spans), latches.enter(&spans)));
+            if there.len() > 8 {
+                there.remove(rng.below(8) as usize);
+            }
+            for (at, (spans, (_, wait))) in there.iter().enumerate() {
+                let is_blocked = there[..at].iter().any(|(earlier, _)| earlier.conflicts(spans));
+                assert_eq!(wait.as_ref().is_some_and(|wait| wait.is_empty()), is_blocked);
+            }
+        }
+    }
+
+    #[test]
     fn a_vanished_request_releases_its_latches_held_or_not() {
         let latches = Latches::default();
         let held = latches.acquire(span("a", "b", true)).now_or_never().unwrap();
@@ -224,6 +264,6 @@ mod tests {
         drop(waiting);
         drop(held);
         assert!(last.now_or_never().is_some());
-        assert!(latches.0.lock().unwrap().requests.is_empty());
+        assert!(latches.0.each(ShardSet::ALL).all(|requests| requests.is_empty()));
     }
 }

@@ -35,16 +35,18 @@ pub use handed_over::TxnLocks;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
 use tokio::sync::oneshot;
 
+use super::shards::{SHARDS, ShardSet, Shards};
 use crate::api::{LockNumbers, LockStrength, TxnMeta};
-use crate::sync::Mutex;
+use crate::sync::MutexGuard;
 
-/// At most about so many keys are remembered.
-const MAX_KEYS: usize = 100_000;
+/// At most about so many keys are remembered in a shard.
+const MAX_KEYS: usize = 104_000 / SHARDS;
 /// Numbers of one lock that are told apart. Beyond, it is released only with the transaction, or a little early.
 const MAX_NUMBERS: usize = 16;
 /// Earlier requests that one is known to wait for.
@@ -79,11 +81,18 @@ impl Holder {
 
 /// The lock table of a node. Cheap to clone; clones share the state.
 #[derive(Clone, Debug, Default)]
-pub struct LockTable(Arc<Mutex<State>>);
+pub struct LockTable(Arc<Table>);
 
 #[derive(Debug, Default)]
+struct Table {
+    /// Places that were given out: in one order for all shards, by I8.
+    places: AtomicU64,
+    shards: Shards<State>,
+}
+
+/// The keys of a shard.
+#[derive(Debug, Default)]
 struct State {
-    next: u64,
     keys: BTreeMap<Bytes, KeyState>,
     /// By connection and the second of their numbers: a place's key, and its whole number.
     places: BTreeMap<(i32, u64), (Bytes, (u64, u64))>,
@@ -149,8 +158,13 @@ pub struct Blocked {
 }
 
 impl LockTable {
-    fn with<T>(&self, f: impl FnOnce(&mut State) -> T) -> T {
-        f(&mut self.0.lock().expect("no panic under the lock table's lock"))
+    fn with<T>(&self, key: &[u8], f: impl FnOnce(&mut State) -> T) -> T {
+        f(&mut self.0.shards.of(key))
+    }
+
+    /// The shards that may have keys of a span, one after the other: whoever needs them to stand still has the span's latch.
+    fn shards(&self, start: &[u8], end: &[u8]) -> impl Iterator<Item = MutexGuard<'_, State>> {
+        self.0.shards.each(ShardSet::of_span(start, end))
     }
 
     /// May a request of `txn_id` lock the key now? `place` is the request's, if it has one, at whichever key (I8).
@@ -162,7 +176,7 @@ impl LockTable {
         place: Option<&Place>,
     ) -> bool {
         let own = place.filter(|place| place.strength.is_some()).map(|place| place.number);
-        self.with(|state| state.keys.get(key).is_none_or(|k| k.admits(txn_id, strength, own)))
+        self.with(key, |state| state.keys.get(key).is_none_or(|k| k.admits(txn_id, strength, own)))
     }
 
     /// The first key of the span that a request of `txn_id` may not lock now. As [`LockTable::admits`].
@@ -174,19 +188,21 @@ impl LockTable {
         place: Option<&Place>,
     ) -> Option<Bytes> {
         let own = place.filter(|place| place.strength.is_some());
-        self.with(|state| {
+        let first = self.shards(start, end).filter_map(|state| {
             let is_refused = |(key, k): &(&Bytes, &KeyState)| {
                 let own = own.filter(|place| place.key == **key).map(|place| place.number);
                 !k.admits(txn_id, strength, own)
             };
-            let mut keys = state.keys.range(start.clone()..end.clone());
+            let mut keys = state.keys.range::<Bytes, _>(start..end);
             keys.find(is_refused).map(|(key, _)| key.clone())
-        })
+        });
+        first.min()
     }
 
     /// True iff nobody has a lock in the span or waits for one.
     pub fn has_nothing(&self, start: &Bytes, end: &Bytes) -> bool {
-        self.with(|state| state.keys.range(start.clone()..end.clone()).next().is_none())
+        self.shards(start, end)
+            .all(|state| state.keys.range::<Bytes, _>(start..end).next().is_none())
     }
 
     /// Enters the queue of a key, or its readers: at the end, or where the request was before (I4).
@@ -198,10 +214,10 @@ impl LockTable {
         earlier: Option<u64>,
     ) -> Place {
         let key = Bytes::copy_from_slice(key);
-        let number = self.with(|state| {
-            state.next += 1;
+        let number = self.with(&key, |state| {
+            let next = self.0.places.fetch_add(1, Ordering::Relaxed) + 1;
             // A number of another node's table may be any.
-            let number = (earlier.unwrap_or(state.next).min(state.next), state.next);
+            let number = (earlier.unwrap_or(next).min(next), next);
             let entry = state.keys.entry(key.clone()).or_default();
             match strength {
                 Some(strength) => {
@@ -218,7 +234,7 @@ impl LockTable {
 
     /// What a request waits for. `None`: it may try again at once.
     pub fn block(&self, place: &Place, txn_id: &[u8]) -> Option<Blocked> {
-        self.with(|state| {
+        self.with(&place.key, |state| {
             let key = state.keys.get_mut(&place.key)?;
             let (sender, wake) = oneshot::channel();
             let Some(strength) = place.strength else {
@@ -249,8 +265,8 @@ impl LockTable {
 
     /// The connections for which requests of this one wait, for people: those that have what it wants, or come before it.
     pub fn blockers(&self, connection: i32) -> BTreeSet<i32> {
-        self.with(|state| {
-            let mut blockers = BTreeSet::new();
+        let mut blockers = BTreeSet::new();
+        for state in self.0.shards.each(ShardSet::ALL) {
             let places = state.places.range((connection, 0)..=(connection, u64::MAX));
             for (key, number) in places.map(|(_, place)| place) {
                 let Some(key) = state.keys.get(key) else { continue };
@@ -268,14 +284,14 @@ impl LockTable {
                 let earlier = earlier.filter(|other| other.strength.conflicts(waiter.strength));
                 blockers.extend(earlier.map(|other| other.txn.connection));
             }
-            blockers.remove(&connection);
-            blockers
-        })
+        }
+        blockers.remove(&connection);
+        blockers
     }
 
     /// Who keeps a request without a place from locking the key.
     pub fn in_the_way(&self, key: &[u8], txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
-        self.with(|state| {
+        self.with(key, |state| {
             state.keys.get(key).map_or(Vec::new(), |key| key.in_the_way(txn_id, strength))
         })
     }
@@ -289,7 +305,7 @@ impl LockTable {
         (number, strength): (u32, LockStrength),
         now: Timestamp,
     ) -> bool {
-        self.with(|state| {
+        self.with(key, |state| {
             let full = state.keys.len() >= MAX_KEYS;
             // Not remembered: the next one to write is not held up, and this transaction's refresh tells.
             if full && !state.keys.contains_key(key) {
@@ -316,7 +332,7 @@ impl LockTable {
 
     /// An intent of `txn` was met on the key. Call under its latch.
     pub fn discover(&self, key: &Bytes, txn: &TxnMeta, last_active: Timestamp) {
-        self.with(|state| {
+        self.with(key, |state| {
             if state.keys.len() >= MAX_KEYS && !state.keys.contains_key(key) {
                 state.forget();
             }
@@ -334,7 +350,7 @@ impl LockTable {
     /// The transaction has nothing on the key any more, but for what its range has. Its requests that wait there are woken,
     /// too.
     pub fn release(&self, key: &Bytes, txn_id: &[u8]) {
-        self.with(|state| {
+        self.with(key, |state| {
             if let Some(entry) = state.keys.get_mut(key) {
                 entry.release(txn_id);
                 entry.wake(|waiter| waiter.txn.id == txn_id);
@@ -345,7 +361,7 @@ impl LockTable {
 
     /// The transaction has gone back to a savepoint: what it locked since is free (I5).
     pub fn roll_back(&self, key: &Bytes, txn_id: &[u8], numbers: LockNumbers) {
-        self.with(|state| {
+        self.with(key, |state| {
             if let Some(entry) = state.keys.get_mut(key) {
                 entry.holders.retain_mut(|holder| {
                     if holder.txn.id != txn_id || holder.locks.is_empty() {
@@ -364,9 +380,9 @@ impl LockTable {
 
     /// The transaction has nothing in the span any more.
     pub fn release_span(&self, start: &Bytes, end: &Bytes, txn_id: &[u8]) {
-        self.with(|state| {
+        self.shards(start, end).for_each(|mut state| {
             let has = |k: &KeyState| k.holders.iter().any(|holder| holder.txn.id == txn_id);
-            let held = state.keys.range(start.clone()..end.clone()).filter(|(_, k)| has(k));
+            let held = state.keys.range::<Bytes, _>(start..end).filter(|(_, k)| has(k));
             let keys: Vec<Bytes> = held.map(|(key, _)| key.clone()).collect();
             for key in keys {
                 if let Some(entry) = state.keys.get_mut(&key) {
@@ -381,9 +397,9 @@ impl LockTable {
     /// This node no longer decides over the span: forgets its holders, wakes everybody. They are refused when
     /// they try again.
     pub fn clear(&self, start: &Bytes, end: &Bytes) {
-        self.with(|state| {
+        self.shards(start, end).for_each(|mut state| {
             let keys: Vec<Bytes> =
-                state.keys.range(start.clone()..end.clone()).map(|(key, _)| key.clone()).collect();
+                state.keys.range::<Bytes, _>(start..end).map(|(key, _)| key.clone()).collect();
             for key in keys {
                 if let Some(entry) = state.keys.get_mut(&key) {
                     entry.holders.clear();
@@ -396,7 +412,7 @@ impl LockTable {
 
     /// Number of keys with a holder or a waiter.
     pub fn len(&self) -> usize {
-        self.with(|state| state.keys.len())
+        self.0.shards.each(ShardSet::ALL).map(|state| state.keys.len()).sum()
     }
 
     /// True iff there is neither a holder nor a waiter.
@@ -538,7 +554,7 @@ fn wake(sender: oneshot::Sender<()>) {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.table.with(|state| {
+        self.table.with(&self.key, |state| {
             state.places.remove(&(self.connection, self.number.1));
             if let Some(entry) = state.keys.get_mut(&self.key) {
                 entry.queue.remove(&self.number);
@@ -596,17 +612,20 @@ mod tests {
     fn readers_wait_for_intents_and_the_table_is_bounded() {
         let table = LockTable::default();
         let key = |n: usize| Bytes::from(n.to_be_bytes().to_vec());
-        for n in 0..MAX_KEYS + 10 {
+        let (most, last) = (SHARDS * MAX_KEYS, 2 * SHARDS * MAX_KEYS);
+        for n in 0..=last {
             acquire(&table, &key(n), 1, 0, Update);
         }
-        assert_eq!(table.len(), MAX_KEYS);
-        assert!(table.admits(&key(MAX_KEYS), b"\x02", Update, None), "not remembered");
-        let place = table.enqueue(&key(3), &txn(2), Some(Update), None);
-        table.discover(&key(MAX_KEYS), &txn(1), Timestamp::ZERO);
-        assert_eq!(table.len(), 2, "what is waited for, and what was met");
-        let reader = table.enqueue(&key(MAX_KEYS), &txn(2), None, None);
+        assert_eq!(table.len(), most);
+        assert!(table.admits(&key(last), b"\x02", Update, None), "not remembered");
+        let shard = |n: usize| ShardSet::of_span(&key(n), &kv::keys::successor(&key(n)));
+        let beside = (0..last).find(|n| shard(*n) == shard(last)).unwrap();
+        let place = table.enqueue(&key(beside), &txn(2), Some(Update), None);
+        table.discover(&key(last), &txn(1), Timestamp::ZERO);
+        assert_eq!(table.len(), most - MAX_KEYS + 2, "what is waited for, and what was met");
+        let reader = table.enqueue(&key(last), &txn(2), None, None);
         let blocked = table.block(&reader, b"\x02").unwrap();
-        table.clear(&key(0), &key(MAX_KEYS + 1));
+        table.clear(&key(0), &key(last + 1));
         assert!(blocked.wake.now_or_never().is_some());
         drop((place, reader));
         assert!(table.is_empty());

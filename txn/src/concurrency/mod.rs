@@ -2,12 +2,14 @@
 //! length of a transaction, the timestamp cache for ever. Who waits for whom is beside them, for deadlocks; where nothing is
 //! left, for those who look for the first row of a queue; and who wants to hear of what is written.
 //!
-//! All of it is keyed by user key and belongs to the node, not to a range, so that a split moves nothing. It
+//! All of it is keyed by user key and belongs to the node, not to a range, so that a split moves nothing; what every request
+//! comes by is in [`shards`]. It
 //! is deterministic: ordered maps, first come first served, no clocks. It lives in memory only; what a lease
 //! holder may have forgotten, the start of its lease covers ([`Marked, TimestampCache`]) or an evaluation finds
 //! again ([`LockTable`]).
 
 mod key;
+mod shards;
 
 mod dead_spans;
 mod ended;

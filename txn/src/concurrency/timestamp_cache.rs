@@ -5,13 +5,15 @@
 //! - I1. `max` of a key never goes down.
 //! - I2. An owner is named only if nobody else read the key at that timestamp: the owner's own write may then
 //!   be *at* it (everyone else read below).
-//! - I3. Whatever is forgotten, the low-water mark covers.
+//! - I3. Whatever is forgotten, a low-water mark covers: each shard of keys has one, and so have the spans.
 //!
-//! Most reads are of single keys, and there are very many: these are found by a hash of the key. Spans are in an interval map. What is asked
+//! Most reads are of single keys, and there are very many: these are found by a hash of the key, in its shard. Spans are in an interval map, which
+//! those who write share. What is asked
 //! of a key is the later of the two; what is asked of a span goes over all keys, which only who writes whole spans does.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::{RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
 use hashbrown::HashTable;
@@ -19,7 +21,7 @@ use kv::clock::Timestamp;
 use kv::keys;
 
 use super::key::Key;
-use crate::sync::{Mutex, MutexGuard};
+use super::shards::{SHARDS, ShardSet, Shards, is_key};
 
 /// A read: when, and by whom if that is a single transaction.
 pub type Mark = (Timestamp, Option<Bytes>);
@@ -44,18 +46,25 @@ pub struct TimestampCache {
     capacity: usize,
     /// Breaks I3: a deliberate bug.
     is_silent: bool,
-    state: Mutex<State>,
+    /// Never held together with a shard.
+    spans: RwLock<Spans>,
+    points: Shards<Points>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct Spans {
     low_water: Timestamp,
     /// Disjoint intervals by their start.
     spans: BTreeMap<Key, Interval>,
-    /// Keys that were read by themselves.
-    points: HashTable<Point>,
-    /// No point is later.
-    latest_point: Timestamp,
+}
+
+/// Keys that were read by themselves.
+#[derive(Debug, Default)]
+struct Points {
+    low_water: Timestamp,
+    keys: HashTable<Point>,
+    /// None of them is later.
+    latest: Timestamp,
 }
 
 #[derive(Clone, Debug)]
@@ -111,9 +120,14 @@ impl Read {
 }
 
 impl TimestampCache {
-    /// An empty cache that remembers at most about `capacity` keys and spans.
+    /// An empty cache that remembers at most about `capacity` keys, and as many spans.
     pub fn new(capacity: usize) -> Self {
-        TimestampCache { capacity, is_silent: false, state: Mutex::default() }
+        TimestampCache {
+            capacity,
+            is_silent: false,
+            spans: RwLock::default(),
+            points: Shards::default(),
+        }
     }
 
     /// A cache that does not say what it has forgotten, if it is to show that this is noticed.
@@ -122,65 +136,69 @@ impl TimestampCache {
         TimestampCache { is_silent, ..self }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic under the cache's lock")
+    fn spans(&self) -> RwLockReadGuard<'_, Spans> {
+        self.spans.read().expect("no panic under the cache's lock")
     }
 
     /// The half-open span was read at `ts`, by `owner` alone if there is one.
     pub fn add(&self, start: &Bytes, end: &Bytes, ts: Timestamp, owner: Option<&Bytes>) {
-        if let Some((0, key)) = end.split_last()
-            && key == start
-        {
+        if is_key(start, end) {
             return self.add_key(start, ts, owner);
         }
-        let mut state = self.state();
-        if ts <= state.low_water || start >= end {
+        let mut spans = self.spans.write().expect("no panic under the cache's lock");
+        if ts <= spans.low_water || start >= end {
             return;
         }
-        state.add(Key::new(start), Key::new(end), Read::new(ts, owner));
-        self.keep_within(&mut state);
+        spans.add(Key::new(start), Key::new(end), Read::new(ts, owner));
+        if spans.spans.len() > self.capacity {
+            let older = median(spans.spans.values().map(|interval| interval.read.ts));
+            spans.spans.retain(|_, interval| interval.read.ts > older);
+            self.cover(&mut spans.low_water, older);
+        }
     }
 
     /// A key was read at `ts`, by `owner` alone if there is one.
-    pub fn add_key(&self, key: &[u8], ts: Timestamp, owner: Option<&Bytes>) {
-        let (key, read) = (Key::new(key), Read::new(ts, owner));
-        let mut state = self.state();
-        if ts <= state.low_water {
+    pub fn add_key(&self, bytes: &[u8], ts: Timestamp, owner: Option<&Bytes>) {
+        let (key, read) = (Key::new(bytes), Read::new(ts, owner));
+        let hash = key.hash();
+        let mut points = self.points.of(bytes);
+        if ts <= points.low_water {
             return;
         }
-        state.latest_point = state.latest_point.max(ts);
-        let hash = key.hash();
-        match state.points.find_mut(hash, |point| point.key == key) {
-            Some(known) => known.read.merge(&read),
-            None => {
-                state.points.insert_unique(hash, Point { key, read }, |point| point.key.hash());
-                self.keep_within(&mut state);
-            }
+        points.latest = points.latest.max(ts);
+        if let Some(known) = points.keys.find_mut(hash, |point| point.key == key) {
+            return known.read.merge(&read);
+        }
+        points.keys.insert_unique(hash, Point { key, read }, |point| point.key.hash());
+        if points.keys.len() > self.capacity / SHARDS {
+            let older = median(points.keys.iter().map(|point| point.read.ts));
+            points.keys.retain(|point| point.read.ts > older);
+            self.cover(&mut points.low_water, older);
         }
     }
 
-    fn keep_within(&self, state: &mut State) {
-        if state.spans.len() + state.points.len() > self.capacity {
-            let known = state.low_water;
-            state.forget_oldest();
-            if self.is_silent {
-                state.low_water = known;
-            }
+    /// Reads up to a time were forgotten: I3.
+    fn cover(&self, low_water: &mut Timestamp, forgotten: Timestamp) {
+        if !self.is_silent {
+            *low_water = forgotten.max(*low_water);
         }
     }
 
     /// The latest read of a key.
-    pub fn max(&self, key: &[u8]) -> Mark {
-        let key = Key::new(key);
-        let state = self.state();
-        let mut max = Read { ts: state.low_water, owner: None };
-        if let Some((_, interval)) = state.spans.range(..=&key).next_back()
+    pub fn max(&self, bytes: &[u8]) -> Mark {
+        let key = Key::new(bytes);
+        let points = self.points.of(bytes);
+        let mut max = Read::new(points.low_water, None);
+        if let Some(point) = points.keys.find(key.hash(), |point| point.key == key) {
+            max.merge(&point.read);
+        }
+        drop(points);
+        let spans = self.spans();
+        max.merge(&Read::new(spans.low_water, None));
+        if let Some((_, interval)) = spans.spans.range(..=&key).next_back()
             && key < interval.end
         {
             max.merge(&interval.read);
-        }
-        if let Some(point) = state.points.find(key.hash(), |point| point.key == key) {
-            max.merge(&point.read);
         }
         max.mark()
     }
@@ -188,23 +206,22 @@ impl TimestampCache {
     /// What is remembered of a span: the latest of its reads one by one, as far as so many bytes go, and a timestamp that all
     /// others were at or below.
     pub fn of_span(&self, start: &Bytes, end: &Bytes, bytes: usize) -> (Timestamp, Vec<Marked>) {
-        let (low_water, mut found) = {
-            let state = self.state();
-            let (first, last) = (Key::new(start), Key::new(end));
-            let before = state.spans.range(..&first).next_back();
-            let before = before.filter(|(_, interval)| interval.end > first);
-            let spans = before.into_iter().chain(state.spans.range(&first..&last));
-            let spans = spans.map(|(from, interval)| {
-                let (from, to) = (from.to_bytes(), interval.end.to_bytes());
-                (from.max(start.clone()), to.min(end.clone()), interval.read)
-            });
-            let points = state.points_of(&first, &last).map(|point| {
+        let (first, last) = (Key::new(start), Key::new(end));
+        let spans = self.spans();
+        let clipped = spans.within(&first, &last).map(|(from, interval)| {
+            let (from, to) = (from.to_bytes(), interval.end.to_bytes());
+            (from.max(start.clone()), to.min(end.clone()), interval.read)
+        });
+        let (mut low_water, mut found) = (spans.low_water, clipped.collect::<Vec<_>>());
+        drop(spans);
+        for points in self.points.each(ShardSet::ALL) {
+            low_water = low_water.max(points.low_water);
+            found.extend(points.within(&first, &last).map(|point| {
                 let key = point.key.to_bytes();
                 (key.clone(), keys::successor(&key), point.read)
-            });
-            let later = spans.chain(points).filter(|(_, _, read)| read.ts > state.low_water);
-            (state.low_water, later.collect::<Vec<_>>())
-        };
+            }));
+        }
+        found.retain(|(_, _, read)| read.ts > low_water);
         // Ties in the order of the keys: the points have none.
         found.sort_unstable_by(|a, b| {
             (Reverse(a.2.ts), &a.0, &a.1).cmp(&(Reverse(b.2.ts), &b.0, &b.1))
@@ -223,26 +240,41 @@ impl TimestampCache {
 
     /// The latest read of any key of a span. What is earlier than `since` is found or not.
     pub fn max_of_span(&self, start: &Bytes, end: &Bytes, since: Timestamp) -> Mark {
-        let state = self.state();
         let (start, end) = (Key::new(start), Key::new(end));
-        let before = state.spans.range(..&start).next_back();
-        let before = before.filter(|(_, interval)| interval.end > start);
-        let inside = state.spans.range(&start..&end);
-        let mut max = Read { ts: state.low_water, owner: None };
-        for (_, interval) in before.into_iter().chain(inside) {
-            max.merge(&interval.read);
-        }
-        if state.latest_point >= since {
-            state.points_of(&start, &end).for_each(|point| max.merge(&point.read));
+        let spans = self.spans();
+        let mut max = Read::new(spans.low_water, None);
+        spans.within(&start, &end).for_each(|(_, interval)| max.merge(&interval.read));
+        drop(spans);
+        for points in self.points.each(ShardSet::ALL) {
+            max.merge(&Read::new(points.low_water, None));
+            if points.latest >= since {
+                points.within(&start, &end).for_each(|point| max.merge(&point.read));
+            }
         }
         max.mark()
     }
 }
 
-impl State {
-    /// The keys of a half-open span that were read by themselves, in any order.
-    fn points_of<'s>(&'s self, start: &'s Key, end: &'s Key) -> impl Iterator<Item = &'s Point> {
-        self.points.iter().filter(move |point| *start <= point.key && point.key < *end)
+/// Up to when a full cache forgets: the older half, so that the cost is constant a read.
+fn median(times: impl Iterator<Item = Timestamp>) -> Timestamp {
+    let mut times: Vec<_> = times.collect();
+    let middle = (times.len() - 1) / 2;
+    *times.select_nth_unstable(middle).1
+}
+
+impl Points {
+    /// Those of a half-open span, in any order.
+    fn within<'s>(&'s self, start: &'s Key, end: &'s Key) -> impl Iterator<Item = &'s Point> {
+        self.keys.iter().filter(move |point| *start <= point.key && point.key < *end)
+    }
+}
+
+impl Spans {
+    /// Those that overlap a half-open span.
+    fn within(&self, start: &Key, end: &Key) -> impl Iterator<Item = (&Key, &Interval)> {
+        let before = self.spans.range(..start).next_back();
+        let before = before.filter(|(_, interval)| interval.end > *start);
+        before.into_iter().chain(self.spans.range(start..end))
     }
 
     fn add(&mut self, start: Key, end: Key, read: Read) {
@@ -296,18 +328,6 @@ impl State {
             interval.end = key.clone();
             self.spans.insert(key.clone(), right);
         }
-    }
-
-    /// Drops the older half and raises the low-water mark over it, so that the cost is constant a read.
-    fn forget_oldest(&mut self) {
-        let spans = self.spans.values().map(|interval| interval.read.ts);
-        let mut times: Vec<_> = spans.chain(self.points.iter().map(|p| p.read.ts)).collect();
-        let middle = times.len() / 2;
-        let (_, median, _) = times.select_nth_unstable(middle);
-        self.low_water = self.low_water.max(*median);
-        let low_water = self.low_water;
-        self.spans.retain(|_, interval| interval.read.ts > low_water);
-        self.points.retain(|point| point.read.ts > low_water);
     }
 }
 
@@ -396,7 +416,7 @@ mod tests {
             cache.add_key(&key, ts, None);
             let newest = model.entry(key).or_default();
             *newest = (*newest).max(ts);
-            assert!(cache.state().points.len() <= 50);
+            assert!(cache.points.each(ShardSet::ALL).map(|of| of.keys.len()).sum::<usize>() <= 50);
         }
         for (key, ts) in model {
             assert!(cache.max(&key).0 >= ts);

@@ -41,7 +41,7 @@ impl AtHand for Inner {
         if !is_late {
             self.reads.add_key(key, read_ts, Some(&txn.id));
         }
-        if self.latches.is_written(key, &end) || to_write && !self.locks.has_nothing(key, &end) {
+        if self.latches.is_written(key) || to_write && !self.locks.has_nothing(key, &end) {
             return None;
         }
         let eval = self.ranges.begin_here(&Access::read((key, &end), read_ts))?;

@@ -47,8 +47,8 @@ impl LockTable {
     pub fn hand_over(&self, start: &Bytes, end: &Bytes, bytes: usize) -> Option<Vec<TxnLocks>> {
         let mut left = bytes;
         let mut found: BTreeMap<Bytes, TxnLocks> = BTreeMap::new();
-        self.with(|state| {
-            for (key, of_key) in state.keys.range(start.clone()..end.clone()) {
+        for state in self.shards(start, end) {
+            for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
                 let is_lost = |holder: &&Holder| {
                     !holder.locks.is_empty() && holder.replicated.as_ref() != Some(&holder.locks)
                 };
@@ -68,8 +68,7 @@ impl LockTable {
                     of_txn.keys.push(LockedKey { key: key.clone(), locks });
                 }
             }
-            Some(())
-        })?;
+        }
         Some(found.into_values().collect())
     }
 
@@ -86,7 +85,7 @@ impl LockTable {
                     replicated: None,
                 };
                 locks.iter().for_each(|lock| holder.add_lock(lock.number, lock.strength()));
-                self.with(|state| {
+                self.with(key, |state| {
                     // As with locks that are taken here.
                     if state.keys.len() < MAX_KEYS || state.keys.contains_key(key) {
                         let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();

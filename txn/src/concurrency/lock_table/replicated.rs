@@ -31,7 +31,7 @@ impl State {
 impl LockTable {
     /// Is there room to remember a lock on the key for certain? Forgets what it may, if need be.
     pub fn has_room(&self, key: &[u8]) -> bool {
-        self.with(|state| {
+        self.with(key, |state| {
             if state.keys.len() >= MAX_KEYS && !state.keys.contains_key(key) {
                 state.forget();
             }
@@ -41,7 +41,7 @@ impl LockTable {
 
     /// A transaction's locks on a key, if its range does not have them as they are.
     pub fn unreplicated(&self, key: &[u8], txn_id: &[u8]) -> Option<KeyLocks> {
-        self.with(|state| {
+        self.with(key, |state| {
             let holder = state.holder(key, txn_id)?;
             let is_known = holder.replicated.as_ref() == Some(&holder.locks);
             (!is_known).then(|| listed(holder, &holder.locks))
@@ -50,7 +50,7 @@ impl LockTable {
 
     /// The range has a transaction's locks on a key as they are now.
     pub fn replicated(&self, key: &[u8], txn_id: &[u8]) {
-        self.with(|state| {
+        self.with(key, |state| {
             if let Some(holder) = state.holder(key, txn_id) {
                 holder.replicated = Some(holder.locks.clone());
             }
@@ -59,14 +59,14 @@ impl LockTable {
 
     /// Does the range have locks of a transaction on a key?
     pub fn is_replicated(&self, key: &[u8], txn_id: &[u8]) -> bool {
-        self.with(|state| {
+        self.with(key, |state| {
             state.holder(key, txn_id).is_some_and(|holder| holder.replicated.is_some())
         })
     }
 
     /// The range has none of a transaction's locks on a key any more. Whether it still has them is for others to say.
     pub fn unreplicate(&self, key: &[u8], txn_id: &[u8]) {
-        self.with(|state| {
+        self.with(key, |state| {
             if let Some(holder) = state.holder(key, txn_id) {
                 holder.replicated = None;
             }
@@ -80,7 +80,7 @@ impl LockTable {
         txn_id: &[u8],
         numbers: LockNumbers,
     ) -> Option<KeyLocks> {
-        self.with(|state| {
+        self.with(key, |state| {
             let holder = state.holder(key, txn_id)?;
             holder.replicated.as_ref()?;
             let mut left = holder.locks.clone();
@@ -96,12 +96,16 @@ impl LockTable {
         txn_id: &[u8],
         most: usize,
     ) -> Vec<Bytes> {
-        self.with(|state| {
+        let mut found = Vec::new();
+        for state in self.shards(start, end) {
             let of_txn = |h: &Holder| h.txn.id == txn_id && h.replicated.is_some();
-            let keys = state.keys.range(start.clone()..end.clone());
+            let keys = state.keys.range::<Bytes, _>(start..end);
             let keys = keys.filter(|(_, k)| k.holders.iter().any(of_txn));
-            keys.map(|(key, _)| key.clone()).take(most).collect()
-        })
+            found.extend(keys.map(|(key, _)| key.clone()).take(most));
+        }
+        found.sort_unstable();
+        found.truncate(most);
+        found
     }
 
     /// Enters locks that the range has, beside those that have come with the lease.
@@ -113,7 +117,7 @@ impl LockTable {
         let last_active = kv::clock::Timestamp::from_raw(of_key.last_active);
         let replicated = Some(locks.clone());
         let mut holder = Holder { txn, last_active, intent: false, locks, replicated };
-        self.with(|state| {
+        self.with(key, |state| {
             let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
             let is_own = |other: &Holder| other.txn.id == holder.txn.id;
             if let Some(at) = entry.holders.iter().position(is_own) {
@@ -126,9 +130,10 @@ impl LockTable {
 
     /// The locks in a span, and who waits for some: so many at most.
     pub fn show(&self, start: &Bytes, end: &Bytes, most: usize) -> Vec<ShownLock> {
-        self.with(|state| {
-            let mut shown = Vec::new();
-            for (key, of_key) in state.keys.range(start.clone()..end.clone()) {
+        let mut shown = Vec::new();
+        for state in self.shards(start, end) {
+            let before = shown.len();
+            for (key, of_key) in state.keys.range::<Bytes, _>(start..end) {
                 let mut push = |strength: LockStrength, granted, connection| {
                     let (key, strength) = (key.clone(), strength as i32);
                     shown.push(ShownLock { key, strength, granted, connection });
@@ -142,11 +147,13 @@ impl LockTable {
                 for waiter in of_key.queue.values() {
                     push(waiter.strength, false, waiter.txn.connection);
                 }
-                if shown.len() >= most {
+                if shown.len() - before >= most {
                     break;
                 }
             }
-            shown
-        })
+        }
+        shown.sort_by(|one, other| one.key.cmp(&other.key));
+        shown.truncate(most);
+        shown
     }
 }
