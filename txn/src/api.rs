@@ -534,6 +534,9 @@ pub struct EndTxn {
     /// The transaction has never asked for a record, so that none is looked for.
     #[prost(bool, tag = "6")]
     pub is_unrecorded: bool,
+    /// Of a commit by intents: ascending keys of the anchor's range, which are resolved by the command that writes the record.
+    #[prost(bytes = "bytes", repeated, tag = "7")]
+    pub resolve: Vec<Bytes>,
 }
 
 /// Commits at the transaction's write timestamp, provided that all of its writes are intents there, or will be.
@@ -593,6 +596,9 @@ pub struct Recover {
     /// All of its writes were there in time; or one was not, and never will be.
     #[prost(bool, tag = "5")]
     pub committed: bool,
+    /// As [`EndTxn::resolve`].
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub resolve: Vec<Bytes>,
 }
 
 /// Keeps a transaction alive.
@@ -794,6 +800,9 @@ pub struct Response {
     /// Of a push: the transaction is staged, and shows no sign of life. Its record has the writes on which it depends.
     #[prost(bool, tag = "14")]
     pub is_abandoned: bool,
+    /// Of an end or a recovery: so many of the first keys of [`EndTxn::resolve`] were resolved.
+    #[prost(uint32, tag = "15")]
+    pub resolved: u32,
     /// Of a question for locks.
     #[prost(message, repeated, tag = "20")]
     pub locks: Vec<ShownLock>,

@@ -6,22 +6,29 @@
 //!   answered after they were applied.
 //! - C3. A commit that nobody waits for any more (its statement was cancelled, say) is decided at its record, at once: it is aborted there
 //!   unless it has arrived first, and cleaned up as the record says. Others do not have to wait until its gateway is taken for dead.
+//! - C4. Keys of the anchor's range are resolved by the command that says that the transaction has committed. Only those that its answer
+//!   counts are left out afterwards.
 
 use bytes::Bytes;
 use futures::future;
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
+use kv::range::descriptor::RangeDescriptor;
+use kv::seam::SendError;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::heartbeat::status;
-use super::sender::{Patience, Piece, Sender, request};
+use super::sender::{Answer, Patience, Piece, Sender, request};
 use super::spans::{SpanSet, named_or_covered};
 use crate::api::{
     BatchRequest, CollectTxn, EndTxn, Recover, RequestKind, Resolve, Span, TxnMeta, TxnRecord,
     TxnStatus,
 };
+
+/// Keys that are resolved together with their record, at most: a client may be waiting for it.
+const RESOLVED_WITH_RECORD: usize = 256;
 
 /// What a gateway knows of the end of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -76,7 +83,7 @@ impl Remains {
         cleaned
     }
 
-    async fn clean(self, sender: &Sender) {
+    async fn clean(mut self, sender: &Sender) {
         let limit = sender.config.cleanup_timeout;
         let deadline = sender.deadline_in(limit);
         let (commit_ts, is_recorded) = match self.outcome {
@@ -127,13 +134,21 @@ impl Remains {
     }
 
     /// Writes that a staged transaction has committed (G3 of `stage`). True iff the record says so.
-    async fn confirm(&self, sender: &Sender, staged_ts: Timestamp, deadline: Duration) -> bool {
+    async fn confirm(&mut self, sender: &Sender, staged_ts: Timestamp, deadline: Duration) -> bool {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.meta.clone();
         let staged_ts = staged_ts.raw();
-        let recover =
-            Recover { txn_id, anchor: anchor.clone(), min_ts, staged_ts, committed: true };
-        let batch = Arc::new(untransacted(RequestKind::Recover(Box::new(recover))));
-        let sent = sender.send_to_key(&anchor, batch, true, deadline).await;
+        let recover = Recover {
+            txn_id,
+            anchor: anchor.clone(),
+            min_ts,
+            staged_ts,
+            committed: true,
+            resolve: Vec::new(),
+        };
+        let batch = |resolve| {
+            untransacted(RequestKind::Recover(Box::new(Recover { resolve, ..recover.clone() })))
+        };
+        let sent = commit_resolving(sender, (&anchor, &mut self.keys), batch, true, deadline).await;
         let record = sent.ok().and_then(|answer| status(&answer.response));
         record == Some(TxnStatus::Committed)
     }
@@ -166,10 +181,7 @@ impl Remains {
         let resolution = Resolve {
             txn_id: self.meta.id.clone(),
             commit_ts: commit_ts.map_or(0, Timestamp::raw),
-            ignored: match sender.env.mutation(Mutant::UndoneWritesCommitted) {
-                true => Vec::new(),
-                false => self.meta.ignored.clone(),
-            },
+            ignored: self.meta.ignored.clone(),
             ..Resolve::default()
         };
         let of_keys = |keys: &[Bytes]| Resolve { keys: keys.to_vec(), ..resolution.clone() };
@@ -177,6 +189,26 @@ impl Remains {
         resolve_all(sender, self.keys.clone(), of_keys).await
             && resolve_all(sender, self.spans.iter().collect(), of_spans).await
     }
+}
+
+/// Sends what commits a record, with those of the ascending keys that lie on its range. What was resolved is taken from the keys: C4.
+pub(super) async fn commit_resolving(
+    sender: &Sender,
+    (anchor, keys): (&Bytes, &mut Vec<Bytes>),
+    batch_with: impl Fn(Vec<Bytes>) -> BatchRequest,
+    repeatable: bool,
+    deadline: Duration,
+) -> Result<Answer, SendError> {
+    let (mut first, mut count) = (0, 0);
+    let batch = |range: &RangeDescriptor| {
+        first = keys.partition_point(|key| *key < range.start);
+        count = keys[first..].partition_point(|key| *key < range.end).min(RESOLVED_WITH_RECORD);
+        Arc::new(batch_with(keys[first..first + count].to_vec()))
+    };
+    let answer = sender.send_to_range_of(anchor, batch, repeatable, deadline).await?;
+    let resolved = answer.response.responses.first().map_or(0, |response| response.resolved);
+    keys.drain(first..first + count.min(resolved as usize));
+    Ok(answer)
 }
 
 /// Resolves ascending pieces, as many at a time as the servers do; true iff all are known to be.

@@ -35,7 +35,7 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::seam::SendError;
 
-use super::cleanup::{Outcome, Remains};
+use super::cleanup::{Outcome, Remains, commit_resolving};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::heartbeat::{Pulse, aborted_error, status};
@@ -235,7 +235,7 @@ impl Txn {
     }
 
     /// By intents and a record: at once if there are few writes left, or one after the other.
-    async fn with_intents(&mut self, keys: Vec<Bytes>) -> Result<Timestamp, TxnError> {
+    async fn with_intents(&mut self, mut keys: Vec<Bytes>) -> Result<Timestamp, TxnError> {
         self.hold(&self.state.meta.anchor.clone());
         let mut staged = None;
         // Where all writes have been sent before, the record alone is one round, too.
@@ -249,7 +249,7 @@ impl Txn {
         }
         let ts = match staged {
             Some(ts) => ts,
-            None => match self.record(&keys).await {
+            None => match self.record(&mut keys).await {
                 Ok(ts) => ts,
                 Err(error) => return self.unstage(&keys, error).await,
             },
@@ -264,7 +264,7 @@ impl Txn {
     }
 
     /// The second phase: all writes are intents.
-    async fn record(&mut self, keys: &[Bytes]) -> Result<Timestamp, TxnError> {
+    async fn record(&mut self, keys: &mut Vec<Bytes>) -> Result<Timestamp, TxnError> {
         for _ in 0..=self.sender.config.max_refreshes {
             let deadline = self.op_deadline();
             let ts = self.state.write_ts();
@@ -338,14 +338,21 @@ impl Txn {
         Ok(())
     }
 
-    /// Writes the record.
-    async fn end(&mut self, keys: &[Bytes], deadline: Duration) -> Result<Attempt, TxnError> {
+    /// Writes the record. The keys that are resolved with it are taken away.
+    async fn end(
+        &mut self,
+        keys: &mut Vec<Bytes>,
+        deadline: Duration,
+    ) -> Result<Attempt, TxnError> {
         let held = named_or_covered(keys, &self.laid, &self.sender.config);
-        let end = request(RequestKind::EndTxn(self.end_txn(held)));
-        let batch = Arc::new(self.state.fixed_batch(vec![end]));
+        let end = self.end_txn(held);
+        let batch = |resolve| {
+            let end = RequestKind::EndTxn(EndTxn { resolve, ..end.clone() });
+            self.state.fixed_batch(vec![request(end)])
+        };
         self.phase = Phase::Committing;
         let anchor = self.state.meta.anchor.clone();
-        match self.sender.send_to_key(&anchor, batch.clone(), false, deadline).await {
+        match commit_resolving(&self.sender, (&anchor, keys), batch, false, deadline).await {
             Ok(answer) => {
                 self.state.learn(&answer);
                 match (&answer.response.error, status(&answer.response)) {
@@ -360,7 +367,10 @@ impl Txn {
             Err(SendError::Unknown) if self.sender.env.mutation(Mutant::UnknownTakenForFailed) => {
                 self.unsent(SendError::Unknown).and(Err(TxnError::Unavailable))
             }
-            Err(SendError::Unknown) => self.find_out(batch).await.map(Attempt::Committed),
+            Err(SendError::Unknown) => {
+                let again = Arc::new(batch(Vec::new()));
+                self.find_out(again).await.map(Attempt::Committed)
+            }
             Err(error) => self.unsent(error),
         }
     }

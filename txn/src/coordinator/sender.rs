@@ -220,10 +220,22 @@ impl Sender {
         repeatable: bool,
         deadline: Duration,
     ) -> Result<Answer, SendError> {
+        self.send_to_range_of(key, |_| batch.clone(), repeatable, deadline).await
+    }
+
+    /// The same with a batch that depends on the range's bounds. The answer is to the last one that was made.
+    pub(crate) async fn send_to_range_of(
+        &self,
+        key: &Bytes,
+        mut batch_for: impl FnMut(&RangeDescriptor) -> Arc<BatchRequest>,
+        repeatable: bool,
+        deadline: Duration,
+    ) -> Result<Answer, SendError> {
         let mut backoff = Backoff::new();
         loop {
             let descriptor = self.lookup(key, deadline).await?;
-            match self.send(descriptor, batch.clone(), repeatable, deadline).await {
+            let batch = batch_for(&descriptor);
+            match self.send(descriptor, batch, repeatable, deadline).await {
                 Err(SendError::Moved) if backoff.pause(&self.env, deadline).await => {}
                 Err(SendError::Moved) => return Err(SendError::Unavailable),
                 answer => return answer,

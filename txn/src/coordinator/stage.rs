@@ -14,7 +14,8 @@
 //!   (`server::recovery`).
 //! - G2. Until then nobody has been told, and the record may be overwritten, or aborted. But others may have finished it meanwhile: so nothing
 //!   fails that was staged before the record has said that it is aborted. (What certainly never got to the anchor was not staged.)
-//! - G3. No intent is resolved as committed before the record says so: who recovers the transaction would miss it.
+//! - G3. No intent is resolved as committed before the record says so: who recovers the transaction would miss it. Those of the
+//!   anchor's range are resolved by the same command.
 //!
 //! HAZARD: whoever meets the intents of a gateway that dies between the two waits until it is taken for dead, although the transaction has
 //! committed.

@@ -21,6 +21,7 @@ impl Inner {
         let staged_ts = Timestamp::from_raw(record.commit_ts);
         let committed = self.are_there(&txn.id, record.in_flight, staged_ts).await?;
         let recover = Recover {
+            resolve: Vec::new(),
             txn_id: txn.id.clone(),
             anchor: txn.anchor.clone(),
             min_ts: record.min_ts,

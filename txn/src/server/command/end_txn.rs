@@ -5,7 +5,7 @@ use kv::mutant::Mutant;
 
 use super::{Command, Within};
 use crate::api::{EndTxn, ErrorKind, Response, TxnMeta, TxnRecord, TxnStatus};
-use crate::mvcc::{self, Finished, Version, record};
+use crate::mvcc::{self, Version, record};
 use crate::server::evaluation::{Effect, Evaluation, NewVersion, Stop, error};
 use crate::server::markers::{Creation, committed_record};
 use crate::server::plan::Plan;
@@ -18,6 +18,10 @@ impl Command for EndTxn {
         }
         plan.one_phase = self.one_phase;
         let txn = batch.anchored()?;
+        if plan.puts && !self.resolve.is_empty() {
+            return Err("a resolution together with writes".into());
+        }
+        self.resolve.iter().try_for_each(|key| plan.key(key, true))?;
         plan.record(&txn.anchor, &txn.id, txn.min_ts, true)
     }
 
@@ -71,26 +75,23 @@ impl Command for EndTxn {
             heartbeat_ts: found.as_ref().map_or(0, |found| found.heartbeat_ts),
             ..committed_record(evaluation.write_ts)
         };
-        let mut keys = self.keys.clone();
-        if self.one_phase {
-            keys.extend(evaluation.versions.keys().cloned());
-            evaluation.commit_versions()?;
-            evaluation.remove_locks(&keys, &txn.id, evaluation.write_ts);
-            if found.is_some() {
-                // A beat's. No later one makes another: the effect forbids it.
-                record::remove(&mut evaluation.batch, txn.anchor.clone(), txn.id.clone());
-                evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
-            }
-            let (anchor, id) = (txn.anchor.clone(), txn.id.clone());
-            if !evaluation.server.env.mutation(Mutant::OnePhaseForgotten) {
-                evaluation.effects.push(Effect::Committed { anchor, id, ts: evaluation.write_ts });
-            }
-        } else {
+        if !self.one_phase {
             evaluation.put_record(txn, &committed);
             evaluation.batch_ts = evaluation.batch_ts.max(evaluation.write_ts);
-            if let Some(finished) = Finished::of_record(&committed) {
-                evaluation.effects.push(Effect::Finished { id: txn.id.clone(), finished });
-            }
+            return evaluation.finish(&txn.id, committed, &self.resolve);
+        }
+        let mut keys = self.keys.clone();
+        keys.extend(evaluation.versions.keys().cloned());
+        evaluation.commit_versions()?;
+        evaluation.remove_locks(&keys, &txn.id, evaluation.write_ts);
+        if found.is_some() {
+            // A beat's. No later one makes another: the effect forbids it.
+            record::remove(&mut evaluation.batch, txn.anchor.clone(), txn.id.clone());
+            evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
+        }
+        let (anchor, id) = (txn.anchor.clone(), txn.id.clone());
+        if !evaluation.server.env.mutation(Mutant::OnePhaseForgotten) {
+            evaluation.effects.push(Effect::Committed { anchor, id, ts: evaluation.write_ts });
         }
         evaluation.effects.push(Effect::Release { id: txn.id.clone(), keys });
         Ok(answer(committed))

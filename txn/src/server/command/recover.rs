@@ -5,13 +5,14 @@
 
 use super::{Command, Within};
 use crate::api::{Recover, Response, TxnRecord, TxnStatus};
-use crate::mvcc::{Finished, record};
-use crate::server::evaluation::{Effect, Evaluation, Stop};
+use crate::mvcc::record;
+use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::plan::Plan;
 use crate::server::records::answer;
 
 impl Command for Recover {
     fn declare(&self, plan: &mut Plan, _: Within<'_>) -> Result<(), String> {
+        self.resolve.iter().try_for_each(|key| plan.key(key, true))?;
         plan.record(&self.anchor, &self.txn_id, self.min_ts, true)
     }
 
@@ -32,10 +33,6 @@ impl Command for Recover {
         if !self.committed {
             evaluation.refuse_record(anchor.clone(), id.clone(), self.min_ts);
         }
-        if let Some(finished) = Finished::of_record(&record) {
-            evaluation.effects.push(Effect::Finished { id: id.clone(), finished });
-        }
-        evaluation.effects.push(Effect::Release { id: id.clone(), keys: record.keys.clone() });
-        Ok(answer(record))
+        evaluation.finish(id, record, &self.resolve)
     }
 }

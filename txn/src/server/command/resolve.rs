@@ -2,16 +2,19 @@
 //! command. (Of spans: [`crate::server::resolve`].)
 //!
 //! - I1. Intents may be resolved in any portions: a resolution stops where its command is full, and says where.
+//! - I2. What is resolved by the command that finishes a record is resolved as that record says, and never without it.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::mutant::Mutant;
 use kv::seam::WriteBatch;
 
 use super::{Command, Within};
-use crate::api::{Resolve, Response};
+use crate::api::{Resolve, Response, TxnRecord};
 use crate::mvcc::{self, Finished};
 use crate::server::evaluation::{Effect, Evaluation, Stop};
 use crate::server::plan::{Plan, check_id, check_ts};
+use crate::server::records::answer;
 
 /// Bytes of the command that a resolution makes, unless one key alone needs more: what others wait behind.
 const RESOLVED_BYTES: usize = 2 << 20;
@@ -36,36 +39,66 @@ impl Command for Resolve {
             evaluation.effects.push(Effect::RollBack { id, keys, numbers });
             return Ok(Response::default());
         }
-        let finished = Finished::of_resolution(self);
-        let mut keys = self.keys.clone();
-        let mut resume = Bytes::new();
-        for (at, key) in self.keys.iter().enumerate() {
+        let resolved =
+            evaluation.resolve(&self.txn_id, Finished::of_resolution(self), &self.keys)?;
+        let keys = self.keys[..resolved].to_vec();
+        evaluation.effects.push(Effect::Release { id: self.txn_id.clone(), keys });
+        let resume = self.keys.get(resolved).cloned().unwrap_or_default();
+        Ok(Response { resume, ..Response::default() })
+    }
+}
+
+impl Evaluation<'_> {
+    /// Resolves keys that are latched, as far as the command has room. Says how many.
+    pub(super) fn resolve(
+        &mut self,
+        id: &Bytes,
+        mut finished: Finished,
+        keys: &[Bytes],
+    ) -> Result<usize, Stop> {
+        if self.server.env.mutation(Mutant::UndoneWritesCommitted) {
+            finished.ignored.clear();
+        }
+        let mut resolved = keys.len();
+        for (at, key) in keys.iter().enumerate() {
             let mut changes = WriteBatch::default();
-            let (snapshot, id) = (&evaluation.eval.snapshot, &self.txn_id);
-            if !mvcc::resolve(snapshot, &mut changes, key, id, &finished)?
-                && !evaluation.server.locks.is_replicated(key, id)
+            if !mvcc::resolve(&self.eval.snapshot, &mut changes, key, id, &finished)?
+                && !self.server.locks.is_replicated(key, id)
             {
                 continue;
             }
-            if !evaluation.batch.is_empty()
-                && evaluation.batch.bytes() + changes.bytes() > RESOLVED_BYTES
-            {
-                resume = key.clone();
-                keys.truncate(at);
+            if !self.batch.is_empty() && self.batch.bytes() + changes.bytes() > RESOLVED_BYTES {
+                resolved = at;
                 break;
             }
-            evaluation.batch.append(changes);
+            self.batch.append(changes);
             let commit_ts = finished.commit_ts.unwrap_or_default();
-            evaluation.remove_locks(std::slice::from_ref(key), id, commit_ts);
+            self.remove_locks(std::slice::from_ref(key), id, commit_ts);
             if !finished.ignored.is_empty() {
                 // It may have been a lock before it was a write that is undone: L5 of `server::replicated`.
-                evaluation.held_until(key, commit_ts);
+                self.held_until(key, commit_ts);
             }
-            evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now).max(commit_ts);
+            self.batch_ts = self.batch_ts.max(self.now).max(commit_ts);
         }
-        let id = self.txn_id.clone();
-        evaluation.effects.push(Effect::Release { id: id.clone(), keys });
-        evaluation.effects.push(Effect::Finished { id, finished });
-        Ok(Response { resume, ..Response::default() })
+        self.effects.push(Effect::Finished { id: id.clone(), finished });
+        Ok(resolved)
+    }
+
+    /// What follows from a finished record that this command writes: keys of its range are resolved with it (I2), and its locks are free.
+    pub(super) fn finish(
+        &mut self,
+        id: &Bytes,
+        mut record: TxnRecord,
+        near: &[Bytes],
+    ) -> Result<Response, Stop> {
+        let finished = Finished::of_record(&record).expect("it was just finished");
+        let resolved = self.resolve(id, finished, near)?;
+        let mut keys = std::mem::take(&mut record.keys);
+        if !record.spans.is_empty() {
+            // The record does not name them.
+            keys.extend_from_slice(&near[..resolved]);
+        }
+        self.effects.push(Effect::Release { id: id.clone(), keys });
+        Ok(Response { resolved: resolved as u32, ..answer(record) })
     }
 }
