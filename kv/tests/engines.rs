@@ -14,15 +14,16 @@ use common::{Seeded, now};
 use kv::engine::fjall::FjallEngine;
 use kv::engine::{Engine, EngineBatch, EngineOp, EngineSnapshot, MAX_KEY_LEN};
 use kv::env::Rng;
+use kv::keys::{Space, engine_key};
 use kv::sim::disk::SimDisk;
 use kv::sim::engine::SimEngine;
 
 type Model = BTreeMap<Bytes, Bytes>;
 type Entries = Vec<(Bytes, Bytes)>;
 
-/// Few keys, so that they are written often; some are prefixes of others.
+/// Few keys, so that they are written often; some are prefixes of others, and two thirds go through the row cache.
 fn key(rng: &Seeded) -> Bytes {
-    let mut key = vec![b'a' + rng.index(3) as u8];
+    let mut key = vec![[Space::Lock, Space::Data, Space::History][rng.index(3)] as u8];
     key.extend((0..rng.index(4)).map(|_| [0, 1, 0xff][rng.index(3)]));
     key.into()
 }
@@ -224,8 +225,10 @@ fn keys_no_engine_can_hold_are_refused_and_nothing_is_applied() {
 fn a_snapshot_shows_whole_batches_while_tables_are_written() {
     let dir = tempfile::tempdir().unwrap();
     let engine = FjallEngine::open(dir.path()).unwrap();
-    let key = |n: u32| Bytes::from(format!("k{n:05}"));
+    // The first and the last key go around the row cache.
     let keys = 20_000;
+    let space = |n| if n % (keys - 1) == 0 { Space::History } else { Space::Data };
+    let key = |n: u32| engine_key(space(n), &n.to_be_bytes(), &[]);
     let is_over = AtomicBool::new(false);
     std::thread::scope(|threads| {
         let reclaims = threads.spawn(|| {
@@ -237,10 +240,10 @@ fn a_snapshot_shows_whole_batches_while_tables_are_written() {
         let looks = threads.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 let snapshot = engine.snapshot();
-                let ends = || [key(0), key(keys - 1)].map(|key| snapshot.get(&key).unwrap());
-                let [first, last] = ends();
-                assert_eq!(first, last, "a part of a batch");
-                assert_eq!(ends(), [first, last], "the snapshot has changed");
+                let ends = || [0, 1, keys - 1].map(|n| snapshot.get(&key(n)).unwrap());
+                let seen = ends();
+                assert!(seen.iter().all(|value| *value == seen[0]), "a part of a batch");
+                assert_eq!(ends(), seen, "the snapshot has changed");
             }
         });
         for round in 0..30u8 {

@@ -42,6 +42,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::fjall_hot::{HotKeys, Part};
 use super::fjall_reclaim::{self, Ages};
 use super::fjall_repair::repair;
+use super::fjall_rows::RowCache;
 use super::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, Visit,
 };
@@ -60,6 +61,8 @@ const PROBE_BYTES: usize = 4 << 20;
 pub struct FjallOptions {
     /// Bytes of the block cache.
     pub cache_bytes: u64,
+    /// Bytes of the row cache.
+    pub row_cache_bytes: u64,
     /// Bytes of journals at which fjall flushes to be rid of the oldest.
     pub journal_bytes: u64,
     /// Threads that flush and compact. One: of several, fjall's first leaves compactions to the others, and while those
@@ -69,7 +72,12 @@ pub struct FjallOptions {
 
 impl Default for FjallOptions {
     fn default() -> Self {
-        Self { cache_bytes: 256 << 20, journal_bytes: 512 << 20, worker_threads: 1 }
+        Self {
+            cache_bytes: 192 << 20,
+            row_cache_bytes: 64 << 20,
+            journal_bytes: 512 << 20,
+            worker_threads: 1,
+        }
     }
 }
 
@@ -82,15 +90,17 @@ pub struct FjallEngine {
     ages: Ages,
     /// Held by whoever applies a batch.
     applying: Mutex<()>,
-    /// F5: the state before the batch that is being applied.
-    before: Mutex<Option<View>>,
+    rows: Arc<RowCache>,
+    shown: Mutex<Shown>,
 }
 
-/// A state of the database, and the age that it is of, which is given back after it.
-#[derive(Clone)]
-struct View {
-    view: fjall::Snapshot,
-    _age: Arc<()>,
+/// What whoever looks is shown.
+#[derive(Default)]
+struct Shown {
+    /// Batches that were applied since the engine was opened.
+    batches: u64,
+    /// The state behind them, if somebody has asked for it. It stays while the next batch is applied: F5.
+    snapshot: Option<Arc<FjallSnapshot>>,
 }
 
 impl FjallEngine {
@@ -110,19 +120,34 @@ impl FjallEngine {
             .open()?;
         let space = db.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
         let (hot, ages) = (Arc::default(), Ages::default());
-        let (applying, before) = (Mutex::default(), Mutex::default());
-        Ok(Self { path, db, space, hot, ages, applying, before })
+        let (applying, shown) = (Mutex::default(), Mutex::default());
+        let rows = Arc::new(RowCache::new(options.row_cache_bytes));
+        Ok(Self { path, db, space, hot, ages, applying, rows, shown })
     }
 
-    fn before(&self) -> MutexGuard<'_, Option<View>> {
+    fn shown(&self) -> MutexGuard<'_, Shown> {
         // Each change is one operation.
-        self.before.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn view(&self) -> View {
-        // Before the view, which is of this age or a later one.
-        let age = self.ages.enter();
-        View { view: self.db.snapshot(), _age: age }
+    /// One for all who look between two batches.
+    fn present(&self) -> Arc<FjallSnapshot> {
+        let Shown { batches, snapshot } = &mut *self.shown();
+        let take = || {
+            // Before the view, which is of this age or a later one.
+            let _age = self.ages.enter();
+            let (space, hot, rows) = (self.space.clone(), self.hot.clone(), self.rows.clone());
+            let (view, batches) = (self.db.snapshot(), *batches);
+            Arc::new(FjallSnapshot { view, batches, space, hot, rows, _age })
+        };
+        snapshot.get_or_insert_with(take).clone()
+    }
+
+    /// Where nothing is written, the snapshot that is shown would keep for ever what flushes and compactions have replaced.
+    fn let_go(&self) {
+        if let Ok(_applying) = self.applying.try_lock() {
+            self.shown().snapshot = None;
+        }
     }
 
     /// What a failed write means. A poisoned database has forgotten why: something failed in the background.
@@ -162,29 +187,28 @@ impl Engine for FjallEngine {
         let ops = last_of_each_key(batch.into_ops());
         self.hot.note(&ops);
         let mut writes = fjall::OwnedWriteBatch::with_capacity(self.db.clone(), ops.len());
-        for op in ops {
+        for op in &ops {
             match op {
                 EngineOp::Put(key, value) => writes.insert(&self.space, &key[..], &value[..]),
                 EngineOp::Delete(key) => writes.remove(&self.space, &key[..]),
             }
         }
         let _applying = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.before() = Some(self.view());
-        let applied = writes.commit();
-        *self.before() = None;
-        applied.map_err(|error| self.explain(error))
+        let before = self.present();
+        let batches = before.batches + 1;
+        self.rows.write(batches, &ops);
+        writes.commit().map_err(|error| self.explain(error))?;
+        *self.shown() = Shown { batches, snapshot: None };
+        Ok(())
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
-        // Held until the view is there: no batch begins meanwhile.
-        let before = self.before();
-        let View { view, _age } = before.clone().unwrap_or_else(|| self.view());
-        drop(before);
-        Arc::new(FjallSnapshot { view, space: self.space.clone(), hot: self.hot.clone(), _age })
+        self.present()
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>> {
         Box::pin(async {
+            self.let_go();
             self.db.persist(PersistMode::SyncData).map_err(|error| self.explain(error))
         })
     }
@@ -197,6 +221,7 @@ impl Engine for FjallEngine {
     }
 
     fn reclaim(&self, begins: bool) -> Result<bool, EngineError> {
+        self.let_go();
         let done = match begins {
             true => fjall_reclaim::begin(&self.space).map(|()| true),
             false => fjall_reclaim::step(&self.db, &self.space, &self.ages),
@@ -230,8 +255,11 @@ fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
 
 struct FjallSnapshot {
     view: fjall::Snapshot,
+    /// See [`Shown::batches`].
+    batches: u64,
     space: Keyspace,
     hot: Arc<HotKeys>,
+    rows: Arc<RowCache>,
     /// Given back after the view.
     _age: Arc<()>,
 }
@@ -258,7 +286,7 @@ impl FjallSnapshot {
 
 impl EngineSnapshot for FjallSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        Ok(self.view.get(&self.space, key)?.map(to_bytes))
+        self.rows.get(self.batches, key, || Ok(self.view.get(&self.space, key)?.map(to_bytes)))
     }
 
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {

@@ -16,6 +16,7 @@ pub mod fjall;
 mod fjall_hot;
 mod fjall_reclaim;
 mod fjall_repair;
+mod fjall_rows;
 
 use std::io;
 use std::ops::{ControlFlow, Range};

@@ -1,0 +1,200 @@
+//! The row cache: the present values of keys that were read or written lately.
+//!
+//! A lookup in fjall walks a skip list, and a filter, an index and a block of each table that may have the key: a third of a point read, all
+//! of it waiting for memory. This is one look into a hash table, as RocksDB's row cache is. Batches are numbered, and a snapshot knows
+//! the number of its last one.
+//!
+//! - K1. An entry is what its key has from a batch on, until now: a batch comes here before any snapshot shows it.
+//! - K2. A snapshot that is older than an entry does not use it.
+//! - K3. What a snapshot has read is entered only if no later batch has written the key. That is known roughly, by stripes of hashes.
+
+use std::hash::{BuildHasherDefault, Hasher};
+use std::sync::{Mutex, MutexGuard};
+
+use bytes::Bytes;
+use quick_cache::Weighter;
+use quick_cache::unsync::{Cache, DefaultLifecycle};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::EngineOp;
+use crate::keys::Space;
+
+const SHARDS: usize = 16;
+/// Of each shard.
+const STRIPES: usize = 64;
+/// A key and its value have so many bytes at most: beside larger ones a lookup costs little.
+const ROW_BYTES_MAX: usize = 1 << 10;
+/// What an entry takes beside those, about.
+const ENTRY_BYTES: u64 = 96;
+
+/// See the module.
+pub(super) struct RowCache([Mutex<Shard>; SHARDS]);
+
+struct Shard {
+    /// By the hashes of their keys. Of two keys with one hash, one is here.
+    rows: Cache<u64, Row, ByBytes, BuildHasherDefault<Hashed>>,
+    /// The last batch that has written a key of each stripe.
+    written: [u64; STRIPES],
+}
+
+struct Row {
+    since: u64,
+    /// The key, then the value.
+    bytes: Box<[u8]>,
+    key_len: u16,
+    has_value: bool,
+}
+
+impl RowCache {
+    /// An empty one of at most so many bytes.
+    pub(super) fn new(bytes: u64) -> Self {
+        let bytes = bytes / SHARDS as u64;
+        let rows = (bytes / (2 * ENTRY_BYTES)) as usize;
+        RowCache(std::array::from_fn(|_| {
+            let (hasher, lifecycle) = (BuildHasherDefault::new(), DefaultLifecycle::default());
+            let rows = Cache::with(rows, bytes, ByBytes, hasher, lifecycle);
+            Mutex::new(Shard { rows, written: [0; STRIPES] })
+        }))
+    }
+
+    /// The shard and the stripe of a hash, by bits that its table does not go by.
+    fn place(&self, hash: u64) -> (MutexGuard<'_, Shard>, usize) {
+        let shard = self.0[(hash >> 32) as usize % SHARDS].lock();
+        (shard.expect("no panic while rows are cached"), (hash >> 40) as usize % STRIPES)
+    }
+
+    /// The batch of this number is about to be applied: K1.
+    pub(super) fn write(&self, batch: u64, ops: &[EngineOp]) {
+        for op in ops.iter().filter(|op| is_cached(op.key())) {
+            let hash = xxh3_64(op.key());
+            let row = match op {
+                EngineOp::Put(key, value) if key[0] == Space::Data as u8 => {
+                    Row::new(batch, key, Some(value))
+                }
+                _ => None,
+            };
+            let (mut shard, stripe) = self.place(hash);
+            shard.written[stripe] = batch;
+            match row {
+                Some(row) => shard.rows.insert(hash, row),
+                None => drop(shard.rows.remove(&hash)),
+            }
+        }
+    }
+
+    /// What a key has behind a batch: from here, or as `read` says.
+    pub(super) fn get<E>(
+        &self,
+        batch: u64,
+        key: &[u8],
+        read: impl FnOnce() -> Result<Option<Bytes>, E>,
+    ) -> Result<Option<Bytes>, E> {
+        if !is_cached(key) {
+            return read();
+        }
+        let hash = xxh3_64(key);
+        if let Some(row) = self.place(hash).0.rows.get(&hash)
+            && let (known, value) = row.bytes.split_at(row.key_len.into())
+            && row.since <= batch
+            && known == key
+        {
+            return Ok(row.has_value.then(|| Bytes::copy_from_slice(value)));
+        }
+        let value = read()?;
+        let (mut shard, stripe) = self.place(hash);
+        if shard.written[stripe] <= batch
+            && let Some(row) = Row::new(shard.written[stripe], key, value.as_deref())
+        {
+            shard.rows.insert(hash, row);
+        }
+        Ok(value)
+    }
+}
+
+/// Newest versions and intents are what is looked up key by key.
+fn is_cached(key: &[u8]) -> bool {
+    key.first().is_some_and(|space| [Space::Data as u8, Space::Lock as u8].contains(space))
+}
+
+impl Row {
+    /// None: it is too large.
+    fn new(since: u64, key: &[u8], value: Option<&[u8]>) -> Option<Row> {
+        let (has_value, value) = (value.is_some(), value.unwrap_or_default());
+        (key.len() + value.len() <= ROW_BYTES_MAX).then(|| {
+            let bytes = [key, value].concat().into();
+            Row { since, bytes, key_len: key.len() as u16, has_value }
+        })
+    }
+}
+
+struct ByBytes;
+
+impl Weighter<u64, Row> for ByBytes {
+    fn weight(&self, _: &u64, row: &Row) -> u64 {
+        ENTRY_BYTES + row.bytes.len() as u64
+    }
+}
+
+/// The hash of a hash is itself.
+#[derive(Default)]
+struct Hashed(u64);
+
+impl Hasher for Hashed {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = xxh3_64(bytes);
+    }
+
+    fn write_u64(&mut self, hash: u64) {
+        self.0 = hash;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::env::Rng;
+    use crate::sim::testing::Seeded;
+
+    #[test]
+    fn snapshots_of_any_age_read_what_they_would_without_it() {
+        const BYTES: u64 = 8 << 10;
+        let (rng, cache) = (Seeded::new(1), RowCache::new(BYTES));
+        let key = || Bytes::from(vec![Space::Lock as u8 + rng.below(2) as u8, rng.below(40) as u8]);
+        let mut states = vec![BTreeMap::new()];
+        let write = |states: &mut Vec<BTreeMap<Bytes, Bytes>>, key: Bytes| {
+            let (mut next, batch) = (states[states.len() - 1].clone(), states.len());
+            let repeats = [0, 1, 1, ROW_BYTES_MAX][rng.below(4) as usize];
+            let value = Bytes::from(batch.to_string().repeat(repeats));
+            let (op, _) = match rng.below(4) {
+                0 => (EngineOp::Delete(key.clone()), next.remove(&key)),
+                _ => (EngineOp::Put(key.clone(), value.clone()), next.insert(key, value)),
+            };
+            cache.write(batch as u64, &[op]);
+            states.push(next);
+        };
+        let mut misses = 0;
+        for _ in 0..20_000 {
+            if rng.below(8) == 0 {
+                write(&mut states, key());
+            }
+            let (key, batch) = (key(), states.len().saturating_sub(1 + rng.below(10) as usize));
+            let found = cache.get(batch as u64, &key, || {
+                misses += 1;
+                if rng.below(8) == 0 {
+                    // Another thread does, while this one reads.
+                    write(&mut states, key.clone());
+                }
+                Ok::<_, ()>(states[batch].get(&key).cloned())
+            });
+            assert_eq!(found, Ok(states[batch].get(&key).cloned()));
+        }
+        assert!(misses < 12_000, "{misses}");
+        assert!(cache.0.iter().map(|of| of.lock().unwrap().rows.weight()).sum::<u64>() <= BYTES);
+    }
+}
