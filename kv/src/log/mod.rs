@@ -21,6 +21,7 @@
 pub(crate) mod codec;
 pub(crate) mod group;
 pub mod raft_engine;
+mod raft_engine_files;
 mod raft_engine_repair;
 
 use futures::future::BoxFuture;

@@ -35,7 +35,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use futures::future::BoxFuture;
 use raft::eraftpb::Entry;
@@ -44,6 +44,7 @@ use raft_engine::{
 };
 
 use super::group::{self, initial};
+use super::raft_engine_files::Files;
 use super::raft_engine_repair::repair;
 use super::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, codec};
 use crate::ids::RangeId;
@@ -97,7 +98,7 @@ impl MessageExt for Entries {
 
 /// A Raft log on a real disk.
 pub struct RaftEngineLog {
-    engine: Engine,
+    engine: Engine<Files>,
     number: u64,
     states: RwLock<BTreeMap<RangeId, GroupState>>,
     /// What was appended, for the next flush.
@@ -124,13 +125,14 @@ impl RaftEngineLog {
         let dir = path.as_ref().to_str();
         let dir = dir.ok_or_else(|| LogError::Io("the log's path is not valid UTF-8".into()))?;
         repair(path.as_ref())?;
-        let engine = Engine::open(Config {
+        let config = Config {
             dir: dir.to_owned(),
             recovery_mode: RecoveryMode::TolerateTailCorruption,
             target_file_size: ReadableSize(options.file_bytes),
             purge_threshold: ReadableSize(options.purge_above_bytes),
             ..Config::default()
-        })?;
+        };
+        let engine = Engine::open_with_file_system(config, Arc::new(Files))?;
         let mut states = BTreeMap::new();
         for number in engine.raft_groups() {
             let range = RangeId(number);
@@ -282,7 +284,7 @@ fn marker() -> Result<Records, LogError> {
 }
 
 /// What the files say of a group; `None` when only remnants are left of it.
-fn load(engine: &Engine, range: RangeId) -> Result<Option<GroupState>, LogError> {
+fn load(engine: &Engine<Files>, range: RangeId) -> Result<Option<GroupState>, LogError> {
     let Some(truncated) = engine.get(range.0, TRUNCATED) else {
         return match engine.last_index(range.0) {
             Some(_) => {
