@@ -16,6 +16,8 @@
 //!   behind an fsync that took longer than [`BRIEF`], for the threads of sessions are not to stand still for a disk.
 //! - D5. Rows that nobody waits for, as on a follower, go to the apply loop together: with the next tick, with whatever else is to be applied, or
 //!   when they are many. It is woken once for them, and the engine takes one batch.
+//! - D6. Who proposes while a crowd waits for proposals lets the other tasks of its thread go first, and wakes the loop behind them: what they
+//!   propose has the same turn, messages and fsync. Where nobody else is ready, that is no wait.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -41,7 +43,7 @@ use crate::store::writer::{Write, Writes, bytes_in};
 /// Inputs taken in before the log is written.
 const INPUTS_PER_TURN_MAX: usize = 1_024;
 /// More inputs than this in a turn are a crowd.
-const CROWD: usize = 3;
+pub(super) const CROWD: usize = 3;
 /// So many turns without a crowd, and whoever brings something takes the next one.
 const CALM_TURNS: u32 = 8;
 /// What sessions' threads may wait for the disk.

@@ -1,7 +1,7 @@
 //! The handle to a store: reading permissions and proposals for the transaction server, administration for the
 //! node.
 
-use std::ops::Range;
+use std::ops::{Deref, Range};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -33,7 +33,7 @@ use crate::seam::{
 };
 use crate::store::core::Input;
 use crate::store::credit::QueuedBytes;
-use crate::store::driver::Seat;
+use crate::store::driver::{CROWD, Seat};
 use crate::store::proposal::{Fate, Proposal, Waiter};
 use crate::store::shared::{Published, SharedRef};
 use crate::store::snapshot::Stage;
@@ -60,13 +60,26 @@ pub(crate) struct Counts {
 
 /// A running store. Cheap to clone.
 #[derive(Clone)]
-pub struct StoreHandle {
+pub struct StoreHandle(Arc<Running>);
+
+impl Deref for StoreHandle {
+    type Target = Running;
+
+    fn deref(&self) -> &Running {
+        &self.0
+    }
+}
+
+/// What all handles of a store share.
+pub struct Running {
     pub(super) env: Env,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) shared: SharedRef,
     pub(super) inputs: mpsc::Sender<Input>,
     /// Once the store runs.
-    pub(super) seat: Arc<OnceLock<Weak<Seat>>>,
+    pub(super) seat: OnceLock<Weak<Seat>>,
+    /// Held by each who waits for a proposal.
+    proposers: Arc<()>,
     parts: mpsc::Sender<Stage>,
     pub(super) holder: Holder,
     pub(super) lease_duration: Duration,
@@ -82,17 +95,18 @@ impl StoreHandle {
         holder: Holder,
         (lease_duration, support_duration): (Duration, Duration),
     ) -> Self {
-        StoreHandle {
+        StoreHandle(Arc::new(Running {
             env,
             engine,
             shared,
             inputs,
-            seat: Arc::default(),
+            seat: OnceLock::new(),
+            proposers: Arc::default(),
             parts,
             holder,
             lease_duration,
             support_duration,
-        }
+        }))
     }
 
     /// The node's hybrid time.
@@ -548,7 +562,14 @@ impl StoreHandle {
         let (waiter, fate) = Waiter::new(consequences);
         let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
         place.send(Input::Propose(Box::new(proposal)));
-        self.take_turn();
+        let proposers = self.proposers.clone();
+        if Arc::strong_count(&proposers) > CROWD + 1 {
+            // By D6 of `store::driver`.
+            let _turn = OwedTurn(self);
+            self.env.tasks.give_way().await;
+        } else {
+            self.take_turn();
+        }
         match fate.await {
             Ok(Fate::Applied(value)) => Ok(value),
             Ok(Fate::Rejected(Rejection::Bounds)) => {
@@ -656,6 +677,17 @@ impl StoreHandle {
         let split = crate::range::command::Split { left: left.clone(), right: right.clone() };
         self.propose_command(range, CommandKind::Split(split)).await?;
         Ok(vec![left, right])
+    }
+}
+
+/// Something was given to the core: the consensus loop is woken when this goes, unless it has taken everything since.
+struct OwedTurn<'h>(&'h StoreHandle);
+
+impl Drop for OwedTurn<'_> {
+    fn drop(&mut self) {
+        if self.0.inputs.capacity() < self.0.inputs.max_capacity() {
+            self.0.shared.wake.notify_one();
+        }
     }
 }
 
