@@ -7,7 +7,7 @@
 //!   finds the read there and writes above it; who was there before is seen. So this needs no latch.
 //! - I2. The range is looked up, and the snapshot taken, behind that look: latches are held until a write is applied, so that what was
 //!   written before is there.
-//! - I3. It looks for an intent whatever is known of the range ([`super::intents`]): without a latch, one that the snapshot has may be
+//! - I3. It looks for an intent unless the range has been free of them since before the snapshot ([`super::intents`]): without a latch, one that the snapshot has may be
 //!   resolved, and the range found to be free, before that is asked.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,14 +44,16 @@ impl AtHand for Inner {
         if self.latches.is_written(key) || to_write && !self.locks.has_nothing(key, &end) {
             return None;
         }
+        let findings = self.intents.findings();
         let eval = self.ranges.begin_here(&Access::read((key, &end), read_ts))?;
         if self.unread.has(eval.descriptor.id()) {
             return None;
         }
         let reader = Reader {
             snapshot: &eval.snapshot,
-            has_intents: !self.env.mutation(Mutant::GlanceOverIntents)
-                || self.may_have_intents(&eval.descriptor),
+            has_intents: self.may_have_intents(&eval.descriptor)
+                || self.intents.findings() != findings
+                    && !self.env.mutation(Mutant::GlanceOverIntents),
             overlay: &BTreeMap::new(),
             txn_id: &txn.id,
             sequence: txn.sequence,

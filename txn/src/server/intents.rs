@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::future::FutureExt;
 use kv::ids::RangeId;
@@ -27,6 +28,8 @@ pub(super) struct Intents {
     /// Reads of a range before it is looked for the first time whether it has intents.
     reads_min: u64,
     state: Mutex<State>,
+    /// See [`Intents::findings`]. Grows under the lock.
+    findings: AtomicU64,
 }
 
 #[derive(Default)]
@@ -50,7 +53,12 @@ struct Known {
 impl Intents {
     /// Nothing is known, and it is looked after so many reads of a range.
     pub(super) fn new(reads_min: u64) -> Self {
-        Intents { reads_min, state: Mutex::default() }
+        Intents { reads_min, state: Mutex::default(), findings: AtomicU64::new(0) }
+    }
+
+    /// How often a range was found to be free. While that stays the same, a range that is free has been so all the time.
+    pub(super) fn findings(&self) -> u64 {
+        self.findings.load(Ordering::SeqCst)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -91,6 +99,7 @@ impl Intents {
             && !known.is_lost
         {
             known.is_free = true;
+            self.findings.fetch_add(1, Ordering::SeqCst);
         }
     }
 

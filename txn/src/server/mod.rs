@@ -361,10 +361,10 @@ impl Inner {
             locked: BTreeSet::new(),
         };
         if let Some(changes) = Inner::watched(request) {
-            return self.watch(range, request, changes).await;
+            return Box::pin(self.watch(range, request, changes)).await;
         }
         if let Some(resolve) = Inner::resolved_spans(request) {
-            let answer = self.resolve_spans(range, resolve).await?;
+            let answer = Box::pin(self.resolve_spans(range, resolve)).await?;
             return Ok(span_answer(now, answer));
         }
         let result = match command::plan(request) {
@@ -424,7 +424,7 @@ impl Inner {
             };
             let stop = match stop {
                 Stop::Conflict(conflict) => {
-                    match self.wait(range, (txn, &plan.end), conflict, attempt).await {
+                    match Box::pin(self.wait(range, (txn, &plan.end), conflict, attempt)).await {
                         Ok(()) => continue,
                         Err(Failed::Stop(stop)) => stop,
                         Err(Failed::Refused(refusal)) => return Err(refusal),
@@ -446,7 +446,8 @@ impl Inner {
                             | ErrorKind::Deadlock
                     );
                     if plan.one_phase && given_up {
-                        return self.give_up(range, request, txn, plan, attempt, error).await;
+                        return Box::pin(self.give_up(range, request, txn, plan, attempt, error))
+                            .await;
                     }
                     return Ok(Err(error));
                 }
@@ -454,7 +455,7 @@ impl Inner {
                     self.ranges.damaged(&error);
                     return Err(refusal(RefusalReason::Unavailable, &error.to_string()));
                 }
-                Stop::UnreadLocks => self.read_locks(range).await?,
+                Stop::UnreadLocks => Box::pin(self.read_locks(range)).await?,
                 Stop::Conflict(_) => unreachable!("waited for above"),
             }
         }
