@@ -52,18 +52,22 @@ impl Space {
 
 /// The engine key of `suffix` under `key`.
 pub fn engine_key(space: Space, key: &[u8], suffix: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(key.len() + suffix.len() + 5);
-    out.put_u8(space as u8);
+    let zeros = key.iter().filter(|byte| **byte == ESCAPE).count();
+    // To the byte: a vector with room to spare takes a second allocation to become `Bytes`.
+    let mut out = Vec::with_capacity(key.len() + zeros + suffix.len() + 3);
+    out.push(space as u8);
     let mut rest = key;
-    while let Some(zero) = memchr(ESCAPE, rest) {
-        out.put_slice(&rest[..=zero]);
-        out.put_u8(ESCAPED_ZERO);
+    while zeros > 0
+        && let Some(zero) = memchr(ESCAPE, rest)
+    {
+        out.extend_from_slice(&rest[..=zero]);
+        out.push(ESCAPED_ZERO);
         rest = &rest[zero + 1..];
     }
-    out.put_slice(rest);
-    out.put_slice(&[ESCAPE, TERMINATOR]);
-    out.put_slice(suffix);
-    out.freeze()
+    out.extend_from_slice(rest);
+    out.extend_from_slice(&[ESCAPE, TERMINATOR]);
+    out.extend_from_slice(suffix);
+    out.into()
 }
 
 /// The length that an engine key has at most, for a user key and a suffix of these lengths.
@@ -130,10 +134,7 @@ pub fn store_key(suffix: &[u8]) -> Bytes {
 
 /// The least key greater than `key`.
 pub fn successor(key: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(key.len() + 1);
-    out.put_slice(key);
-    out.put_u8(0);
-    out.freeze()
+    [key, &[0]].concat().into()
 }
 
 #[cfg(test)]

@@ -385,7 +385,9 @@ impl<P: Protocol> Router<P> {
             if let Some(found) = self.state().directory.lookup(key) {
                 return Ok(found.clone());
             }
-            if !self.ask_directory(key, deadline, |found| found.lookup(key).is_some()).await {
+            if !Box::pin(self.ask_directory(key, deadline, |found| found.lookup(key).is_some()))
+                .await
+            {
                 self.pause(&mut pause, deadline).await?;
             }
         }
@@ -395,7 +397,7 @@ impl<P: Protocol> Router<P> {
     async fn look_again(&self, range: &RangeDescriptor, deadline: Duration) -> bool {
         let key = &range.start;
         let is_newer = |known: &Directory| known.lookup(key).is_some_and(|now| now != range);
-        self.ask_directory(key, deadline, is_newer).await
+        Box::pin(self.ask_directory(key, deadline, is_newer)).await
     }
 
     /// Asks one node after the other what the directory has of a key, until the cache has what is wanted. False: it has not.

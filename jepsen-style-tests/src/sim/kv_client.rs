@@ -103,8 +103,10 @@ fn encode(txn: &Txn, value: i64) -> Bytes {
 
 fn decode(value: Option<Bytes>) -> Option<i64> {
     let bytes = value?;
-    let text = std::str::from_utf8(&bytes).expect("only numbers are written");
-    Some(text.trim_end().parse().expect("only numbers are written"))
+    let (number, blanks) = bytes.split_at(bytes.iter().take_while(|byte| **byte != b' ').count());
+    assert!(blanks.is_empty() || blanks[1..] == blanks[..blanks.len() - 1], "a value is damaged");
+    let text = std::str::from_utf8(number).expect("only numbers are written");
+    Some(text.parse().expect("only numbers are written"))
 }
 
 /// A third of the transactions that read plainly take the last row up to the key: a scan backwards that stops at its

@@ -25,6 +25,7 @@ mod timestamp;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::Poll;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -70,6 +71,8 @@ struct Steady {
     /// What the steady time was when it last followed the wall clock, and the monotonic time then.
     anchor_ms: u64,
     anchor_at: Duration,
+    /// The monotonic time at the last look.
+    read_at: Duration,
     /// How far the wall clock has jumped away, and when that was seen.
     jump: Option<(i64, Duration)>,
     /// The jump, if there is one, was judged: the steady time is right.
@@ -97,6 +100,7 @@ impl Clock {
         let steady = Steady {
             anchor_ms,
             anchor_at: source.monotonic(),
+            read_at: Duration::ZERO,
             jump: None,
             confirmed: false,
             peers: Peers::new(anchor_ms),
@@ -118,8 +122,7 @@ impl Clock {
 
     /// A new timestamp, greater than every earlier one of this clock.
     pub fn now(&self) -> Timestamp {
-        let hlc = self.0.hlc.lock().expect("no panic while the clock is held");
-        self.set_physical(&hlc);
+        let hlc = self.generator_at(self.steady_ms());
         // A physical clock that went back is ignored: the generator keeps the larger reading.
         match hlc.next_timestamp() {
             Some(ts) => Timestamp::from_raw(ts.as_u64()),
@@ -149,11 +152,14 @@ impl Clock {
         if physical / 1_000 == ms { physical } else { ms.saturating_mul(1_000) }
     }
 
-    fn set_physical(&self, hlc: &HlcGenerator<ManualClock>) {
-        let wall = self.steady_ms().max(Timestamp::ZERO.wall_ms());
+    /// The generator, which goes by this steady time.
+    fn generator_at(&self, steady_ms: u64) -> MutexGuard<'_, HlcGenerator<ManualClock>> {
+        let hlc = self.0.hlc.lock().expect("no panic while the clock is held");
+        let wall = steady_ms.max(Timestamp::ZERO.wall_ms());
         hlc.set_current_timestamp(
             i64::try_from(wall).expect("a wall clock before the year 292 million"),
         );
+        hlc
     }
 
     fn steady(&self) -> MutexGuard<'_, Steady> {
@@ -167,7 +173,8 @@ impl Clock {
 
     /// The steady time; follows the wall clock while that does not jump.
     fn follow(&self, steady: &mut Steady) -> u64 {
-        let (wall, at) = (self.0.source.wall_ms(), self.0.source.monotonic());
+        let (wall, at) = self.0.source.both();
+        steady.read_at = at;
         let passed = at.saturating_sub(steady.anchor_at).as_millis();
         let expected = steady.anchor_ms.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX));
         let jump_ms = difference(wall, expected);
@@ -210,7 +217,7 @@ impl Clock {
     pub fn observe(&self, peer: NodeId, reading: ClockReading) {
         let mut steady = self.steady();
         let steady_ms = self.follow(&mut steady);
-        let now = self.0.source.monotonic();
+        let now = steady.read_at;
         steady.peers.note(peer, reading, steady_ms, now);
         let Some((jump_ms, since)) = steady.jump else { return };
         if steady.peers.confirm_wall(jump_ms, since, now, self.0.max_offset) {
@@ -228,7 +235,7 @@ impl Clock {
         let mut steady = self.steady();
         self.follow(&mut steady);
         let is_trusted = steady.distrust().is_none();
-        is_trusted && steady.peers.complaint(self.0.source.monotonic(), self.0.max_offset).is_none()
+        is_trusted && steady.peers.complaint(steady.read_at, self.0.max_offset).is_none()
     }
 
     /// Why the node must not serve now, if so: C2.
@@ -242,7 +249,7 @@ impl Clock {
     pub fn complaint(&self) -> Option<String> {
         let mut steady = self.steady();
         self.follow(&mut steady);
-        steady.peers.complaint(self.0.source.monotonic(), self.0.max_offset)
+        steady.peers.complaint(steady.read_at, self.0.max_offset)
     }
 
     /// Makes every later reading greater than `ts`, however far ahead: for what this node itself has promised in an
@@ -254,7 +261,10 @@ impl Clock {
     /// Refuses a timestamp that is further ahead of the steady time than the maximum offset: one broken clock must not drag
     /// the others along.
     pub fn check(&self, remote: Timestamp) -> Result<(), ClockError> {
-        let wall = self.steady_ms();
+        self.check_at(self.steady_ms(), remote)
+    }
+
+    fn check_at(&self, wall: u64, remote: Timestamp) -> Result<(), ClockError> {
         let max_offset_ms = self.0.max_offset.as_millis() as u64;
         let ahead_ms = remote.wall_ms().saturating_sub(wall);
         if ahead_ms > max_offset_ms && !self.0.is_credulous.load(Ordering::Relaxed) {
@@ -265,10 +275,9 @@ impl Clock {
 
     /// Makes every later reading greater than `remote`, unless [`Clock::check`] refuses that.
     pub fn update(&self, remote: Timestamp) -> Result<(), ClockError> {
-        self.check(remote)?;
-        let hlc = self.0.hlc.lock().expect("no panic while the clock is held");
-        self.set_physical(&hlc);
-        forward(&hlc, remote);
+        let steady_ms = self.steady_ms();
+        self.check_at(steady_ms, remote)?;
+        forward(&self.generator_at(steady_ms), remote);
         Ok(())
     }
 
@@ -294,11 +303,17 @@ impl Clock {
 
     /// `future`'s output, or `None` when `limit` of this node's time passes first.
     pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-        let future = std::pin::pin!(future);
-        match futures::future::select(future, self.sleep(limit)).await {
-            futures::future::Either::Left((value, _)) => Some(value),
-            futures::future::Either::Right(_) => None,
-        }
+        let (mut future, start) = (std::pin::pin!(future), self.monotonic());
+        // Most of what has a limit is done at once, and needs no timer.
+        let mut timer = None;
+        std::future::poll_fn(|cx| {
+            if let Poll::Ready(value) = future.as_mut().poll(cx) {
+                return Poll::Ready(Some(value));
+            }
+            let rest = || self.sleep(limit.saturating_sub(self.monotonic().saturating_sub(start)));
+            timer.get_or_insert_with(rest).as_mut().poll(cx).map(|()| None)
+        })
+        .await
     }
 }
 

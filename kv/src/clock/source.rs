@@ -14,6 +14,10 @@ pub trait TimeSource: Send + Sync {
     }
     /// Time since an arbitrary start; never goes back. For timeouts only, never compared between nodes.
     fn monotonic(&self) -> Duration;
+    /// [`TimeSource::wall_ms`] and [`TimeSource::monotonic`] together, for a source to which that is less work.
+    fn both(&self) -> (u64, Duration) {
+        (self.wall_ms(), self.monotonic())
+    }
     /// Completes after `duration` of this node's time.
     fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()>;
     /// For loops that look at something now and then: completes after `period`, give or take half of it. A source may so let all of them

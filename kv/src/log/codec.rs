@@ -23,7 +23,10 @@ const REPLICA_FLOOR: u8 = 7;
 
 /// A whole batch as one journal record: groups, each a row of tagged fields.
 pub(crate) fn encode_batch(batch: &LogBatch) -> Result<Vec<u8>, LogError> {
-    let mut out = vec![VERSION];
+    let entries = batch.groups.iter().flat_map(|(_, write)| &write.entries);
+    // With room for what stands around each.
+    let mut out = Vec::with_capacity(entries.map(|entry| entry.data.len() + 64).sum());
+    out.push(VERSION);
     for (range, write) in &batch.groups {
         out.put_u64(range.0);
         if write.remove {

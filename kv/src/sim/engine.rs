@@ -12,7 +12,7 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::sync::{Arc, RwLock};
 
 use bytes::{Buf, BufMut, Bytes};
@@ -32,6 +32,9 @@ const CHECKPOINT_RECORD: usize = 64 << 10;
 /// A scan's first chunk is small, since most scans want one entry; later ones grow to this.
 const LONGEST_CHUNK: usize = 128;
 
+/// What an operation takes in the journal beside its key and its value, at most.
+const OP_BYTES: usize = 9;
+
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
 
@@ -44,7 +47,7 @@ pub struct SimEngine {
 
 #[derive(Default)]
 struct State {
-    entries: BTreeMap<Bytes, Vec<Version>>,
+    entries: BTreeMap<Key, Vec<Version>>,
     /// Number of the last batch.
     seq: u64,
     /// How many snapshots live at each sequence.
@@ -53,6 +56,19 @@ struct State {
     garbage: VecDeque<(u64, Bytes)>,
     /// Length of the journal after its last rewrite.
     checkpoint_len: usize,
+}
+
+/// A key behind its first bytes as a number: most comparisons look nowhere else.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Key(u128, Bytes);
+
+impl Key {
+    fn new(key: Bytes) -> Key {
+        let mut head = [0; 16];
+        let len = key.len().min(head.len());
+        head[..len].copy_from_slice(&key[..len]);
+        Key(u128::from_be_bytes(head), key)
+    }
 }
 
 struct Version {
@@ -79,7 +95,7 @@ impl SimEngine {
 
     fn checkpoint(&self, state: &mut State) -> Result<(), EngineError> {
         let mut bodies = vec![Vec::new()];
-        for (key, versions) in &state.entries {
+        for (Key(_, key), versions) in &state.entries {
             let newest = versions.last().expect("a key without versions is removed");
             let Some(value) = &newest.value else { continue };
             if bodies.last().is_some_and(|body| body.len() >= CHECKPOINT_RECORD) {
@@ -108,7 +124,11 @@ impl Engine for SimEngine {
         if batch.is_empty() {
             return Ok(());
         }
-        let mut body = Vec::new();
+        let bytes = batch.ops().iter().map(|op| match op {
+            EngineOp::Put(key, value) => OP_BYTES + key.len() + value.len(),
+            EngineOp::Delete(key) => OP_BYTES + key.len(),
+        });
+        let mut body = Vec::with_capacity(bytes.sum());
         for op in batch.ops() {
             match op {
                 EngineOp::Put(key, value) => encode_put(&mut body, key, value),
@@ -149,11 +169,11 @@ impl State {
                 EngineOp::Put(key, value) => (key, Some(value)),
                 EngineOp::Delete(key) => (key, None),
             };
-            let is_garbage = match self.entries.entry(key.clone()) {
-                Entry::Vacant(_) if value.is_none() => false,
+            let garbage = match self.entries.entry(Key::new(key)) {
+                Entry::Vacant(_) if value.is_none() => None,
                 Entry::Vacant(place) => {
                     place.insert(vec![Version { seq, value }]);
-                    false
+                    None
                 }
                 Entry::Occupied(mut place) => {
                     let versions = place.get_mut();
@@ -164,14 +184,14 @@ impl State {
                     match prune(versions, oldest) {
                         Left::Nothing => {
                             place.remove();
-                            false
+                            None
                         }
-                        Left::Newest => false,
-                        Left::More => true,
+                        Left::Newest => None,
+                        Left::More => Some(place.key().1.clone()),
                     }
                 }
             };
-            if is_garbage {
+            if let Some(key) = garbage {
                 self.queue(seq, key);
             }
         }
@@ -180,12 +200,12 @@ impl State {
             && self.snapshots.keys().next().is_none_or(|oldest| oldest >= at)
         {
             let (_, key) = self.garbage.pop_front().expect("looked at");
-            let oldest = self.oldest();
+            let (key, oldest) = (Key::new(key), self.oldest());
             let Some(versions) = self.entries.get_mut(&key) else { continue };
             match prune(versions, oldest) {
                 Left::Nothing => drop(self.entries.remove(&key)),
                 Left::Newest => {}
-                Left::More => self.queue(self.seq, key),
+                Left::More => self.queue(self.seq, key.1),
             }
         }
     }
@@ -262,7 +282,8 @@ impl EngineSnapshot for SimSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.check()?;
         let state = self.shared.read().expect("no panic while the engine is held");
-        Ok(state.entries.get(key).and_then(|versions| self.visible(versions)).cloned())
+        let key = Key::new(Bytes::copy_from_slice(key));
+        Ok(state.entries.get(&key).and_then(|versions| self.visible(versions)).cloned())
     }
 
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
@@ -287,12 +308,12 @@ impl Walk<'_> {
     /// Reads the next chunk. It counts keys, visible or not, so that the lock is never held for long.
     fn fill(&mut self) {
         let state = self.snapshot.shared.read().expect("no panic while the engine is held");
-        let bounds = (Bound::Included(&self.left.start), Bound::Excluded(&self.left.end));
-        let mut entries = state.entries.range::<Bytes, _>(bounds);
+        let Range { start, end } = self.left.clone();
+        let mut entries = state.entries.range(Key::new(start)..Key::new(end));
         let mut last = None;
         for _ in 0..self.size {
             let entry = if self.reverse { entries.next_back() } else { entries.next() };
-            let Some((key, versions)) = entry else {
+            let Some((Key(_, key), versions)) = entry else {
                 self.left.end = self.left.start.clone();
                 return;
             };
@@ -305,10 +326,7 @@ impl Walk<'_> {
             if self.reverse {
                 self.left.end = last.clone();
             } else {
-                // The least key behind `last`.
-                let mut next = last.to_vec();
-                next.push(0);
-                self.left.start = next.into();
+                self.left.start = crate::keys::successor(last);
             }
         }
         self.size = (self.size * 2).min(LONGEST_CHUNK);

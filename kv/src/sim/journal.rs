@@ -42,11 +42,10 @@ impl Journal {
     }
 
     /// Replaces everything by these records, atomically.
-    pub(crate) fn rewrite(
-        &self,
-        bodies: impl IntoIterator<Item = Vec<u8>>,
-    ) -> Result<(), DiskError> {
-        let mut bytes = Vec::new();
+    pub(crate) fn rewrite(&self, bodies: Vec<Vec<u8>>) -> Result<(), DiskError> {
+        let len: usize = bodies.iter().map(|body| HEADER + body.len()).sum();
+        // With room until it is rewritten again, so that it is not copied as it grows.
+        let mut bytes = Vec::with_capacity(4 * len);
         for body in bodies {
             bytes.extend(header(&body));
             bytes.extend_from_slice(&body);

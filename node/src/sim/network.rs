@@ -68,11 +68,11 @@ pub struct SimNetwork {
 #[derive(Default)]
 pub(super) struct State {
     next_number: u64,
-    under_way: BTreeMap<(Instant, u64), Parcel>,
+    under_way: BTreeMap<(Instant, u64), Box<Parcel>>,
     /// Of links that do not exist yet.
     pub(super) profile: LinkProfile,
     pub(super) links: BTreeMap<(NodeId, NodeId), Link>,
-    nodes: BTreeMap<NodeId, Endpoint>,
+    nodes: BTreeMap<NodeId, Arc<Endpoint>>,
     calls: BTreeMap<u64, PendingCall>,
     stats: NetworkStats,
     /// See [`SimNetwork::keep_clocks_apart`].
@@ -80,10 +80,9 @@ pub(super) struct State {
 }
 
 /// One life of a node, as the network knows it.
-#[derive(Clone)]
 pub(super) struct Endpoint {
     pub(super) life: u64,
-    pub(super) gate: Arc<ClockGate>,
+    pub(super) gate: ClockGate,
     pub(super) scope: Arc<dyn TaskScope>,
     pub(super) slot: InboundSlot,
 }
@@ -138,12 +137,12 @@ impl SimNetwork {
             true => ClockGate::without_forwarding(clock.clone()),
             false => ClockGate::new(clock.clone()),
         };
-        let endpoint = Endpoint {
+        let endpoint = Arc::new(Endpoint {
             life: state.next_number,
-            gate: Arc::new(gate),
+            gate,
             scope,
             slot: InboundSlot::default(),
-        };
+        });
         state.nodes.insert(node, endpoint.clone());
         drop(state);
         let keep = keep_streams(Arc::downgrade(self), node, endpoint.life, clock);
@@ -212,9 +211,9 @@ impl SimNetwork {
         request: RpcRequest,
     ) -> Result<Begun, RpcError> {
         let mut state = self.state();
-        let pending =
-            state.calls.values().filter(|call| (call.from, call.to) == (from, to)).count();
-        if !state.is_alive(from, life) || pending >= IN_FLIGHT_MAX {
+        let pending = state.calls.values().filter(|call| (call.from, call.to) == (from, to));
+        let is_full = state.calls.len() >= IN_FLIGHT_MAX && pending.count() >= IN_FLIGHT_MAX;
+        if !state.is_alive(from, life) || is_full {
             return Err(RpcError::NotSent);
         }
         if state.link(from, to).silent_until.is_some() {
@@ -317,7 +316,7 @@ impl SimNetwork {
     }
 
     /// Puts a message on its way, unless its fate is otherwise.
-    fn dispatch(&self, state: &mut State, parcel: Parcel, lane: Lane) {
+    fn dispatch(&self, state: &mut State, parcel: Box<Parcel>, lane: Lane) {
         let (from, to) = (parcel.from, parcel.to);
         if from == to {
             return self.enqueue(state, Instant::now(), parcel);
@@ -340,7 +339,7 @@ impl SimNetwork {
         }
     }
 
-    fn enqueue(&self, state: &mut State, at: Instant, parcel: Parcel) {
+    fn enqueue(&self, state: &mut State, at: Instant, parcel: Box<Parcel>) {
         if matches!(parcel.body, Body::Raft(_)) {
             state.link(parcel.from, parcel.to).raft_in_flight += 1;
         }
@@ -356,11 +355,12 @@ impl SimNetwork {
 
     /// Delivers what is due, some of it at most. Returns when to come again.
     fn deliver_due(self: &Arc<Self>) -> Option<Instant> {
+        let now = Instant::now();
         for _ in 0..DELIVERIES_MAX {
             let (parcel, endpoint) = {
                 let mut state = self.state();
                 let at = state.under_way.first_key_value()?.0.0;
-                if at > Instant::now() {
+                if at > now {
                     return Some(at);
                 }
                 let (_, parcel) = state.under_way.pop_first()?;
@@ -376,12 +376,12 @@ impl SimNetwork {
                 (parcel, endpoint)
             };
             // Not under the lock: the receiver may send at once.
-            self.deliver(parcel, &endpoint);
+            self.deliver(*parcel, &endpoint);
         }
-        Some(Instant::now())
+        Some(now)
     }
 
-    fn deliver(self: &Arc<Self>, parcel: Parcel, endpoint: &Endpoint) {
+    fn deliver(self: &Arc<Self>, parcel: Parcel, endpoint: &Arc<Endpoint>) {
         let inbound = endpoint.slot.get();
         let reading = (parcel.from != parcel.to).then_some(parcel.reading);
         let admitted = endpoint.gate.admit(parcel.from, parcel.ts, reading);
@@ -453,7 +453,13 @@ impl SimNetwork {
     }
 
     /// Accepts or refuses a connection, as soon as the node's tasks run.
-    fn answer_dial(self: &Arc<Self>, endpoint: &Endpoint, from: NodeId, to: NodeId, body: Body) {
+    fn answer_dial(
+        self: &Arc<Self>,
+        endpoint: &Arc<Endpoint>,
+        from: NodeId,
+        to: NodeId,
+        body: Body,
+    ) {
         let (network, replier) = (Arc::downgrade(self), endpoint.clone());
         let answer = async move {
             if let Some(network) = network.upgrade() {
@@ -499,12 +505,12 @@ impl State {
         self.nodes.get(&node).is_some_and(|endpoint| endpoint.life == life)
     }
 
-    fn parcel(&mut self, from: NodeId, to: NodeId, clock: &Clock, body: Body) -> Parcel {
+    fn parcel(&mut self, from: NodeId, to: NodeId, clock: &Clock, body: Body) -> Box<Parcel> {
         self.stats.sent += 1;
         self.next_number += 1;
         let life = self.nodes.get(&to).map_or(0, |endpoint| endpoint.life);
         let (ts, reading) = (clock.now(), clock.reading_for(to));
-        Parcel { number: self.next_number, from, to, life, ts, reading, body }
+        Box::new(Parcel { number: self.next_number, from, to, life, ts, reading, body })
     }
 }
 

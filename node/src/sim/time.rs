@@ -1,6 +1,5 @@
 //! A simulated node's clocks: the world's time, with an offset and a rate of its own.
 
-use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -80,10 +79,15 @@ impl SimTime {
 
 impl TimeSource for SimTime {
     fn wall_ms(&self) -> u64 {
+        self.both().0
+    }
+
+    fn both(&self) -> (u64, Duration) {
         let state = self.0.state();
-        let node_ms = u64::try_from(state.node_time(Instant::now()).as_millis())
+        let time = state.node_time(Instant::now());
+        let node_ms = u64::try_from(time.as_millis())
             .expect("a simulation shorter than the age of the universe");
-        (self.0.base_wall_ms + node_ms).saturating_add_signed(state.offset_ms)
+        ((self.0.base_wall_ms + node_ms).saturating_add_signed(state.offset_ms), time)
     }
 
     fn monotonic(&self) -> Duration {
@@ -95,11 +99,10 @@ impl TimeSource for SimTime {
         let deadline = inner.state().node_time(Instant::now()).saturating_add(duration);
         Box::pin(async move {
             loop {
-                let mut changed = pin!(inner.rate_changed.notified());
-                changed.as_mut().enable();
+                let (changed, now) = (inner.rate_changed.notified(), Instant::now());
                 let left = {
                     let state = inner.state();
-                    let left = deadline.saturating_sub(state.node_time(Instant::now()));
+                    let left = deadline.saturating_sub(state.node_time(now));
                     state.world_time(left)
                 };
                 if left.is_zero() {
@@ -108,7 +111,7 @@ impl TimeSource for SimTime {
                 tokio::select! {
                     biased;
                     () = changed => {}
-                    () = tokio::time::sleep(left) => {}
+                    () = tokio::time::sleep_until(now + left) => return,
                 }
             }
         })
@@ -136,6 +139,9 @@ impl State {
 
 /// `duration * numerator / denominator`; saturates at 584 years.
 fn scale(duration: Duration, numerator: u64, denominator: u64) -> Duration {
+    if numerator == denominator {
+        return duration.min(Duration::from_nanos(u64::MAX));
+    }
     let nanos = duration.as_nanos().saturating_mul(u128::from(numerator)) / u128::from(denominator);
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }

@@ -22,11 +22,11 @@ const REFUSAL_DELAY: Duration = Duration::from_millis(1);
 pub struct SimTransport {
     network: Arc<SimNetwork>,
     node: NodeId,
-    endpoint: Endpoint,
+    endpoint: Arc<Endpoint>,
 }
 
 impl SimTransport {
-    pub(super) fn new(network: Arc<SimNetwork>, node: NodeId, endpoint: Endpoint) -> Self {
+    pub(super) fn new(network: Arc<SimNetwork>, node: NodeId, endpoint: Arc<Endpoint>) -> Self {
         SimTransport { network, node, endpoint }
     }
 

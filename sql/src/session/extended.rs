@@ -217,7 +217,7 @@ impl Session {
         }
         let most = self.attempts();
         // What it has given before it cannot give again.
-        let was_begun = self.portals.get(name).is_some_and(Portal::is_begun);
+        let was_begun = self.portals.get(name).is_some_and(|portal| portal.is_begun());
         self.begin_statement(Some(name)).await?;
         let mut attempt = 0;
         let tag = loop {

@@ -116,7 +116,7 @@ pub struct Session {
     state: State,
     gates: Gates,
     statements: BTreeMap<String, Arc<Prepared>>,
-    portals: BTreeMap<String, Portal>,
+    portals: BTreeMap<String, Box<Portal>>,
     /// Statements of a simple query that are still to come.
     queue: Script,
     copy: Option<CopyIn>,

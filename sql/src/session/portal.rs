@@ -297,18 +297,18 @@ impl Session {
         if let State::Open(open) = &self.state {
             portal.depth = open.depth();
         }
-        self.portals.insert(name.to_owned(), portal);
+        self.portals.insert(name.to_owned(), Box::new(portal));
         Ok(())
     }
 
     /// Takes a portal to work with. If it is not put back it is broken (S1).
-    pub(super) fn take_portal(&mut self, name: &str) -> SqlResult<Portal> {
+    pub(super) fn take_portal(&mut self, name: &str) -> SqlResult<Box<Portal>> {
         let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
         if portal.broken {
             let text = format!("portal \"{name}\" cannot be run");
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
         }
-        let stand_in = portal.stand_in();
+        let stand_in = Box::new(portal.stand_in());
         Ok(std::mem::replace(portal, stand_in))
     }
 
@@ -366,12 +366,12 @@ impl Session {
         max: Option<usize>,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<(u64, bool)> {
-        if max.is_none() && self.portals.get(name).is_some_and(Portal::is_untouched) {
+        if max.is_none() && self.portals.get(name).is_some_and(|portal| portal.is_untouched()) {
             return Ok((Box::pin(self.run_at_once(name, sink)).await?, false));
         }
         let mut portal = self.take_portal(name)?;
         let max = max.map(|max| max as u64);
-        let given = self.forward(&mut portal, max, Some(sink)).await?;
+        let given = Box::pin(self.forward(&mut portal, max, Some(sink))).await?;
         let more = !portal.is_past_end();
         self.portals.insert(name.to_owned(), portal);
         Ok((given, more))

@@ -13,7 +13,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use txn::db::TxnError;
 
-use super::portal::{Portal, Prepared, check_same};
+use super::portal::{Prepared, check_same};
 use super::{Session, Step, control};
 use crate::catalog::store::schema_exists;
 use crate::ddl;
@@ -193,7 +193,7 @@ impl Session {
     /// A statement begins; of a portal, if it is the first that it gives. At READ COMMITTED it sees the present, and open
     /// cursors must not.
     pub(super) async fn begin_statement(&mut self, portal: Option<&str>) -> SqlResult<()> {
-        let is_begun = |name| self.portals.get(name).is_some_and(Portal::is_begun);
+        let is_begun = |name| self.portals.get(name).is_some_and(|portal| portal.is_begun());
         if portal.is_some_and(is_begun) || matches!(self.state, State::Failed(_)) {
             return Ok(());
         }

@@ -24,7 +24,7 @@ mod rollback_merge;
 mod split;
 mod truncate;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use prost::Message;
 
 pub use batch::{Batch, MAX_BATCH_BYTES};
@@ -254,10 +254,10 @@ impl Command {
 
     /// The bytes of a log entry.
     pub fn to_entry_data(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(1 + self.encoded_len());
-        out.put_u8(VERSION);
+        let mut out = Vec::with_capacity(1 + self.encoded_len());
+        out.push(VERSION);
         self.encode(&mut out).expect("the buffer grows");
-        out.freeze()
+        out.into()
     }
 
     /// True iff a log entry is a [`Batch`]. What that holds is not read.

@@ -52,7 +52,7 @@ impl Run<'_> {
                 Err(Stop::Error(error)) => return Err(error),
                 Err(Stop::Subquery(needed)) => needed,
                 Err(Stop::Question(call, request)) => {
-                    calls.insert(question::address(call), self.ask(request).await?);
+                    calls.insert(question::address(call), Box::pin(self.ask(request)).await?);
                     // What came before is evaluated once more.
                     interrupt.spend(u32::try_from(calls.len()).unwrap_or(u32::MAX))?;
                     if interrupt.is_due() {
@@ -67,7 +67,7 @@ impl Run<'_> {
             let id = identity(kind, plan);
             let lasts = !self.is_correlated(plan);
             self.outer.push(row.to_vec());
-            let answer = self.answer(kind, plan).await;
+            let answer = Box::pin(self.answer(kind, plan)).await;
             self.outer.pop();
             let answer = answer?;
             if lasts {
