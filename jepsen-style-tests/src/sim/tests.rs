@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod costs;
+
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -231,18 +233,22 @@ async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
     .await;
 }
 
-/// The longest transaction over lists in a cluster without faults, of clients of SQL that cancel and hang up, and never pause.
-async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
-    let (seed, start) = (1, Instant::now());
-    let cluster = Rc::new(Cluster::start(seed, mutant, None).await);
-    schema::load(&cluster, SeedRng::stream(seed, "load", 0), &[], &[]).await.unwrap();
+/// So many times eight clients of SQL that append to lists, cancel and hang up, and never pause within a transaction. Their time begins now.
+async fn lists_without_pauses(cluster: &Rc<Cluster>, crowd: usize) -> Loads {
+    schema::load(cluster, SeedRng::stream(cluster.seed, "load", 0), &[], &[]).await.unwrap();
     let servers = cluster.clone();
     let way =
         move |name, rng| -> Rc<dyn Way> { Rc::new(SqlClient::new(name, servers.clone(), rng)) };
     let generator = GeneratorConfig { slow_lists_percent: 0, ..GeneratorConfig::default() };
-    let pace = Pace { generator, ..Pace::default() };
-    let loads = Loads::new(seed, start, &[Workload::ListAppend], pace, Box::new(way));
-    let tasks = loads.begin(start.elapsed() + Duration::from_secs(30));
+    let pace = Pace { generator, crowd, ..Pace::default() };
+    Loads::new(cluster.seed, Instant::now(), &[Workload::ListAppend], pace, Box::new(way))
+}
+
+/// Their longest transaction in a cluster without faults.
+async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
+    let cluster = Rc::new(Cluster::start(1, mutant, None).await);
+    let loads = Box::pin(lists_without_pauses(&cluster, 1)).await;
+    let tasks = loads.begin(Duration::from_secs(30));
     assert_eq!(drain(tasks, Duration::from_secs(60)).await, None);
     let (_, histories) = loads.finish().await;
     cluster.stop().await;

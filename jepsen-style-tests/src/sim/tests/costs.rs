@@ -1,0 +1,84 @@
+//! What transactions cost in a cluster without faults: counted, since computing takes no time here.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use kv::range::bootstrap::FIRST_DATA_RANGE;
+use node::sim::LinkProfile;
+use tokio::time::Instant;
+
+use super::{holder, in_the_world, lists_without_pauses};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings;
+use crate::sim::talk::Talk;
+use crate::worker::drain;
+
+/// From a leader to its followers and back: far longer than all else takes.
+const ROUND: Duration = Duration::from_millis(200);
+
+/// One with the settings of production, whose threads are not preempted.
+fn plain_seed() -> u64 {
+    let is_plain = |seed: &u64| settings::preemptions_per_mille(*seed) == 0;
+    (0..1_000).filter(|seed| settings::is_long(*seed)).find(is_plain).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let at = holder(&cluster).await;
+        let mut talk = Talk::open(&cluster, at).await.unwrap();
+        let entries = || -> u64 {
+            let applied = cluster.node(at).unwrap().0.store().applied_indexes().into_iter();
+            applied.filter(|(range, _)| *range >= FIRST_DATA_RANGE).map(|(_, index)| index).sum()
+        };
+        // Rounds until the last answer, and entries of the table's ranges until all is cleaned up.
+        let mut cost = async |statements: &[&str]| {
+            let (begun, before) = (Instant::now(), entries());
+            for statement in statements {
+                assert_eq!(talk.query(statement).await.unwrap().error, None, "{statement}");
+            }
+            let rounds = begun.elapsed().as_millis() / ROUND.as_millis();
+            tokio::time::sleep(10 * ROUND).await;
+            (rounds, entries() - before)
+        };
+        let (left, right) = ("UPDATE t SET v = 1 WHERE k = 1", "UPDATE t SET v = 1 WHERE k = 9");
+        cost(&[
+            "CREATE TABLE t (k INT PRIMARY KEY, v INT)",
+            "INSERT INTO t VALUES (1, 0), (9, 0)",
+            "ALTER TABLE t SPLIT AT VALUES (5)",
+        ])
+        .await;
+        cost(&[left, right]).await;
+        cluster.shape_links(LinkProfile { base: ROUND / 2, ..LinkProfile::LAN });
+        assert_eq!(cost(&["SELECT v FROM t WHERE k = 1", "SELECT sum(v) FROM t"]).await, (0, 0));
+        assert_eq!(cost(&[left]).await, (1, 1));
+        for times in [1, 20] {
+            let block = [&["BEGIN"], &[left, right].repeat(times)[..], &["COMMIT"]].concat();
+            // The record and an intent on each range; the record with its range's intent; the other intent; the record's end.
+            assert_eq!(cost(&block).await, (1, 6), "{times} statements for each range");
+        }
+        cluster.stop().await;
+    })
+    .await;
+}
+
+/// They wait for each other on six lists, and meet in deadlocks.
+#[tokio::test(start_paused = true)]
+async fn many_clients_of_lists_commit_five_times_what_one_does() {
+    in_the_world(async {
+        let mut committed = Vec::new();
+        for clients in [1, 8, 16] {
+            let cluster = Rc::new(Cluster::start(plain_seed(), None, None).await);
+            let loads = Box::pin(lists_without_pauses(&cluster, 2)).await;
+            let mut tasks = loads.begin(Duration::from_secs(20));
+            tasks.drain(clients..).for_each(|task| task.abort());
+            assert_eq!(drain(tasks, Duration::from_secs(60)).await, None);
+            committed.push(loads.counts().ok);
+            cluster.stop().await;
+        }
+        eprintln!("committed by 1, 8 and 16 clients: {committed:?}");
+        assert!(committed[1..].iter().all(|many| *many >= 5 * committed[0]));
+    })
+    .await;
+}
