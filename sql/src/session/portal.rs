@@ -251,7 +251,7 @@ impl Session {
         let text = parsed.as_ref().map_or("", |parsed| parsed.text.as_str());
         let (types, columns) = match statement {
             Statement::Query(query) => {
-                let plan = self.work()?.plan(query, text, &types).await?;
+                let plan = self.plan_ahead(query, text, &types).await?;
                 let columns = gives_rows(query, &plan.columns).then(|| plan.columns.clone());
                 let mut types = plan.parameters.clone();
                 if let Some(positioned) = query.places.positioned() {
@@ -263,11 +263,11 @@ impl Session {
                 let Statement::Query(inner) = &query.statement else {
                     return Err(SqlError::internal("a cursor without a query"));
                 };
-                let plan = self.work()?.plan(inner, &query.text, &types).await?;
+                let plan = self.plan_ahead(inner, &query.text, &types).await?;
                 (plan.parameters.clone(), None)
             }
             Statement::Explain { query, .. } => {
-                let plan = self.work()?.plan(query, text, &types).await?;
+                let plan = self.plan_ahead(query, text, &types).await?;
                 (plan.parameters.clone(), columns_of_control(statement))
             }
             other => {
@@ -279,6 +279,32 @@ impl Session {
             }
         };
         Ok(Prepared { since: self.statement_time, ..Prepared::new(parsed, types, columns) })
+    }
+
+    /// The plan of a query that is not run yet. At READ COMMITTED that is a statement of its own, unless it is part of one: it sees the
+    /// present catalog, is bound to nothing that the statement before has read, and begins anew where it has to.
+    async fn plan_ahead(
+        &mut self,
+        query: &Query,
+        text: &str,
+        types: &[SqlType],
+    ) -> SqlResult<Arc<Plan>> {
+        let open = self.work()?.open;
+        if !open.is_read_committed() || open.can_repeat_statement() {
+            return self.work()?.plan(query, text, types).await;
+        }
+        self.begin_statement(None).await?;
+        let mut attempts = 1..self.attempts();
+        let mut work = self.work()?;
+        loop {
+            let planned = work.plan(query, text, types).await;
+            let again = planned.as_ref().is_err_and(SqlError::asks_for_another_attempt);
+            if !again || !work.open.can_repeat_statement() || attempts.next().is_none() {
+                work.open.end_statement();
+                return planned;
+            }
+            Box::pin(work.open.repeat_statement()).await?;
+        }
     }
 
     pub(super) fn keep_statement(&mut self, name: &str, prepared: Prepared) -> SqlResult<()> {
