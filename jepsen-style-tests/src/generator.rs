@@ -261,7 +261,8 @@ impl Generator {
     /// One for each key or two, of clients that come one after the other.
     fn claim_op(&mut self, guard: Guard) -> ClientOp {
         let side = *self.rng.pick(&[Side::A, Side::B]);
-        self.next_list += self.rng.below(2);
+        // One succeeds for each key, and most operations of a seed have to.
+        self.next_list += self.rng.below(3).min(1);
         ClientOp::Claim { key: self.next_list, side, guard }
     }
 
