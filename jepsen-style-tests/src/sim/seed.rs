@@ -92,6 +92,25 @@ pub struct SeedOptions {
 }
 
 impl SeedOptions {
+    fn is_plain(&self) -> bool {
+        self.workloads.is_none() && self.mutant.is_none() && self.level.is_none() && !self.grows
+    }
+
+    fn chosen_workloads(&self) -> Vec<Workload> {
+        self.workloads.clone().unwrap_or_else(|| match self.level {
+            Some(level) => sought::workloads_at(self.seed, level),
+            None if self.strict => OBSERVERS.to_vec(),
+            None => sought::workloads_of(self.seed, self.mutant),
+        })
+    }
+
+    fn model(&self) -> Model {
+        match self.level.unwrap_or(Level::Serializable) {
+            Level::Serializable if self.strict => Model::StrictSerializable,
+            level => level.model(),
+        }
+    }
+
     /// How its clients speak to the database.
     pub fn through(&self) -> Through {
         self.level.map(|_| Through::Sql).or(self.through).unwrap_or(Through::of_seed(self.seed))
@@ -184,16 +203,8 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let mut violations = Vec::new();
 
     // What is asked for by name, or sought, takes no longer than it has to.
-    let is_plain = options.workloads.is_none()
-        && options.mutant.is_none()
-        && options.level.is_none()
-        && !options.grows;
-    let is_long = settings::is_long(seed) && is_plain && options.duration == DURATION;
-    let workloads = options.workloads.unwrap_or_else(|| match options.level {
-        Some(level) => sought::workloads_at(seed, level),
-        None if options.strict => OBSERVERS.to_vec(),
-        None => sought::workloads_of(seed, options.mutant),
-    });
+    let is_long = settings::is_long(seed) && options.is_plain() && options.duration == DURATION;
+    let (workloads, model) = (options.chosen_workloads(), options.model());
     let loads = {
         let cluster = cluster.clone();
         let way = move |name: String, rng: SeedRng| -> Rc<dyn Way> {
@@ -312,10 +323,6 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let availability = loads.availability();
     let (unanswered, histories) = loads.finish().await;
     violations.extend(unanswered);
-    let model = match options.level.unwrap_or(Level::Serializable) {
-        Level::Serializable if options.strict => Model::StrictSerializable,
-        level => level.model(),
-    };
     let promise = Promise { model, locks_from: calm_from + LEASES_SETTLE };
     let mut counts = Counts::default();
     let mut progress = 0;

@@ -86,29 +86,29 @@ impl World {
     }
 
     fn show(&self) -> String {
-        self.table.with(|state| {
-            let mut out = String::new();
-            for (key, of_key) in &state.keys {
-                let mut parts = Vec::new();
-                for holder in &of_key.holders {
-                    let locks =
-                        holder.locks.iter().map(|(number, lock)| format!("{lock:?} of {number}"));
-                    let intent = holder.intent.then(|| "an intent".to_owned());
-                    let what: Vec<_> = intent.into_iter().chain(locks).collect();
-                    let name = holder.txn.id.escape_ascii();
-                    parts.push(format!("{name} has {}", what.join(", ")));
-                }
-                for waiter in of_key.queue.values() {
-                    let name = waiter.txn.id.escape_ascii();
-                    parts.push(format!("{name} queues for {:?}", waiter.strength));
-                }
-                if !of_key.readers.is_empty() {
-                    parts.push(format!("{} would read", of_key.readers.len()));
-                }
-                let _ = writeln!(out, "{}: {}", key.escape_ascii(), parts.join("; "));
+        let shards: Vec<_> = self.table.0.shards.each(ShardSet::ALL).collect();
+        let keys: BTreeMap<_, _> = shards.iter().flat_map(|state| &state.keys).collect();
+        let mut out = String::new();
+        for (key, of_key) in keys {
+            let mut parts = Vec::new();
+            for holder in &of_key.holders {
+                let locks =
+                    holder.locks.iter().map(|(number, lock)| format!("{lock:?} of {number}"));
+                let intent = holder.intent.then(|| "an intent".to_owned());
+                let what: Vec<_> = intent.into_iter().chain(locks).collect();
+                let name = holder.txn.id.escape_ascii();
+                parts.push(format!("{name} has {}", what.join(", ")));
             }
-            if out.is_empty() { "nothing\n".into() } else { out }
-        })
+            for waiter in of_key.queue.values() {
+                let name = waiter.txn.id.escape_ascii();
+                parts.push(format!("{name} queues for {:?}", waiter.strength));
+            }
+            if !of_key.readers.is_empty() {
+                parts.push(format!("{} would read", of_key.readers.len()));
+            }
+            let _ = writeln!(out, "{}: {}", key.escape_ascii(), parts.join("; "));
+        }
+        if out.is_empty() { "nothing\n".into() } else { out }
     }
 
     fn of_txn(&mut self, name: &str, line: &goldenscript::Command) -> Answer<String> {
