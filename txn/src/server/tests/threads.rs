@@ -18,8 +18,8 @@ use crate::sync::in_orders;
 use crate::testing::{LocalCluster, START_MS};
 
 const KEY: Bytes = Bytes::from_static(b"k");
-/// Enough for each of the deliberate bugs to show several times.
-const ORDERS: usize = 500;
+/// Enough for each of the deliberate bugs to show.
+const ORDERS: usize = 3_000;
 /// What a pause takes that ends.
 const SHORT: Duration = Duration::from_secs(1);
 
