@@ -172,6 +172,11 @@ pub(super) fn store_config(seed: u64) -> StoreConfig {
         config.tick = Duration::from_millis(times.between(30, 120));
         config.sync_interval = Duration::from_millis(times.between(20, 2_000));
     }
+    // In half of them less load than in production has appends gathered for spare replicas.
+    let thrift = SeedRng::stream(seed, "thrift", 0);
+    if thrift.below(2) == 0 {
+        config.thrift_period = Duration::from_millis(thrift.between(10, 80));
+    }
     // In most of them ranges sleep between two writes.
     if rng.below(4) > 0 {
         config.sleep_after = Duration::from_millis(100 + rng.below(1_000));

@@ -93,6 +93,8 @@ pub(crate) struct Group<W> {
     told: u64,
     /// Followers are told at once when the log is committed through this index: something that they must not learn late.
     announce_until: u64,
+    /// The replicas that lacked what this leader has committed last, when it did.
+    spare: Vec<u64>,
 }
 
 /// Bytes that an entry counts for in a queue.
@@ -149,6 +151,7 @@ impl<W> Group<W> {
             writing: VecDeque::new(),
             told: 0,
             announce_until: 0,
+            spare: Vec::new(),
         };
         group.draw_election_timeout();
         Ok(group)
@@ -246,10 +249,34 @@ impl<W> Group<W> {
             return;
         }
         if let Some(message) = wire::decode(message) {
+            let committed = self.node.raft.raft_log.committed;
             // Errors say that the message is stale or from a stranger; Raft repeats what matters.
             let _ = self.node.step(message);
+            self.note_spare(committed);
             self.fix_election_timeout();
         }
+    }
+
+    /// To be called after whatever may have committed more than `before`.
+    fn note_spare(&mut self, before: u64) {
+        let committed = self.node.raft.raft_log.committed;
+        if committed > before && self.is_leader() {
+            let lacking = self.node.raft.prs().iter().filter(|(_, has)| has.matched < committed);
+            self.spare.clear();
+            self.spare.extend(lacking.map(|(id, _)| *id));
+        }
+    }
+
+    /// True iff nothing is likely to wait for what this leader appends to a replica: the last commit has done without it, it follows,
+    /// and it knows all that must not be learnt late.
+    pub(crate) fn is_spare(&self, replica: ReplicaId) -> bool {
+        let raft = &self.node.raft;
+        self.spare.contains(&replica.0)
+            && raft.lead_transferee.is_none()
+            && raft.prs().get(replica.0).is_some_and(|progress| {
+                progress.state == ProgressState::Replicate
+                    && progress.committed_index >= self.announce_until
+            })
     }
 
     /// Appends a proposal, or gives the waiter back: then it certainly was not appended. Followers hear that it is
@@ -618,8 +645,8 @@ impl<W> Group<W> {
     }
 
     fn to_wire(&self, messages: Vec<Message>) -> Vec<RaftMessage> {
-        let messages = wire::join_appends(messages, MESSAGE_BYTES_MAX as usize);
-        messages.into_iter().map(|message| wire::encode(self.range, message)).collect()
+        let messages = messages.into_iter().map(|message| wire::encode(self.range, message));
+        wire::join_appends(messages, MESSAGE_BYTES_MAX as usize)
     }
 
     /// The writes of this turn and of all before it are in the log and, where a turn asked for it, durable.
@@ -629,7 +656,9 @@ impl<W> Group<W> {
         }
         let unwritten = self.writing.iter().map(|(_, first)| *first).min();
         self.node.mut_store().unwritten_from(unwritten.unwrap_or(u64::MAX));
+        let committed = self.node.raft.raft_log.committed;
         self.node.on_persist_ready(number);
+        self.note_spare(committed);
         self.fix_election_timeout();
     }
 
@@ -704,6 +733,33 @@ mod tests {
             self.hear(MessageType::MsgRequestVoteResponse, term, 0, Message::default());
             assert!(self.group.is_leader());
         }
+    }
+
+    #[test]
+    fn spare_is_whom_the_last_commit_has_done_without() {
+        let mut world = World::new();
+        world.win();
+        // The replicas get one more entry on their disks in this order; 1 leads.
+        let mut spare_after = |order: &[u64]| {
+            let group = &mut world.group;
+            let index = group.propose(Bytes::from_static(b"x"), "", false).unwrap();
+            let turn = group.turn(usize::MAX);
+            let batch = LogBatch { groups: vec![(RangeId(7), turn.write)] };
+            world.log.write(batch, true).now_or_never().expect("no latency").unwrap();
+            for &from in order {
+                let (kind, term) = (MessageType::MsgAppendResponse as i32, group.term());
+                let has = RaftMessage { kind, from, to: 1, term, index, ..RaftMessage::default() };
+                match from {
+                    1 => group.persisted(turn.number.unwrap()),
+                    _ => group.receive(has),
+                }
+            }
+            [2, 3].into_iter().filter(|id| group.is_spare(ReplicaId(*id))).collect::<Vec<_>>()
+        };
+        assert_eq!(spare_after(&[1, 2]), [], "what 3 has is not known");
+        assert_eq!(spare_after(&[1, 2, 3]), [3]);
+        assert_eq!(spare_after(&[3, 1]), [2]);
+        assert_eq!(spare_after(&[2, 3, 1]), [], "the leader's disk is the slowest");
     }
 
     #[test]

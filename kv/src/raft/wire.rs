@@ -36,28 +36,33 @@ pub(crate) fn encode(range: RangeId, message: Message) -> RaftMessage {
 
 /// Makes one message of those to one replica of which each goes on where the one before ends: raft-rs makes one of each
 /// proposal, and the receiver would answer each. `max_bytes` of entries in one, unless one alone has more.
-pub(crate) fn join_appends(messages: Vec<Message>, max_bytes: usize) -> Vec<Message> {
-    let mut joined: Vec<Message> = Vec::with_capacity(messages.len());
+pub(crate) fn join_appends(
+    messages: impl Iterator<Item = RaftMessage>,
+    max_bytes: usize,
+) -> Vec<RaftMessage> {
+    let mut joined: Vec<RaftMessage> = Vec::new();
     // Where the last append to a replica is, and its bytes.
-    let mut last: BTreeMap<u64, (usize, usize)> = BTreeMap::new();
+    let mut last: BTreeMap<(u64, u64), (usize, usize)> = BTreeMap::new();
+    let said = |message: &RaftMessage| (message.term, message.pledge, message.promised);
     for message in messages {
-        if message.msg_type != MessageType::MsgAppend {
+        if !message.is_append() {
             joined.push(message);
             continue;
         }
-        let bytes: usize = message.entries.iter().map(super::bytes_of).sum();
-        if let Some((at, before)) = last.get_mut(&message.to) {
+        let to = (message.range_id, message.to);
+        let bytes: usize = message.entries.iter().map(prost::Message::encoded_len).sum();
+        if let Some((at, before)) = last.get_mut(&to) {
             let earlier = &mut joined[*at];
             let end = earlier.index + earlier.entries.len() as u64;
-            let goes_on = earlier.term == message.term && end == message.index;
-            if goes_on && *before + bytes <= max_bytes {
+            let goes_on = said(earlier) == said(&message) && end == message.index;
+            if goes_on && message.start_key.is_empty() && *before + bytes <= max_bytes {
                 earlier.entries.extend(message.entries);
                 earlier.commit = earlier.commit.max(message.commit);
                 *before += bytes;
                 continue;
             }
         }
-        last.insert(message.to, (joined.len(), bytes));
+        last.insert(to, (joined.len(), bytes));
         joined.push(message);
     }
     joined
@@ -175,11 +180,10 @@ mod tests {
             append(2, 5, 13, 1, 10),
             append(2, 6, 14, 1, 10),
         ];
-        let shown: Vec<_> = join_appends(messages, 1 << 20)
+        let ours = |messages: Vec<_>| messages.into_iter().map(|m| encode(RangeId(7), m));
+        let shown: Vec<_> = join_appends(ours(messages), 1 << 20)
             .iter()
-            .map(|m| {
-                (m.msg_type == MessageType::MsgAppend, m.to, m.index, m.entries.len(), m.commit)
-            })
+            .map(|m| (m.is_append(), m.to, m.index, m.entries.len(), m.commit))
             .collect();
         let expected = [
             (true, 2, 10, 3, 10),
@@ -191,6 +195,8 @@ mod tests {
         ];
         assert_eq!(shown, expected);
         let large = vec![append(2, 5, 10, 1, 8), append(2, 5, 11, 1, 8)];
-        assert_eq!(join_appends(large, 200).len(), 2, "no more than fits a message");
+        assert_eq!(join_appends(ours(large.clone()), 6).len(), 2, "no more than fits a message");
+        let of_two_ranges = large.into_iter().zip(7..).map(|(m, range)| encode(RangeId(range), m));
+        assert_eq!(join_appends(of_two_ranges, 1 << 20).len(), 2);
     }
 }

@@ -90,6 +90,8 @@ pub(crate) enum Input {
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) messages: BTreeMap<NodeId, Vec<RaftMessage>>,
+    /// The nodes that get anything but appends to spare replicas: see [`super::thrift`].
+    pub(crate) awaited: BTreeSet<NodeId>,
     pub(crate) log: LogBatch,
     pub(crate) must_sync: bool,
     pub(crate) persisting: Vec<Persisting>,
@@ -377,6 +379,11 @@ impl Core {
             ticks: 0,
             sleep_ticks,
         }
+    }
+
+    /// The store's settings.
+    pub(crate) fn config(&self) -> &StoreConfig {
+        &self.config
     }
 
     /// Adds the group of a range that has a state. What the log knows of it goes on: the vote of a replica that had nothing
@@ -764,7 +771,11 @@ impl Core {
                             snapshots.push((range, message));
                         } else if replica.address(self.own, &mut message) {
                             replica.tell_pledges(&mut message, promised_before);
-                            by_node.entry(NodeId(message.to_node)).or_default().push(message);
+                            let (node, to) = (NodeId(message.to_node), ReplicaId(message.to));
+                            if !(message.is_append() && replica.group.is_spare(to)) {
+                                effects.awaited.insert(node);
+                            }
+                            by_node.entry(node).or_default().push(message);
                         }
                     }
                 }

@@ -24,7 +24,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, Either, pending, select};
 use prost::Message;
 use tokio::sync::mpsc::error::{TryRecvError, TrySendError};
 use tokio::sync::{Mutex, mpsc};
@@ -38,6 +38,7 @@ use crate::rpc::{MAX_MESSAGE_BYTES, RaftMessage};
 use crate::store::apply::Work;
 use crate::store::core::{Core, Effects, Input};
 use crate::store::shared::{Shared, SharedRef, StopOnPanic};
+use crate::store::thrift::Thrift;
 use crate::store::writer::{Write, Writes, bytes_in};
 
 /// Inputs taken in before the log is written.
@@ -64,6 +65,9 @@ pub(crate) struct Driver {
     apply: mpsc::Sender<Work>,
     /// What the apply loop has not been given yet, in its order, and how many bytes that is: D5.
     gathered: (Vec<Work>, usize),
+    thrift: Thrift,
+    /// When the loop comes by for what `thrift` holds.
+    alarm: Option<Duration>,
     /// The rest of a turn.
     due: Option<Due>,
     /// Turns without a crowd, in a row.
@@ -96,6 +100,8 @@ impl Seat {
         apply: mpsc::Sender<Work>,
     ) -> Self {
         Seat(Mutex::new(Driver {
+            thrift: Thrift::new(core.config().thrift_period),
+            alarm: None,
             env,
             core,
             log,
@@ -115,9 +121,14 @@ impl Seat {
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         let mut next_tick = env.clock.monotonic() + tick;
         let mut timer = env.clock.pace(tick);
+        let mut alarm = pending().boxed();
         loop {
             let notice = pin!(shared.wake.notified());
-            let has_rung = matches!(select(notice, &mut timer).await, Either::Right(_));
+            let notice = select(&mut alarm, notice);
+            let (has_rung, has_alarmed) = match select(notice, &mut timer).await {
+                Either::Left((notice, _)) => (false, matches!(notice, Either::Left(_))),
+                Either::Right(_) => (true, false),
+            };
             let mut driver = self.0.lock().await;
             let now = env.clock.monotonic();
             // Where there is always something to do, the timer is not asked.
@@ -131,6 +142,9 @@ impl Seat {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(error) => return shared.fail((&error).into()),
+            }
+            if has_alarmed || driver.needs_alarm() {
+                alarm = driver.send_overdue();
             }
         }
     }
@@ -151,7 +165,7 @@ impl Seat {
         let shared = driver.shared.clone();
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         match driver.go_on(false).now_or_never() {
-            Some(Ok(goes_on)) => goes_on,
+            Some(Ok(goes_on)) => goes_on && !driver.needs_alarm(),
             Some(Err(error)) => {
                 shared.fail((&error).into());
                 false
@@ -168,6 +182,21 @@ impl Driver {
             && self.due.is_none()
             && self.inputs.len() <= CROWD
             && !self.shared.disk.is_suspected()
+    }
+
+    /// True iff something is held that the loop would come too late for.
+    fn needs_alarm(&self) -> bool {
+        self.thrift.due().is_some_and(|due| self.alarm.is_none_or(|alarm| due < alarm))
+    }
+
+    /// Sends what has been held for long enough. What is returned completes when it is time for more.
+    fn send_overdue(&mut self) -> BoxFuture<'static, ()> {
+        let now = self.env.clock.monotonic();
+        for (node, messages) in self.thrift.overdue(now) {
+            self.env.transport.send_raft(node, messages);
+        }
+        self.alarm = self.thrift.due();
+        self.alarm.map_or_else(|| pending().boxed(), |due| self.env.clock.sleep(due - now))
     }
 
     /// Takes in what has come, and the turns that follow. False: the store has come to its end. May be dropped wherever it
@@ -226,7 +255,10 @@ impl Driver {
     fn begin(&mut self, effects: Effects) -> Result<(), LogError> {
         for (node, messages) in effects.messages {
             check_size(node, &messages)?;
-            self.env.transport.send_raft(node, messages);
+            let (now, is_awaited) = (self.env.clock.monotonic(), effects.awaited.contains(&node));
+            if let Some(messages) = self.thrift.offer(now, node, messages, is_awaited) {
+                self.env.transport.send_raft(node, messages);
+            }
         }
         // What is committed is durable already, and keeps others waiting until it is applied. What else the apply loop is to do
         // may rest on what is written now.

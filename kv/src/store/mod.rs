@@ -12,6 +12,7 @@
 //! - The *core* ([`core`]) is sans-I/O: inputs and the time go in, effects come out.
 //! - The *consensus loop* ([`driver`]) carries the effects out, or whoever has just brought something does, where little happens. It never waits for the engine: what that has no room for
 //!   stays in the log ([`credit`]), and leaders go on leading. Nor does a leader wait for its own log: [`writer`].
+//!   What no commit waits for is sent together: [`thrift`].
 //! - The *apply loop* ([`apply`]) owns the ranges' states and the engine.
 //! - The *sync loop* ([`sync`]) makes the engine durable now and then, and tells the log how far.
 //! - Leases change hands while they are good, as when a node is to end ([`hand_over`]), or when another one asks for what the
@@ -59,6 +60,7 @@ mod support;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod thrift;
 mod truncation;
 mod watched;
 pub(crate) mod writer;
@@ -93,6 +95,8 @@ pub struct StoreConfig {
     /// How far behind the present a lease holder closes timestamps. What is written later than that after its transaction
     /// began moves up in time.
     pub closed_lag: Duration,
+    /// For so long a busy leader gathers appends to a replica that its commits do without. Zero: not at all.
+    pub thrift_period: Duration,
     /// Pause between two engine syncs.
     pub sync_interval: Duration,
     /// Entries in a group's log beyond which the leader keeps nothing for replicas that are gone.
@@ -134,6 +138,7 @@ impl StoreConfig {
             support_duration: Duration::from_millis(1_750),
             sleep_after: Duration::from_secs(1),
             closed_lag: Duration::from_secs(3),
+            thrift_period: Duration::from_millis(8),
             sync_interval: Duration::from_millis(500),
             log_entries_max: 4_096,
             log_bytes_max: 16 << 20,

@@ -3,12 +3,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::future::{join, join_all};
 use kv::range::bootstrap::FIRST_DATA_RANGE;
+use kv::sim::disk::Stall;
 use node::sim::LinkProfile;
 use tokio::time::Instant;
+use txn::db::TxnOptions;
 
-use super::{holder, in_the_world, lists_without_pauses};
-use crate::sim::cluster::Cluster;
+use super::{KEY, holder, in_the_world, lists_without_pauses};
+use crate::sim::cluster::{Cluster, NODES};
 use crate::sim::settings;
 use crate::sim::talk::Talk;
 use crate::worker::drain;
@@ -79,6 +82,48 @@ async fn many_clients_of_lists_commit_four_times_what_one_does() {
         }
         eprintln!("committed by 1, 8 and 16 clients: {committed:?}");
         assert!(committed[1..].iter().all(|many| *many >= 4 * committed[0]));
+    })
+    .await;
+}
+
+/// T2 of `kv::store::thrift`: whichever follower the commits have counted on, they soon do without it.
+#[tokio::test(start_paused = true)]
+async fn a_spare_replica_syncs_little_and_steps_in_at_once() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let at = holder(&cluster).await;
+        let followers: Vec<_> = NODES.into_iter().filter(|id| *id != at).collect();
+        // Only distance tells the replicas apart, and the leader is always among the first.
+        NODES.into_iter().for_each(|id| cluster.disk(id).set_latency(None));
+        cluster.shape_links(LinkProfile::LAN);
+        let db = cluster.node(at).unwrap().0.db().clone();
+        // A write each millisecond. The time of the slowest.
+        let load = async |writes: u64| {
+            let write = async |number: u64| {
+                tokio::time::sleep(Duration::from_millis(number)).await;
+                let (begun, mut txn) = (Instant::now(), db.begin(TxnOptions::default()));
+                txn.put([KEY, &number.to_be_bytes()].concat().into(), "v".into()).unwrap();
+                txn.commit().await.unwrap();
+                begun.elapsed()
+            };
+            join_all((0..writes).map(write)).await.into_iter().max().unwrap()
+        };
+        let syncs = || followers.iter().map(|id| cluster.disk(*id).syncs()).sum::<u64>();
+        load(100).await;
+        let before = syncs();
+        load(1_000).await;
+        assert!(syncs() - before < 1_400, "{} syncs for 1,000 writes", syncs() - before);
+        // The last writes are all that there is: nothing that comes later takes them along.
+        for (id, writes) in followers.iter().flat_map(|id| (100..108).map(move |n| (*id, n))) {
+            let stall = async {
+                tokio::time::sleep(Duration::from_millis(writes - 2)).await;
+                cluster.disk(id).set_stalled(Some(Stall::All));
+            };
+            let (slowest, ()) = join(load(writes), stall).await;
+            assert!(slowest < Duration::from_millis(20), "{slowest:?} without {id}");
+            cluster.disk(id).set_stalled(None);
+        }
+        cluster.stop().await;
     })
     .await;
 }

@@ -1,0 +1,175 @@
+//! Appends that no commit waits for leave together, where there are many.
+//!
+//! ```text
+//!                     ├─────────── a period ───────────┤
+//!  to the faster one  1    2    3    4    5    6    7    8     with the leader it is a majority
+//!  to the spare one   1                                  2..8  one message, one fsync, one answer
+//! ```
+//!
+//! A replica is spare if the last commit has done without it ([`Group::is_spare`](crate::raft::Group::is_spare)). (Thrifty
+//! replication: Moraru et al., "There Is More Consensus in Egalitarian Parliaments", 2013. Here all still get everything.)
+//!
+//! - T1. Nothing is dropped, and no append passes those that are held. To Raft it is a slower link.
+//! - T2. Nothing is held for longer than a period and a quarter. So much later one commit comes when a replica fails that it counted on, or
+//!   the leader's disk: the spare one has been needed then, and is spare no more.
+//! - T3. A period's first append goes to all at once: whoever has become the faster one shows it.
+//! - T4. Nothing is held for a node that had fewer than [`BUSY`] turns' messages in the period before: there is little to save, and
+//!   the first of two answers comes sooner than a chosen one.
+//!
+//! HAZARD: the consensus loop sends what is overdue. While that waits for the disk (W3 to W5 of `store::writer`), so does what is held.
+//!
+//! Bound: [`HELD_BYTES_MAX`] for a node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use prost::Message;
+
+use crate::ids::NodeId;
+use crate::raft::wire::join_appends;
+use crate::rpc::RaftMessage;
+
+/// Turns in a period from which on it pays.
+const BUSY: u32 = 4;
+/// Bytes that wait for one node.
+const HELD_BYTES_MAX: usize = 256 << 10;
+
+/// What is held for each node. Times are of the monotonic clock.
+pub(super) struct Thrift {
+    period: Duration,
+    nodes: BTreeMap<NodeId, Held>,
+}
+
+#[derive(Default)]
+struct Held {
+    /// When the present period is over.
+    ends: Duration,
+    /// Turns that have had something for the node in it.
+    turns: u32,
+    was_busy: bool,
+    messages: Vec<RaftMessage>,
+    bytes: usize,
+}
+
+impl Held {
+    /// Takes all that is held, and `more` behind it.
+    fn release(&mut self, more: Vec<RaftMessage>) -> Vec<RaftMessage> {
+        if self.messages.is_empty() {
+            return more;
+        }
+        self.bytes = 0;
+        join_appends(self.messages.drain(..).chain(more), HELD_BYTES_MAX)
+    }
+
+    /// By then the next period's first append has mostly taken it along.
+    fn due(&self, period: Duration) -> Option<Duration> {
+        (!self.messages.is_empty()).then(|| self.ends + period / BUSY)
+    }
+}
+
+impl Thrift {
+    /// With a period of zero nothing is ever held.
+    pub(super) fn new(period: Duration) -> Self {
+        Thrift { period, nodes: BTreeMap::new() }
+    }
+
+    /// A turn has messages for a node. Returns what is to leave now, if anything.
+    pub(super) fn offer(
+        &mut self,
+        now: Duration,
+        node: NodeId,
+        messages: Vec<RaftMessage>,
+        is_awaited: bool,
+    ) -> Option<Vec<RaftMessage>> {
+        let held = self.nodes.entry(node).or_default();
+        if now >= held.ends {
+            held.was_busy = held.turns >= BUSY && now < held.ends + self.period;
+            (held.ends, held.turns) = (now + self.period, 0);
+        }
+        held.turns = held.turns.saturating_add(1);
+        if held.was_busy && held.turns > 1 && !is_awaited {
+            let bytes = held.bytes + messages.iter().map(Message::encoded_len).sum::<usize>();
+            if bytes <= HELD_BYTES_MAX {
+                held.bytes = bytes;
+                held.messages.extend(messages);
+                return None;
+            }
+        }
+        Some(held.release(messages))
+    }
+
+    /// When [`Thrift::overdue`] has something, unless it leaves before.
+    pub(super) fn due(&self) -> Option<Duration> {
+        self.nodes.values().filter_map(|held| held.due(self.period)).min()
+    }
+
+    /// What has to leave now, by T2.
+    pub(super) fn overdue(
+        &mut self,
+        now: Duration,
+    ) -> impl Iterator<Item = (NodeId, Vec<RaftMessage>)> {
+        let period = self.period;
+        let nodes = self.nodes.iter_mut();
+        nodes
+            .filter(move |(_, held)| held.due(period).is_some_and(|due| due <= now))
+            .map(|(node, held)| (*node, held.release(Vec::new())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::eraftpb::MessageType;
+
+    use super::*;
+    use crate::rpc::LogEntry;
+
+    const PERIOD: Duration = Duration::from_millis(8);
+
+    /// Offers entry `index` at as many milliseconds. The entries of each message that leaves.
+    fn offer(thrift: &mut Thrift, index: u64, bytes: usize, is_awaited: bool) -> Vec<Vec<u64>> {
+        let entries = vec![LogEntry { index, data: vec![0; bytes].into(), ..LogEntry::default() }];
+        let kind = MessageType::MsgAppend as i32;
+        let append = RaftMessage { kind, index: index - 1, entries, ..RaftMessage::default() };
+        let left = thrift.offer(Duration::from_millis(index), NodeId(3), vec![append], is_awaited);
+        left.iter().flatten().map(indexes).collect()
+    }
+
+    fn indexes(message: &RaftMessage) -> Vec<u64> {
+        message.entries.iter().map(|entry| entry.index).collect()
+    }
+
+    /// In its second period, which lasts until 17, with 10 and 11 held.
+    fn busy() -> Thrift {
+        let mut thrift = Thrift::new(PERIOD);
+        (1..=9).for_each(|index| assert_eq!(offer(&mut thrift, index, 1, false), [[index]]));
+        (10..=11).for_each(|index| assert!(offer(&mut thrift, index, 1, false).is_empty()));
+        thrift
+    }
+
+    #[test]
+    fn what_is_held_leaves_with_the_next_period_with_what_is_awaited_or_when_it_is_much() {
+        let mut thrift = busy();
+        let left: Vec<_> = (12..=17).flat_map(|at| offer(&mut thrift, at, 1, false)).collect();
+        assert_eq!(left, [Vec::from_iter(10..=17)]);
+        assert_eq!(offer(&mut busy(), 12, 1, true), [[10, 11, 12]]);
+        assert_eq!(offer(&mut busy(), 12, HELD_BYTES_MAX, false), [vec![10, 11], vec![12]]);
+    }
+
+    #[test]
+    fn it_leaves_by_itself_when_nothing_more_comes() {
+        let mut thrift = busy();
+        let due = Duration::from_millis(19);
+        assert_eq!(thrift.due(), Some(due));
+        assert_eq!(thrift.overdue(due - Duration::from_nanos(1)).count(), 0);
+        let left: Vec<_> = thrift.overdue(due).map(|(_, left)| indexes(&left[0])).collect();
+        assert_eq!((left, thrift.due()), (vec![vec![10, 11]], None));
+    }
+
+    #[test]
+    fn nothing_is_held_where_little_is_sent() {
+        let mut thrift = Thrift::new(PERIOD);
+        for index in (1..100).step_by(3) {
+            assert_eq!(offer(&mut thrift, index, 1, false), [[index]]);
+        }
+    }
+}
