@@ -228,6 +228,10 @@ mutants! {
     SavepointKeepsWrites "savepoint-keeps-writes" Sql 10;
     /// What was undone after it was sent is committed (breaks B3 of `coordinator::buffer`).
     UndoneWritesCommitted "undone-writes-committed" Keys 10;
+    /// A read does not wait for its transaction's writes that are in flight (breaks P2 of `coordinator::pipeline`).
+    ReadPassesWrites "read-passes-writes" Keys 30;
+    /// Writes that were refused in the background are not sent again (breaks P3 of `coordinator::pipeline`).
+    RefusedTakenForLanded "refused-taken-for-landed" Keys 30;
     /// Every transaction is at READ COMMITTED, whatever it was asked to be (breaks V1 of `coordinator::isolation`).
     SerializableInName "serializable-in-name" Keys 10;
     /// An index keeps what rows had before they were updated (breaks W8 of `sql_exec::write`).

@@ -252,7 +252,8 @@ impl Pending {
         if self.own.is_some() {
             self.note_own(entries.keys().cloned().collect::<Vec<_>>())?;
         }
-        txn.write_through(entries).await.or_sql()
+        put_all(entries, txn)?;
+        txn.send_buffered().await.or_sql()
     }
 
     /// The statement is done: its writes become the transaction's, all or none. A transaction that grows large by them
@@ -267,9 +268,9 @@ impl Pending {
         self.forget();
         let begun = match self.through.take() {
             Some(savepoint) => savepoint,
+            None if entries.is_empty() => return Ok(()),
             // One write needs no way back, and neither do those that will fit.
-            None if entries.len() < 2 => return put_all(entries, txn),
-            None if txn.has_room(entries.len(), bytes) => {
+            None if entries.len() == 1 || txn.has_room(entries.len(), bytes) => {
                 put_all(entries, txn)?;
                 return txn.make_room().await.or_sql();
             }

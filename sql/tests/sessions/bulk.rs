@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use kv::keys::Space;
 use sql::error::SqlError;
-use sql::session::{Session, Step};
+use sql::memory::{DEFAULT_NODE_BYTES, Memory};
+use sql::session::{Session, SqlEngine, Step};
+use txn::db::{Config, Db};
 use txn::testing::LocalCluster;
 
 use crate::told::Told;
@@ -53,6 +55,23 @@ impl World {
 
 fn lines(numbers: impl Iterator<Item = u32>) -> Vec<String> {
     numbers.map(|number| format!("{number}\t{number}")).collect()
+}
+
+/// Caught: only statements of several writes made room, so that the rows of a dump by INSERTs ended with 54000.
+#[tokio::test(start_paused = true)]
+async fn a_block_of_single_rows_may_be_larger_than_its_buffer() {
+    let cluster = LocalCluster::new();
+    let config = Config { flush_keys: 20, max_buffer_keys: 50, ..Config::default() };
+    let db = Db::new(cluster.env.clone(), cluster.clone(), config);
+    let engine = SqlEngine::new(db, cluster.env.clone(), Memory::new(DEFAULT_NODE_BYTES));
+    let mut session = session(&engine);
+    ok(&mut session, "create table t (id int primary key)").await;
+    ok(&mut session, "begin").await;
+    for id in 0..200 {
+        ok(&mut session, &format!("insert into t values ({id})")).await;
+    }
+    ok(&mut session, "commit").await;
+    assert_eq!(ok(&mut session, "select count(*) from t").await[0], "200");
 }
 
 #[tokio::test(start_paused = true)]

@@ -146,7 +146,7 @@ impl WriteBuffer {
         puts
     }
 
-    /// Forgets everything but the savepoints: it was sent, and is known to have arrived.
+    /// Forgets everything but the savepoints: it is intents now, or in flight.
     pub(crate) fn forget(&mut self) {
         self.entries.clear();
         self.undo.clear();

@@ -39,12 +39,13 @@ use super::cleanup::{Outcome, Remains, commit_resolving};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::heartbeat::{Pulse, aborted_error, status};
-use super::sender::{Answer, Backoff, Patience, request};
+use super::sender::{Answer, Backoff, Patience, request, writes};
 use super::spans::named_or_covered;
 use super::wait::LockWait;
 use super::{Phase, Txn};
 use crate::api::{
-    BatchError, BatchRequest, EndTxn, ErrorKind, QueryTxn, RequestKind, Span, TxnMeta, TxnStatus,
+    BatchError, BatchRequest, EndTxn, ErrorKind, Put, QueryTxn, RequestKind, Span, TxnMeta,
+    TxnStatus,
 };
 
 /// A refresh that takes longer has not much time left until what it has moved to is closed (`StoreConfig::closed_lag`): the next
@@ -72,8 +73,9 @@ enum Attempt {
 
 impl Txn {
     pub(super) async fn try_commit(&mut self) -> Result<Timestamp, TxnError> {
-        let deadline = self.op_deadline();
         self.keep_firm_reads();
+        self.land().await?;
+        let deadline = self.op_deadline();
         if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
             // All reads hold at one time: that is all there is to a transaction without writes.
             self.check_commit_deadline(self.state.read_ts())?;
@@ -282,23 +284,38 @@ impl Txn {
 
     /// Writes every buffered write as an intent. The anchor must be held.
     pub(super) async fn lay_intents(&mut self) -> Result<(), TxnError> {
+        let puts = self.leaving();
+        self.lay(puts).await
+    }
+
+    /// What is buffered, which may be intents from now on.
+    pub(super) fn leaving(&mut self) -> Vec<Put> {
         self.flushed = true;
         self.state.meta.sequence = self.buffer.sequence();
         self.state.meta.keep = self.buffer.kept();
-        let patience = self.sender.config.op_timeout;
-        let patience = Patience { each: patience, end: self.deadline.unwrap_or(Duration::MAX) };
+        self.buffer.send()
+    }
+
+    /// How long the batches of intents may take.
+    pub(super) fn patience(&self) -> Patience {
+        Patience {
+            each: self.sender.config.op_timeout,
+            end: self.deadline.unwrap_or(Duration::MAX),
+        }
+    }
+
+    /// Makes intents of writes that are ascending by key and number, whoever has to be waited for.
+    pub(super) async fn lay(&mut self, puts: Vec<Put>) -> Result<(), TxnError> {
+        let patience = self.patience();
         // Sent part by part. A batch that makes a command of too many bytes is two parts.
-        let mut parts = vec![self.buffer.send()];
+        let mut parts = vec![puts];
         let mut wait = LockWait::default();
         let mut moves = 0;
         while let Some(part) = parts.pop() {
             let budget = self.wait_budget(&wait)?;
             let (state, waits) = (&self.state, &wait);
-            let sent = self.sender.fan_out(part, patience, |puts| {
-                let puts = puts.iter().cloned();
-                let batch = state.batch(puts.map(|put| request(RequestKind::Put(put))).collect());
-                waits.complete(batch, budget)
-            });
+            let batch = |puts: &[Put]| waits.complete(state.batch(writes(puts)), budget);
+            let sent = self.sender.fan_out(part, patience, batch);
             let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
             let mut again = Vec::new();
             let mut move_to = Timestamp::ZERO;

@@ -1,6 +1,6 @@
 //! Sending writes before the commit, of a transaction that is larger than its buffer.
 //!
-//! - F1. What leaves the buffer is laid: all its batches were answered. If one fails, all of it stays, and is sent again.
+//! - F1. What leaves the buffer is laid, or in flight ([`super::pipeline`]). If a batch fails, all stays where it was, and is sent again.
 //! - F2. Savepoints hold beyond it: a number that is undone is ignored by whoever reads, resolves or commits.
 
 use std::collections::BTreeSet;
@@ -17,18 +17,24 @@ pub struct Suspended(Option<u32>);
 
 impl Txn {
     /// To be called between writes of a transaction that may be large: if the buffer has grown beyond its measure, its
-    /// writes become intents, and there is room for more.
+    /// writes leave to become intents, and there is room for more. An error may be about those that have left before.
     pub async fn make_room(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (keys, bytes) = self.room();
         if !self.buffer.exceeds(keys, bytes) {
             return Ok(());
         }
-        let sent = self.flush().await;
+        Box::pin(self.send_buffered()).await
+    }
+
+    /// As [`Txn::make_room`], however little there is.
+    pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        let sent = self.take_off().await;
         self.settle(sent)
     }
 
-    /// So many writes and bytes are best written at once: [`Txn::write_through`], [`Txn::make_room`].
+    /// So many writes and bytes are best written at once: [`Txn::send_buffered`], [`Txn::make_room`].
     pub fn room(&self) -> (usize, usize) {
         let config = &self.sender.config;
         // Replicated locks are in their nodes' memories until there are intents in their place.
@@ -102,12 +108,21 @@ impl Txn {
         own.into_iter().filter(|(_, sequence)| is_later(*sequence)).map(|(key, _)| key).collect()
     }
 
-    async fn flush(&mut self) -> Result<(), TxnError> {
-        let Some(first) = self.buffer.first_written().cloned() else { return Ok(()) };
+    /// Before what is buffered leaves: its keys count as held (G2 of `coordinator`). Returns them.
+    pub(super) fn cover_buffered(&mut self) -> Vec<Bytes> {
+        let Some(first) = self.buffer.first_written().cloned() else { return Vec::new() };
         self.hold(&first);
         let keys: Vec<Bytes> = self.buffer.iter().map(|(key, ..)| key.clone()).collect();
-        // G2: before anything leaves.
         self.laid.cover(&keys, &self.sender.config);
+        keys
+    }
+
+    async fn flush(&mut self) -> Result<(), TxnError> {
+        self.land().await?;
+        let keys = self.cover_buffered();
+        if keys.is_empty() {
+            return Ok(());
+        }
         self.lay_intents().await?;
         for key in &keys {
             self.locks.remove(key);

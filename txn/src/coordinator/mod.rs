@@ -7,7 +7,7 @@
 //! Flow, from the caller down, each concern a file:
 //!
 //! 1. `buffer`: writes stay here until the commit; savepoints cost nothing. A transaction that outgrows it sends its
-//!    writes as intents before (`flush`): from then on the servers have them, and the gateway knows only spans.
+//!    writes as intents before (`flush`), and goes on meanwhile (`pipeline`): from then on the servers have them, and the gateway knows only spans.
 //! 2. `read`: reads go to the lease holders, range by range, and the buffer is laid over what comes back.
 //!    A locking read takes its locks at the lease holder, where contention waits (`wait`).
 //! 3. `refresh`: where a server finds that the read timestamp is too early, everything read so far (`spans`)
@@ -31,13 +31,13 @@
 //! - G4. After [`TxnError::Retry`] the transaction is dead; its locks are on their way to be released.
 //! - G5. Heartbeats begin before the first lock or intent can exist, and end with the `Txn`.
 //! - G6. Once a commit has begun, the writes do not change.
-//! - G7. A write is in the buffer, or in an intent that is known to be laid, or undone and its number ignored by
+//! - G7. A write is in the buffer, or in flight, or in an intent that is known to be laid, or undone and its number ignored by
 //!   everybody (`TxnMeta::ignored`, the record, the resolutions). Every key with an intent is in the buffer or in `laid`.
 //!
 //! Hazards: a `Txn` that is dropped is rolled back in the background, unless a commit that was on its way arrives first. A
 //! future of it that is dropped may leave locks behind, which its rollback releases.
 //!
-//! Not done: pipelined writes of small transactions; flushing the buffer for reads that are evaluated elsewhere.
+//! Not done: flushing the buffer for reads that are evaluated elsewhere.
 
 mod buffer;
 pub(crate) mod cleanup;
@@ -50,6 +50,7 @@ mod error;
 mod flush;
 mod heartbeat;
 mod isolation;
+mod pipeline;
 mod read;
 mod refresh;
 mod running;
@@ -89,6 +90,7 @@ use crate::rows::Rows;
 use buffer::WriteBuffer;
 use cleanup::{Outcome, Remains};
 use heartbeat::{Pulse, aborted_error};
+use pipeline::Flight;
 use running::Runs;
 use sender::Sender;
 use spans::SpanSet;
@@ -139,6 +141,8 @@ pub struct Txn {
     erased: Vec<Span>,
     /// Over the keys of the intents that are no longer in the buffer.
     laid: SpanSet,
+    /// Those of them that may not be intents yet.
+    flight: Option<Flight>,
     /// Intents may exist: in `laid`, and for the buffered writes.
     flushed: bool,
     /// Plain reads see own writes up to this number, and not what was written through since; see [`Txn::write_through`].
@@ -189,6 +193,7 @@ impl Txn {
             releasing: None,
             erased: Vec::new(),
             laid: SpanSet::default(),
+            flight: None,
             flushed: false,
             pinned: None,
             pulse: None,
@@ -623,6 +628,7 @@ impl Txn {
 
     /// Releases what the transaction holds, if it has not ended. Of a commit that has left, the record decides (C3 of `cleanup`).
     fn abandon(&mut self) {
+        self.flight = None;
         if self.pulse.take().is_none() {
             return;
         }

@@ -57,6 +57,9 @@ impl Txn {
         {
             return Ok(value.clone());
         }
+        if self.is_in_flight(&key) {
+            self.land().await?;
+        }
         if lock.is_none()
             && let Some(value) = self.glance(&key, false)
         {
@@ -80,7 +83,7 @@ impl Txn {
 
     /// A key's value, if it is on this node and to be had at once. None: it takes a request.
     pub(super) fn glance(&mut self, key: &Bytes, to_write: bool) -> Option<Option<Bytes>> {
-        if self.state.is_past {
+        if self.state.is_past || self.is_in_flight(key) {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
@@ -103,6 +106,9 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<KeysRead, TxnError> {
+        if keys.iter().any(|key| self.is_in_flight(key)) {
+            self.land().await?;
+        }
         let is_known = |key: &&Bytes| {
             let is_buffered = self.buffer.get(key).is_some();
             let is_nowhere = key.len() > MAX_KEY_BYTES;
@@ -229,6 +235,9 @@ impl Txn {
         lock: Option<RowLock>,
         look: Option<RowLock>,
     ) -> Result<Rows, TxnError> {
+        if self.has_in_flight(&start, &end) {
+            self.land().await?;
+        }
         let mut rows = RowsBuilder::default();
         // Between the two is what is left.
         while start < end && rows.len() < limit {

@@ -347,6 +347,11 @@ fn shortly_before(key: &Bytes) -> Bytes {
     before.into()
 }
 
+/// A request for each of the writes.
+pub(super) fn writes(puts: &[Put]) -> Vec<Request> {
+    puts.iter().map(|put| request(RequestKind::Put(put.clone()))).collect()
+}
+
 /// The request of one kind.
 pub(crate) fn request(kind: RequestKind) -> Request {
     Request { kind: Some(kind) }

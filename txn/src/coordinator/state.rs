@@ -115,6 +115,13 @@ impl TxnState {
         }
     }
 
+    /// True iff the write of this number is one of those.
+    pub(crate) fn is_undone(&self, sequence: u32) -> bool {
+        let ignored = &self.meta.ignored;
+        let around = ignored.get(ignored.partition_point(|range| range.last < sequence));
+        around.is_some_and(|range| range.first <= sequence)
+    }
+
     /// The first reading of a node's clock since the transaction began.
     pub(crate) fn observed(&self, node: NodeId) -> Option<Timestamp> {
         self.observed.get(&node).copied()

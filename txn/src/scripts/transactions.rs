@@ -81,6 +81,7 @@ enum Step {
     /// Commits before that time, or not at all.
     Deadline(Timestamp),
     Flush,
+    Send,
     /// Of READ COMMITTED.
     Statement,
     Repeat(String),
@@ -172,6 +173,10 @@ impl Open {
             Step::Flush => {
                 self.txn.write_through([]).await?;
                 "written".into()
+            }
+            Step::Send => {
+                self.txn.send_buffered().await?;
+                "in flight".into()
             }
             Step::Statement => {
                 self.txn.begin_statement().await?;
@@ -394,6 +399,7 @@ impl World {
             "timeout" => Step::Timeout(Duration::from_millis(name().parse()?)),
             "deadline" => Step::Deadline(self.shown.at(name().parse()?)),
             "flush" => Step::Flush,
+            "send" => Step::Send,
             "statement" => Step::Statement,
             "repeat" => Step::Repeat(name()),
             "replicate" => Step::Replicate,

@@ -71,6 +71,24 @@ async fn it_commits_in_one_piece_whatever_was_sent_before() {
     assert!(record.max().unwrap() <= 5, "and by few of them");
 }
 
+/// Making a portion and replicating one take as long as each other here: together they take no longer than one of them.
+#[tokio::test(start_paused = true)]
+async fn the_next_writes_are_made_while_the_last_are_replicated() {
+    const STEP: Duration = Duration::from_millis(50);
+    let cluster = LocalCluster::new();
+    cluster.set_apply_delay(STEP);
+    let mut txn = db(&cluster, 0).begin(TxnOptions::default());
+    let begun = cluster.env.clock.monotonic();
+    for n in 0..10 {
+        tokio::time::sleep(STEP).await;
+        txn.get_for_update(key(n)).await.unwrap();
+        txn.put(key(n), "new".into()).unwrap();
+        txn.make_room().await.unwrap();
+    }
+    assert_eq!(all(&mut txn).await.len(), 10);
+    assert_eq!((cluster.env.clock.monotonic() - begun).as_millis() / STEP.as_millis(), 11);
+}
+
 /// Writes are acknowledged when they are committed. Until they are applied no view of the engine has them.
 #[tokio::test(start_paused = true)]
 async fn what_is_acknowledged_and_not_applied_is_resolved_too() {
