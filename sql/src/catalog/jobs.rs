@@ -307,8 +307,13 @@ pub(crate) async fn lock(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnE
 
 /// A job as it is now, whether it has ended or not.
 pub(crate) async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
+    read_in(&mut db.begin(TxnOptions::default()), key).await
+}
+
+/// The same as a transaction sees it.
+pub(crate) async fn read_in(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
     let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
-    let found = db.begin(TxnOptions::default()).get_many(&both).await?;
+    let found = txn.get_many(&both).await?;
     found.into_iter().flatten().next().map(|bytes| decode(&bytes)).transpose()
 }
 

@@ -175,6 +175,23 @@ async fn record_alone(engine: &SqlEngine, job: &Job) -> SqlResult<()> {
     txn.commit().await.map(|_| ()).or_sql()
 }
 
+/// The time as of which a job looks at the rows (U4 of `ddl::backfill`), once it has come on this node's clock. Its statement may have
+/// committed at a later one than that shows, and another runner may have chosen by its own.
+async fn time_of_validation(engine: &SqlEngine, job: &Job) -> SqlResult<Timestamp> {
+    let as_of = match job.progress.as_of {
+        Some(chosen) => Timestamp::from_raw(chosen),
+        None => {
+            let mut txn = engine.db.begin(TxnOptions::default());
+            jobs::read_in(&mut txn, job.key()).await.or_sql()?;
+            txn.read_ts()
+        }
+    };
+    while engine.env.clock.now() < as_of {
+        engine.env.clock.sleep(AGAIN).await;
+    }
+    Ok(as_of)
+}
+
 struct Runner {
     session: Session,
     key: JobKey,
@@ -273,9 +290,8 @@ impl Runner {
             let progress = work.write_portion(&job, self.portion).await?;
             job.advance(progress);
         } else {
-            // The job has been read, so the present is after the commit of its statement.
-            let as_of = *job.progress.as_of.get_or_insert(engine.env.clock.now().raw());
-            let as_of = Timestamp::from_raw(as_of);
+            let as_of = time_of_validation(&engine, &job).await?;
+            job.progress.as_of = Some(as_of.raw());
             let mut keeps = engine.db.begin(TxnOptions::default());
             keeps.look_back(as_of).or_sql()?;
             self.keeps = Some(keeps);
