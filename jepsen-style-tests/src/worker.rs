@@ -7,7 +7,7 @@
     reason = "the world outside the nodes has no clock but tokio's"
 )]
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -213,6 +213,8 @@ pub struct Loads {
     pace: Pace,
     way: Box<MakeWay>,
     loads: Vec<Load>,
+    /// How often all clients were started. Each time they draw other lots: keys that they make up must not come twice.
+    shifts: Cell<u64>,
     availability: Rc<RefCell<Availability>>,
 }
 
@@ -242,7 +244,7 @@ impl Loads {
             }
         };
         let loads = workloads.iter().map(load).collect();
-        Loads { seed, start, pace, way, loads, availability: Rc::default() }
+        Loads { seed, start, pace, way, loads, shifts: Cell::new(0), availability: Rc::default() }
     }
 
     /// Starts all clients; they work until `end`, since the start of the test.
@@ -257,8 +259,10 @@ impl Loads {
     }
 
     fn workers(&self) -> impl Iterator<Item = Worker> {
-        self.loads.iter().flat_map(|load| {
-            (0..self.pace.clients(load.workload)).map(|number| self.worker(load, number))
+        let shift = self.shifts.replace(self.shifts.get() + 1);
+        self.loads.iter().flat_map(move |load| {
+            (0..self.pace.clients(load.workload))
+                .map(move |number| self.worker(load, shift, number))
         })
     }
 
@@ -281,9 +285,10 @@ impl Loads {
         self.availability.borrow().lines()
     }
 
-    fn worker(&self, load: &Load, number: usize) -> Worker {
+    fn worker(&self, load: &Load, shift: u64, number: usize) -> Worker {
+        let stream = shift << 32 | number as u64;
         let purpose = format!("client {}", load.workload.name());
-        let rng = SeedRng::stream(self.seed, &format!("way {purpose}"), number as u64);
+        let rng = SeedRng::stream(self.seed, &format!("way {purpose}"), stream);
         let is_witness = self.pace.has_witnesses && stays(number);
         let haste = if is_witness { 1 } else { self.pace.haste.max(1) };
         Worker {
@@ -292,7 +297,7 @@ impl Loads {
             generator: load.generator.clone(),
             recorder: load.recorder.clone(),
             availability: self.availability.clone(),
-            rng: SeedRng::stream(self.seed, &purpose, number as u64),
+            rng: SeedRng::stream(self.seed, &purpose, stream),
             way: (self.way)(format!("{} {number}", load.workload.name()), rng),
             start: self.start,
             think: clients_of(load.workload).1 / haste,
@@ -304,7 +309,7 @@ impl Loads {
     pub async fn finish(self) -> (Vec<String>, Vec<(Workload, History)>) {
         let mut unanswered = Vec::new();
         for load in &self.loads {
-            let worker = self.worker(load, self.pace.clients(load.workload));
+            let worker = self.worker(load, 0, self.pace.clients(load.workload));
             let reads = load.generator.borrow().final_reads();
             for read in reads {
                 let deadline = self.start.elapsed() + SETTLE_MAX;
