@@ -647,6 +647,8 @@ impl Core {
     /// Takes what the applier and the sync loop have done.
     pub(crate) fn notices(&mut self) -> Result<(), LogError> {
         let notices = self.shared.take_notices();
+        let splits = notices.created.iter().map(|(right, (left, _))| (*right, *left));
+        self.leaving.unsynced_splits.extend(splits);
         let late = std::mem::take(&mut self.late);
         for (range, (left, state)) in late.into_iter().chain(notices.created) {
             self.created(left, range, state)?;
@@ -699,6 +701,7 @@ impl Core {
             }
         }
         for (range, index) in notices.durable {
+            self.leaving.unsynced_splits.remove(&range);
             // What is said of a replica that was removed since is not true of one that has nothing yet.
             if let Some(replica) = self.replicas.get_mut(&range)
                 && replica.state.is_some()

@@ -13,6 +13,8 @@
 //!   above the replica's: that is what says, after a crash too, that what is left of it in the engine goes.
 //! - R3. The keys go in portions, and the range's descriptor goes last: until then it says which keys they are.
 //! - R4. Until all is gone no snapshot takes the place: S6 of `store::snapshot` counts what is left as a replica.
+//! - R5. The log keeps a replica until the engine is durable with its splits. After a crash their right sides would else have logs, no
+//!   states, and nobody to make these: they would be silent for ever (U6 of `core::uninitialised`).
 //!
 //! What a split has made that was applied late, when its replica had been removed (U3 of `core::uninitialised`), is below what the
 //! log keeps: it goes without a question.

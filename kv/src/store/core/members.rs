@@ -2,7 +2,7 @@
 //!
 //! How members change are the rules of [`crate::range::members`], how a replica ends those of [`crate::store::removal`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use super::{Core, Replica, still_waiting};
@@ -38,11 +38,18 @@ pub(super) struct Leaving {
     ordered: BTreeSet<RangeId>,
     /// Ranges that were merged away. Their logs wait for the engine.
     pub(super) merged: BTreeSet<RangeId>,
+    /// Right sides of splits that the engine may still lose, with their left sides: R5 of `store::removal`.
+    pub(super) unsynced_splits: BTreeMap<RangeId, RangeId>,
     /// The last of those that are pledged that was asked about.
     asked: Option<RangeId>,
 }
 
 impl Leaving {
+    /// True iff the range's log may have to make the right side of a split once more.
+    pub(super) fn owes_split(&self, range: RangeId) -> bool {
+        self.unsynced_splits.values().any(|left| *left == range)
+    }
+
     /// A replica of the range lives here: what was before it is gone.
     pub(super) fn forget(&mut self, range: RangeId) {
         self.excluded.remove(&range);
@@ -124,7 +131,7 @@ impl Core {
     /// of `store::removal`.
     pub(super) fn end_removed(&mut self, now: &RangeDescriptor) -> Result<(), LogError> {
         let (range, store) = (now.id(), self.own.store);
-        if self.has_many_ending() || self.is_ending(range) {
+        if self.has_many_ending() || self.is_ending(range) || self.leaving.owes_split(range) {
             return Ok(());
         }
         let Some(shown) = self.shared.published(range) else { return Ok(()) };

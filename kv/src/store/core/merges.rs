@@ -56,7 +56,8 @@ impl Core {
             let range = old.id();
             let left = self.shared.table().ending_at(&old.start).cloned();
             let left = left.iter().map(|left: &Arc<Published>| &*left.descriptor);
-            if old.is_awaited(now, left) || self.has_many_ending() || self.is_ending(range) {
+            let is_needed = old.is_awaited(now, left) || self.leaving.owes_split(range);
+            if is_needed || self.has_many_ending() || self.is_ending(range) {
                 continue;
             }
             if let Some(replica) = self.replicas.get(&range) {
