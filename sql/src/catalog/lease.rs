@@ -25,6 +25,7 @@
 //! - L6. A row goes before its end only when nobody here uses a lease on the table, and nobody can begin to: it is out of
 //!   `leases`, and a row that was written again meanwhile stays.
 //! - L7. As long as a transaction uses a lease, the lease is renewed: a change waits for it as for a lock.
+//! - L8. Who can neither wait longer at a gate nor do without a lease gets one for itself alone, as long as the gate is not shut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -209,6 +210,12 @@ impl Leases {
         }
     }
 
+    /// A lease by L8.
+    pub(super) async fn jump_queue(self: &Arc<Self>, table: TablePlace) -> Option<Lease> {
+        let taken = self.take(table, None, true).await.ok()??;
+        Some(self.install(taken))
+    }
+
     fn in_background(self: &Arc<Self>, table: TablePlace, version: Option<u64>) {
         if !self.state().busy.insert(table.id) {
             return;
@@ -222,20 +229,21 @@ impl Leases {
     }
 
     async fn take_or_renew(self: &Arc<Self>, table: TablePlace, version: Option<u64>) {
-        match self.take(table, version).await {
-            Ok(Some(taken)) => self.install(taken),
+        match self.take(table, version, version.is_some()).await {
+            Ok(Some(taken)) => drop(self.install(taken)),
             Ok(None) if version.is_none() => self.state().remove(table.id),
             // That it fails is no harm: a lease only saves a read.
             Ok(None) | Err(_) => {}
         }
     }
 
-    /// One transaction: the gate is open, the descriptor is this, the lease is written. To renew a version it is enough
+    /// One transaction: the gate is open, the descriptor is this, the lease is written. For who `passes` it is enough
     /// that the gate is not shut.
     async fn take(
         &self,
         TablePlace { database, id }: TablePlace,
         version: Option<u64>,
+        passes: bool,
     ) -> Result<Option<Taken>, TxnError> {
         let end = self.env.clock.now().saturating_add(DURATION);
         let own = keys::lease(id, self.holder);
@@ -244,7 +252,7 @@ impl Leases {
             Box::pin(async move {
                 let gate = closed_by(txn, id).await?;
                 let is_open = gate.is_none();
-                if gate.is_some_and(|gate| gate.shut || version.is_none()) {
+                if gate.is_some_and(|gate| gate.shut || !passes) {
                     return Ok::<_, TxnError>(None);
                 }
                 let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
@@ -270,15 +278,15 @@ impl Leases {
         Ok(Some(Taken { table: Arc::new(table), start, end, is_open }))
     }
 
-    fn install(self: &Arc<Self>, taken: Taken) {
-        let begin = {
+    fn install(self: &Arc<Self>, taken: Taken) -> Lease {
+        let (lease, begin) = {
             let mut state = self.state();
-            state.install(taken);
-            !std::mem::replace(&mut state.is_kept, true)
+            (state.install(taken), !std::mem::replace(&mut state.is_kept, true))
         };
         if begin {
             self.env.tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
         }
+        lease
     }
 
     /// Gives back what changes ask for, and renews what is used (L7), until there is nothing to keep.
@@ -380,8 +388,8 @@ struct Taken {
 }
 
 impl State {
-    /// What was taken counts from here on, and is for use if the gate was open.
-    fn install(&mut self, taken: Taken) {
+    /// What was taken counts from here on, and is for everybody's use if the gate was open.
+    fn install(&mut self, taken: Taken) -> Lease {
         if self.leases.len() >= MAX_KEPT {
             // Its start is about now.
             self.leases.retain(|_, lease| taken.start < lease.end);
@@ -405,11 +413,12 @@ impl State {
             lease.start = old.start;
             lease.end = old.end.max(lease.end);
         } else if !taken.is_open {
-            return;
+            return lease;
         }
         let TableDescriptor { database, schema, name, .. } = &*lease.table;
         self.names.insert((*database, schema.clone(), name.clone()), id);
-        self.leases.insert(id, lease);
+        self.leases.insert(id, lease.clone());
+        lease
     }
 
     fn forget(&mut self, now: Timestamp) {

@@ -226,11 +226,14 @@ impl TxnCatalog {
             gate::pass(&self.leases, id, self.patience()).await?;
             self.leases.acquire(self.place(id)).await;
             if !txn.try_catch_up().await.or_sql()? {
-                break;
+                return Ok(None);
             }
             if let Some(lease) = self.leases.by_id(self.place(id), txn.read_ts()) {
                 return Ok(Some(lease));
             }
+        }
+        if insists && let Some(lease) = Box::pin(self.leases.jump_queue(self.place(id))).await {
+            return Ok(txn.try_catch_up().await.or_sql()?.then_some(lease));
         }
         Ok(None)
     }

@@ -13,7 +13,7 @@ use crate::catalog::testing::World;
 #[tokio::test(start_paused = true)]
 async fn a_lease_whose_answer_comes_late_is_waited_for() {
     let world = World::new().await;
-    let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
+    let taken = world.here.take(world.table.place(), None, false).await.unwrap().unwrap();
     let end = taken.end;
     let gate = world.close(&world.here).await;
     assert!(world.here.env().clock.now() >= end);
@@ -31,7 +31,7 @@ async fn a_row_that_was_written_again_is_not_given_back() {
     let world = World::new().await;
     world.lease(&world.here).await;
     world.sleep(Duration::from_secs(1)).await;
-    let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
+    let taken = world.here.take(world.table.place(), None, false).await.unwrap().unwrap();
     world.here.give_back(world.id()).await;
     let mut txn = world.db.begin(TxnOptions::default());
     let row = txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap().unwrap();
