@@ -35,6 +35,8 @@ pub(super) async fn hold_advisory(
     pause: Duration,
 ) -> Result<Answer, Trouble> {
     let (param, is_of_session) = ([Param::key(lock)], link.roll(2) == 0);
+    // So ends a session whose locks others have taken, since its node was not heard of.
+    link.expect(&["57P01"]);
     let work = async {
         if is_of_session {
             link.run("SELECT 1 FROM pg_advisory_lock($1)", &param).await?;
