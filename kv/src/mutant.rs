@@ -228,6 +228,9 @@ mutants! {
     SavepointKeepsWrites "savepoint-keeps-writes" Sql 10;
     /// What was undone after it was sent is committed (breaks B3 of `coordinator::buffer`).
     UndoneWritesCommitted "undone-writes-committed" Keys 10;
+    /// Who has lost a lock FOR KEY SHARE commits if the key was taken away at a later time (breaks V5 of `coordinator::isolation`). It takes a
+    /// lease that ends between two statements of a race: `txn/testdata/transactions/kept_key` has it.
+    KeptKeyUnchecked "kept-key-unchecked" Nowhere 0;
     /// A read does not wait for its transaction's writes that are in flight (breaks P2 of `coordinator::pipeline`).
     ReadPassesWrites "read-passes-writes" Keys 30;
     /// Writes that were refused in the background are not sent again (breaks P3 of `coordinator::pipeline`).

@@ -482,6 +482,10 @@ pub struct Refresh {
     /// The timestamp it was read at.
     #[prost(fixed64, tag = "2")]
     pub from_ts: u64,
+    /// The span is a key that the transaction has locked so that nobody takes it away. If the lock was lost, what others have written
+    /// there counts as a change however late it lies.
+    #[prost(bool, tag = "3")]
+    pub is_kept: bool,
 }
 
 /// Reads what was committed in a span. Nothing will be committed there any more up to the time of the answer.

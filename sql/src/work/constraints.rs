@@ -11,6 +11,8 @@
 //!   two cannot be serialized. The lock on a key that is referred to (FOR KEY SHARE) only lets others wait instead. Below
 //!   SERIALIZABLE that lock is what holds the key, and what is read without one is relied upon (`Txn::rely`).
 //! - R3. Only questions wait. Actions, and RESTRICT, are taken when their statement is done.
+//! - R4. Locks get lost, and clocks differ. So at READ COMMITTED a key that goes is an intent before it is asked what refers to it, at a time
+//!   above that (V5 of `coordinator::isolation`). Who cannot ask so relies on there being nothing left, also behind an action.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,6 +27,7 @@ use sql_parse::Name;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
+use txn::db::Isolation;
 
 use super::sinks::Collected;
 use super::triggers::Waiting;
@@ -306,9 +309,29 @@ impl Work<'_> {
                 self.open.constraints.later.push(Arc::new(part));
                 continue;
             }
+            let is_safe = self.shut_out_referring().await?;
             self.act(&link, action, is_deleted, &part).await?;
+            if !is_safe && matches!(action, ReferentialAction::Cascade | ReferentialAction::SetNull)
+            {
+                let gone: Vec<&Key> =
+                    part.changes.iter().filter_map(|c| c.old.as_deref()).collect();
+                self.forbid_referring(&link, &gone, false).await?;
+            }
         }
         Ok(())
+    }
+
+    /// By R4. True iff no row that is not seen from now on can commit with a key that the transaction has taken away.
+    async fn shut_out_referring(&mut self) -> SqlResult<bool> {
+        let txn = &mut self.open.txn;
+        match txn.isolation() {
+            Isolation::Serializable => Ok(true),
+            Isolation::Snapshot => Ok(false),
+            Isolation::ReadCommitted => {
+                txn.write_through([]).await.or_sql()?;
+                txn.try_catch_up().await.or_sql()
+            }
+        }
     }
 
     /// Does what a foreign key says of keys that have gone.
@@ -622,7 +645,7 @@ impl Work<'_> {
     }
 
     /// The same about rows that refer to a key which the transaction has locked to change it or to take it away. Whoever makes such a
-    /// row waits for that lock, or had its own before. So at READ COMMITTED, where all of them are seen, nothing has to be relied upon: or
+    /// row waits for that lock, or had its own before (R4). So at READ COMMITTED, where all of them are seen, nothing has to be relied upon: or
     /// a table without an index for the question could not be written by two.
     async fn ask_held(
         &mut self,

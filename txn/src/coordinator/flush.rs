@@ -117,6 +117,12 @@ impl Txn {
         keys
     }
 
+    /// The key has an intent now, in the place of its lock.
+    pub(super) fn replace_lock(&mut self, key: &Bytes) {
+        self.locks.remove(key);
+        self.kept.remove(key);
+    }
+
     async fn flush(&mut self) -> Result<(), TxnError> {
         self.land().await?;
         let keys = self.cover_buffered();
@@ -125,7 +131,7 @@ impl Txn {
         }
         self.lay_intents().await?;
         for key in &keys {
-            self.locks.remove(key);
+            self.replace_lock(key);
         }
         self.buffer.forget();
         Ok(())

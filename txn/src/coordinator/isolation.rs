@@ -19,6 +19,9 @@
 //!   statement begin anew, in the same transaction and with all the locks that it has taken: so each attempt gets further.
 //!   Rows that come into a span whose rows were locked do not count: the statement began before them.
 //! - V4. What a statement must see is what was acknowledged before its first attempt began: later ones are uncertain of no more.
+//! - V5. A key that is locked FOR KEY SHARE is *kept*. Who takes it away at READ COMMITTED lays an intent there, looks above that for what
+//!   refers to it, and never looks again. So it is not enough to commit before that one in time: where the lock was lost, a refresh fails for
+//!   anything that others have written to the key. Who has written too late to be seen lies above that look, and has to refresh.
 //!
 //! What no row lock protects and a write is made of nevertheless (a table's descriptor; that there is nothing in a span), whoever
 //! reads it declares to be firm ([`Txn::rely`]).
@@ -33,7 +36,7 @@ use super::buffer::Savepoint;
 use super::error::TxnError;
 use super::wait::RowLock;
 use super::{Phase, Txn};
-use crate::api::{BatchError, ErrorKind, WaitPolicy};
+use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
 /// Keys that are firm without a replicated lock, of a transaction at READ COMMITTED.
 const MAX_FIRM: usize = 1_000;
@@ -164,8 +167,13 @@ impl Txn {
         let is_replicated = lock.is_some_and(|(_, is_replicated)| is_replicated);
         let by_rows = skips || (level == Isolation::ReadCommitted && lock.is_some());
         let is_firm = level != Isolation::Serializable && lock.is_some() && !is_replicated;
-        if by_rows || is_firm {
+        let keeps =
+            lock.is_some_and(|(lock, _)| lock.strength == LockStrength::KeyShare) && !is_replicated;
+        if by_rows || is_firm || keeps {
             for key in found {
+                if keeps {
+                    self.kept.insert(key.clone());
+                }
                 let next = successor(&key);
                 if by_rows && !(is_replicated && level == Isolation::ReadCommitted) {
                     self.state.reads.insert(key.clone(), next.clone());

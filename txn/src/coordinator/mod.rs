@@ -118,6 +118,8 @@ pub struct Txn {
     buffer: WriteBuffer,
     /// Locked keys, with the numbers of their locks.
     locks: BTreeMap<Bytes, u32>,
+    /// Those of them that nobody may take away, and whose locks are not replicated (V5 of `isolation`).
+    kept: BTreeSet<Bytes>,
     lock_numbers: NumberLine,
     lock_timeout: Option<Duration>,
     /// Whose the locks of its session are.
@@ -180,6 +182,7 @@ impl Txn {
             state,
             buffer,
             locks: BTreeMap::new(),
+            kept: BTreeSet::new(),
             lock_numbers: NumberLine::new(),
             lock_timeout: Some(config.lock_timeout),
             session: None,
@@ -253,11 +256,11 @@ impl Txn {
         self.settle(moved)
     }
 
-    /// As [`Txn::catch_up`], if that is possible; the transaction goes on where it was if not, and this is false.
+    /// As [`Txn::catch_up`], and not below its own intents, if that is possible; the transaction goes on where it was if not, and this is false.
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.move_reads(now, deadline).await;
+        let moved = self.move_reads(now.max(self.state.write_ts()), deadline).await;
         self.survives = false;
         match moved {
             Err(error) if error.is_retry() => Ok(false),

@@ -135,8 +135,10 @@ impl Txn {
         if !refused.is_empty() {
             Box::pin(self.lay(refused)).await?;
         }
-        for put in puts.iter().filter(|put| !self.state.is_undone(put.sequence)) {
-            self.locks.remove(&put.key);
+        for put in puts.iter() {
+            if !self.state.is_undone(put.sequence) {
+                self.replace_lock(&put.key);
+            }
         }
         self.flight = None;
         Ok(())

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use futures::future;
 use kv::clock::Timestamp;
+use kv::keys::successor;
 use kv::mutant::Mutant;
 
 use super::Txn;
@@ -44,20 +46,25 @@ impl Txn {
             }),
             ..self.state.fixed_batch(Vec::new())
         };
-        let refresh = |span: &Span| {
-            request(RequestKind::Refresh(Refresh { span: span.clone(), from_ts: from.raw() }))
+        let batch = |spans: &[Span], is_kept| {
+            let refresh =
+                |span: &Span| Refresh { span: span.clone(), from_ts: from.raw(), is_kept };
+            let requests = spans.iter().map(refresh).map(RequestKind::Refresh).map(request);
+            BatchRequest { requests: requests.collect(), ..at_goal.clone() }
         };
         // Of a large transaction it is many batches: each has its time.
         let each = deadline.saturating_sub(self.sender.env.clock.monotonic());
         let patience = Patience { each, end: self.deadline.unwrap_or(Duration::MAX) };
         let left_out = usize::from(self.sender.env.mutation(Mutant::FirstReadNotMoved));
         let reads = self.state.reads.iter().skip(left_out).collect();
-        let sent = self.sender.fan_out(reads, patience, |spans| BatchRequest {
-            requests: spans.iter().map(refresh).collect(),
-            ..at_goal.clone()
-        });
-        let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
-        for (_, answer) in answers {
+        let kept =
+            self.kept.iter().map(|key| Span { start: key.clone(), end: successor(key) }).collect();
+        let sent = future::try_join(
+            self.sender.fan_out(reads, patience, |spans| batch(spans, false)),
+            self.sender.fan_out(kept, patience, |keys| batch(keys, true)),
+        );
+        let (of_reads, of_kept) = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
+        for (_, answer) in of_reads.into_iter().chain(of_kept) {
             self.state.learn(&answer);
             if let Some(error) = &answer.response.error {
                 return Err(self.refusal(error));

@@ -204,6 +204,7 @@ impl Txn {
         self.locks.retain(|key, number| {
             let stays = *number < numbers.first;
             if !stays {
+                self.kept.remove(key);
                 keys.push(key.clone());
             }
             stays

@@ -175,7 +175,7 @@ impl Client {
             }
             "refresh" => {
                 let (span, from_ts) = (span(&positions), self.moved_from);
-                vec![RequestKind::Refresh(Refresh { span, from_ts })]
+                vec![RequestKind::Refresh(Refresh { span, from_ts, is_kept: false })]
             }
             "beat" => vec![RequestKind::Heartbeat(Heartbeat { now: now.raw() })],
             "collect" => {

@@ -105,6 +105,7 @@ fn lock(line: &Line) -> Answer<RowLock> {
     let strength = match args.take_key("strength").unwrap_or("update") {
         "update" => LockStrength::Update,
         "share" => LockStrength::Share,
+        "key_share" => LockStrength::KeyShare,
         other => return Err(format!("no strength {other}").into()),
     };
     let policy = match args.take_key("policy").unwrap_or("block") {

@@ -57,6 +57,11 @@ impl LockTable {
         });
     }
 
+    /// Does the table have locks of a transaction on a key, be they replicated or not?
+    pub fn is_held_by(&self, key: &[u8], txn_id: &[u8]) -> bool {
+        self.with(key, |state| state.holder(key, txn_id).is_some())
+    }
+
     /// Does the range have locks of a transaction on a key?
     pub fn is_replicated(&self, key: &[u8], txn_id: &[u8]) -> bool {
         self.with(key, |state| {

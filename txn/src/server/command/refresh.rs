@@ -26,7 +26,12 @@ impl Command for Refresh {
         let whose = (&txn.id[..], evaluation.finished);
         let span = (&start[..], &end[..]);
         let dead = evaluation.server.dead.within(span, from);
-        match mvcc::refresh(snapshot, whose, (span, &dead), from, evaluation.read_ts)? {
+        // V5 of `coordinator::isolation`.
+        let is_lost = self.is_kept
+            && !evaluation.server.locks.is_held_by(start, &txn.id)
+            && !evaluation.server.env.mutation(Mutant::KeptKeyUnchecked);
+        let until = if is_lost { Timestamp::MAX } else { evaluation.read_ts };
+        match mvcc::refresh(snapshot, whose, (span, &dead), from, until)? {
             Refreshed::Unchanged => {
                 if !evaluation.server.env.mutation(Mutant::RefreshForgotten) {
                     evaluation.reads.push((start.clone(), end.clone()));

@@ -168,7 +168,8 @@ impl Txn {
     }
 
     async fn refresh(&mut self, from: &str, to: &str, from_ts: u64) -> Result<(), BatchError> {
-        let refresh = RequestKind::Refresh(Refresh { span: span(from, to), from_ts });
+        let refresh =
+            RequestKind::Refresh(Refresh { span: span(from, to), from_ts, is_kept: false });
         self.send(from, vec![refresh]).await.map(drop)
     }
 

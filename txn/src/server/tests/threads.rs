@@ -79,6 +79,8 @@ async fn write(db: Db, is_held: bool) -> Seen {
         }
         .expect("there is room");
         written.push((txn.commit().await.expect("nobody else writes"), number));
+        // So the range is found free of intents again, while a reader may stand between two of its steps.
+        read(db.clone()).await;
     }
     written
 }
@@ -145,5 +147,6 @@ fn the_deliberate_bugs_of_threads_show() {
         (Mutant::IntentsUnderWay, held),
     ]
     .map(|(mutant, how)| wrong_reads(Some(mutant), how));
-    assert!(found.iter().all(|wrong| *wrong > 0), "{found:?} reads were wrong");
+    eprintln!("{found:?} reads were wrong");
+    assert!(found.iter().all(|wrong| *wrong > 0));
 }
