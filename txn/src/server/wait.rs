@@ -14,6 +14,8 @@
 //! - I4. A circle of waits on this node is broken at once; one over several nodes by the reports and questions of those
 //!   in it, within [`LAST_ROUND`] and a few messages. Only who has locks can be part of one: a transaction without an
 //!   anchor is in no graph.
+//! - I5. Who has heard that a holder is finished removes what that has left, though the batch's time is over by then: where asking takes
+//!   longer than a batch may wait, nobody ever would.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -161,17 +163,21 @@ impl Inner {
         attempt.begin_waiting(obstacle.key, self.env.clock.monotonic());
         let mut pause = FIRST_ROUND;
         let mut entered: Option<Entered> = None;
+        let mut has_asked = false;
         loop {
             let Some(mut blocked) = self.block(txn, &obstacle, attempt) else { return Ok(()) };
             let now = self.env.clock.monotonic();
-            let Some(left) = attempt.deadline.checked_sub(now).filter(|left| !left.is_zero())
-            else {
-                return Err(Failed::Stop(attempt.still_waiting(obstacle.key, now)));
-            };
-            for holder in &blocked.holders {
-                if self.resolve_finished(range, &obstacle, holder, attempt).await? {
-                    return Ok(());
+            let left = attempt.deadline.saturating_sub(now);
+            // By I5.
+            if std::mem::take(&mut has_asked) || !left.is_zero() {
+                for holder in &blocked.holders {
+                    if self.resolve_finished(range, &obstacle, holder, attempt).await? {
+                        return Ok(());
+                    }
                 }
+            }
+            if left.is_zero() {
+                return Err(Failed::Stop(attempt.still_waiting(obstacle.key, now)));
             }
             let holders = blocked.holders.iter().map(|holder| holder.txn.clone());
             let others: Vec<TxnMeta> = holders.chain(blocked.before).collect();
@@ -197,6 +203,7 @@ impl Inner {
                         }
                     }
                 }
+                has_asked = true;
                 pause = (pause * 2).min(LAST_ROUND);
                 continue;
             };
