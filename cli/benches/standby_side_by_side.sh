@@ -6,6 +6,8 @@
 # Needs a release build of meridian and PostgreSQL's server and pgbench (Debian: postgresql, postgresql-contrib).
 #     cargo build --release -p meridian && cli/benches/standby_side_by_side.sh [ROUNDS] [SECONDS] [STANDBYS]
 # A commit waits for one of the STANDBYS (1). With two, PostgreSQL keeps as many copies as Meridian does.
+# WORKLOADS='lists paced_lists' CLIENTS='1 8 16' has transactions that append to two of six lists and read one, in any order: one behind the
+# other, and with the pauses of the harness's clients between them.
 set -euo pipefail
 rounds=${1:-3}
 seconds=${2:-3}
@@ -46,6 +48,20 @@ SELECT bbalance FROM pgbench_branches WHERE bid = 1 FOR UPDATE \gset
 UPDATE pgbench_branches SET bbalance = :bbalance + 1 WHERE bid = 1;
 COMMIT;
 SQL
+cat >"$work/lists" <<'SQL'
+\set first random(1, 6)
+\set read random(1, 6)
+\set second random(1, 6)
+BEGIN;
+UPDATE list SET v = right(v, 100) || ',1' WHERE k = :first;
+SELECT v FROM list WHERE k = :read;
+UPDATE list SET v = right(v, 100) || ',2' WHERE k = :second;
+COMMIT;
+SQL
+printf '\\set pause random(0, 60)\n\\sleep :pause ms\n' | cat "$work/lists" - >"$work/paced_lists"
+for server in postgres meridian; do
+    psql -qX "$(url $server)" -c "CREATE TABLE list (k int PRIMARY KEY, v text); INSERT INTO list SELECT generate_series(1, 6), ''"
+done
 
 # Transactions a second, median and 99th percentile in milliseconds, and attempts that had to be repeated for 1,000 transactions.
 run() {
@@ -62,7 +78,7 @@ row='%-11s %4s | %7s %7s %8s %7s | %7s %7s %8s %7s | %5s\n'
 printf '%-16s | %-32s | %-32s |\n' '' "PostgreSQL, standbys: $standbys" 'Meridian, three processes'
 printf "$row" '' conn 'a sec' 'p50 ms' 'p99 ms' 40001 'a sec' 'p50 ms' 'p99 ms' 40001 ratio
 for what in ${WORKLOADS:-update transfer counter read_write}; do
-    for clients in 1 16 64; do
+    for clients in ${CLIENTS:-1 16 64}; do
         rm -f "$work"/*.runs
         for _ in $(seq "$rounds"); do
             for server in postgres meridian; do run $server "$what" "$clients" >>"$work/$server.runs"; done
