@@ -86,7 +86,8 @@ async fn the_next_writes_are_made_while_the_last_are_replicated() {
         txn.make_room().await.unwrap();
     }
     assert_eq!(all(&mut txn).await.len(), 10);
-    assert_eq!((cluster.env.clock.monotonic() - begun).as_millis() / STEP.as_millis(), 11);
+    // Ten portions, the last one's way, and the record (R3 of `coordinator::read`).
+    assert_eq!((cluster.env.clock.monotonic() - begun).as_millis() / STEP.as_millis(), 12);
 }
 
 /// Writes are acknowledged when they are committed. Until they are applied no view of the engine has them.
