@@ -40,6 +40,9 @@ pub(crate) struct Sim {
     /// Write every message, fault and operation of the last seed to a file.
     #[arg(long)]
     trace: Option<PathBuf>,
+    /// Show what the nodes of the last seed log, with the times of its trace: error, warn, info or debug.
+    #[arg(long, value_name = "LEVEL")]
+    log: Option<tracing::Level>,
     /// Print a hash of each seed's trace, and one of all: a change that moves code and nothing else leaves them as they are.
     #[arg(long)]
     hashes: bool,
@@ -102,8 +105,9 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
                         return;
                     }
                     let trace = sim.hashes || (sim.trace.is_some() && seed == last);
+                    let log = sim.log.filter(|_| seed == last);
                     let begin = thread_cpu();
-                    let mut outcome = run_watched(&SeedOptions { trace, ..sim.options(seed) });
+                    let mut outcome = run_watched(&SeedOptions { trace, log, ..sim.options(seed) });
                     outcome.report.cpu = thread_cpu().saturating_sub(begin);
                     report(&outcome, sim);
                     let hash = xxh3_64(&outcome.trace);

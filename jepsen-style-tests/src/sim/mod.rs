@@ -29,6 +29,7 @@ mod growth;
 mod kv_client;
 mod library;
 mod linger;
+mod log;
 mod moves;
 mod mutants;
 mod nemesis;

@@ -76,6 +76,8 @@ pub struct SeedOptions {
     pub through: Option<Through>,
     /// Collect a trace of every message and operation.
     pub trace: bool,
+    /// Show what the nodes log up to this level, on standard error.
+    pub log: Option<tracing::Level>,
     /// Simulated time of faults and load. A shorter seed than the default's does not count as one.
     pub duration: Duration,
     /// What the clients do; if not told, three workloads that every seed has, and one by lot.
@@ -124,6 +126,7 @@ impl Default for SeedOptions {
             mutant: None,
             through: None,
             trace: false,
+            log: None,
             duration: DURATION,
             workloads: None,
             faults: None,
@@ -166,7 +169,10 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
             .build()
             .expect("a runtime without I/O needs nothing of the system");
         let clients = LocalSet::new();
-        let (mut outcome, disks) = runtime.block_on(clients.run_until(run(options.clone())));
+        let (mut outcome, disks) = runtime.block_on(clients.run_until(async {
+            let _log = options.log.map(|level| super::log::show(level, Instant::now()));
+            run(options.clone()).await
+        }));
         drop((clients, runtime));
         // Whatever still knows a disk has kept a node's store.
         let kept = disks.iter().filter(|disk| disk.strong_count() > 0).count();
