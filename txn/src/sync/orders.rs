@@ -12,6 +12,8 @@ use shuttle::scheduler::RandomScheduler;
 /// between two of one thread would else never happen.
 const STOPPED: u32 = 64;
 const MOMENTS: usize = 300;
+/// One stop of so many is so many times as long: others begin and end whole transactions meanwhile, although they are stopped too.
+const LONGER: u32 = 8;
 
 thread_local! {
     /// The threads of a test are pieces of this one, of which one runs at a time.
@@ -49,9 +51,12 @@ impl<T> Mutex<T> {
 
     pub(crate) fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
         if IS_DIVIDED.get() && HELD.get() == 0 {
-            let is_stopped = thread_rng().next_u32() < u32::MAX / STOPPED;
+            let moments = match thread_rng().next_u32() % (STOPPED * LONGER) {
+                0 => MOMENTS * LONGER as usize,
+                1..LONGER => MOMENTS,
+                _ => 1,
+            };
             // Each is nothing but a place where others may go on.
-            let moments = if is_stopped { MOMENTS } else { 1 };
             (0..moments).for_each(|_| shuttle::thread::sleep(Duration::ZERO));
         }
         HELD.set(HELD.get() + 1);

@@ -10,7 +10,7 @@ use futures::future::{BoxFuture, FutureExt};
 use kv::clock::{TimeSource, Timestamp};
 use kv::env::TaskScope;
 use kv::mutant::Mutant;
-use shuttle::future::{block_on, spawn, yield_now};
+use shuttle::future::{JoinHandle, block_on, spawn, yield_now};
 
 use crate::concurrency::Memory;
 use crate::db::{Config, Db, TxnOptions};
@@ -68,8 +68,9 @@ const ALL: [How; 4] = [
 /// Numbers, with the time of each.
 type Seen = Vec<(Timestamp, u8)>;
 
-async fn write(db: Db, is_held: bool) -> Seen {
-    let mut written = Vec::new();
+/// Writes, and starts readers at `here` when it is about to commit for the last time.
+async fn write(db: Db, here: Db, is_held: bool) -> (Seen, Vec<JoinHandle<Seen>>) {
+    let (mut written, mut readers) = (Vec::new(), Vec::new());
     for number in 1..=2 {
         let mut txn = db.begin(TxnOptions::default());
         let value = Bytes::from(vec![number]);
@@ -78,11 +79,14 @@ async fn write(db: Db, is_held: bool) -> Seen {
             false => txn.put(KEY, value),
         }
         .expect("there is room");
+        if number == 2 {
+            readers.extend((0..3).map(|_| spawn(read(here.clone()))));
+        }
         written.push((txn.commit().await.expect("nobody else writes"), number));
         // So the range is found free of intents again, while a reader may stand between two of its steps.
         read(db.clone()).await;
     }
-    written
+    (written, readers)
 }
 
 async fn read(db: Db) -> Seen {
@@ -109,11 +113,11 @@ async fn race(mutant: Option<Mutant>, how: How) -> usize {
     let here = away.clone().beside(cluster.server().at_hand());
     // Whoever comes first reads which locks the range has.
     read(away.clone()).await;
-    let writer = spawn(write(away.clone(), how.is_held));
+    let writer = spawn(write(away.clone(), here.clone(), how.is_held));
     let readers = [here.clone(), here, away].map(|db| spawn(read(db)));
-    let written = writer.await.expect("no panic");
+    let (written, later) = writer.await.expect("no panic");
     let mut wrong = 0;
-    for reader in readers {
+    for reader in readers.into_iter().chain(later) {
         for (ts, seen) in reader.await.expect("no panic") {
             let newest = written.iter().rev().find(|(at, _)| *at <= ts);
             wrong += usize::from(newest.map_or(0, |(_, number)| *number) != seen);
