@@ -117,15 +117,24 @@ impl Db {
     pub async fn run<T, E: BodyError>(
         &self,
         options: TxnOptions,
-        mut body: impl for<'t> FnMut(&'t mut Txn) -> BoxFuture<'t, Result<T, E>>,
+        body: impl for<'t> FnMut(&'t mut Txn) -> BoxFuture<'t, Result<T, E>>,
     ) -> Result<T, E> {
+        self.run_dated(options, body).await.map(|(output, _)| output)
+    }
+
+    /// As [`Db::run`], with the time of the commit, which this node's clock may not show yet.
+    pub async fn run_dated<T, E: BodyError>(
+        &self,
+        options: TxnOptions,
+        mut body: impl for<'t> FnMut(&'t mut Txn) -> BoxFuture<'t, Result<T, E>>,
+    ) -> Result<(T, Timestamp), E> {
         let mut options = options;
         let mut restarts = 0;
         loop {
             let mut txn = self.begin(options);
             let error = match body(&mut txn).await {
                 Ok(output) => match txn.commit().await {
-                    Ok(_) => return Ok(output),
+                    Ok(ts) => return Ok((output, ts)),
                     Err(error) => E::from(error),
                 },
                 Err(error) => error,

@@ -296,6 +296,18 @@ impl Clock {
         self.0.source.sleep(duration)
     }
 
+    /// A new timestamp that is not below `ts`, as soon as there is one. What another node has committed may lie up to the maximum offset
+    /// ahead of this clock even when it has been read here: that messages move clocks is nothing to rely on.
+    pub async fn reach(&self, ts: Timestamp) -> Timestamp {
+        loop {
+            let now = self.now();
+            if now >= ts {
+                return now;
+            }
+            self.sleep(Duration::from_millis(ts.wall_ms() - now.wall_ms() + 1)).await;
+        }
+    }
+
     /// Completes after about `period`, with other loops if that can be: [`TimeSource::pace`].
     pub fn pace(&self, period: Duration) -> BoxFuture<'static, ()> {
         self.0.source.pace(period)

@@ -26,6 +26,8 @@
 //!   `leases`, and a row that was written again meanwhile stays.
 //! - L7. As long as a transaction uses a lease, the lease is renewed: a change waits for it as for a lock.
 //! - L8. Who can neither wait longer at a gate nor do without a lease gets one for itself alone, as long as the gate is not shut.
+//! - L9. A lease starts no earlier than where its descriptor was read, whatever the node's clock shows: below the change that has made a
+//!   version, an index of it is empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -269,12 +271,12 @@ impl Leases {
                 };
                 let record = LeaseRecord { version: table.version, end: end.raw().max(written) };
                 txn.put(own, codec::encode(&record))?;
-                Ok(Some((table, is_open)))
+                Ok(Some((table, is_open, txn.read_ts())))
             })
         });
-        let Some((table, is_open)) = found.await? else { return Ok(None) };
-        // Later than the commit: the version was current there, and is until `end`.
-        let start = self.env.clock.now();
+        let Some((table, is_open, read_at)) = found.await? else { return Ok(None) };
+        // The version was current where it was read, and is until `end`. By L9.
+        let start = self.env.clock.reach(read_at).await;
         Ok(Some(Taken { table: Arc::new(table), start, end, is_open }))
     }
 

@@ -73,7 +73,7 @@ impl TemporarySchema {
             life: Arc::default(),
         };
         let (name, beat) = (schema.name.clone(), Beat { owner: schema.owner, until: until.raw() });
-        let created = leases.db().run(TxnOptions::default(), move |txn| {
+        let created = leases.db().run_dated(TxnOptions::default(), move |txn| {
             let name = name.clone();
             Box::pin(async move {
                 let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
@@ -82,8 +82,8 @@ impl TemporarySchema {
                 Ok::<_, TxnError>(())
             })
         });
-        created.await.or_sql()?;
-        schema.born = leases.env().clock.now();
+        let ((), committed_at) = created.await.or_sql()?;
+        schema.born = leases.env().clock.reach(committed_at).await;
         let (deadline, life) = (schema.deadline.clone(), Arc::downgrade(&schema.life));
         let beats = live(leases.clone(), database, oid, schema.owner, deadline, life);
         leases.env().tasks.spawn("temporary schema", Box::pin(beats));

@@ -186,9 +186,7 @@ async fn time_of_validation(engine: &SqlEngine, job: &Job) -> SqlResult<Timestam
             txn.read_ts()
         }
     };
-    while engine.env.clock.now() < as_of {
-        engine.env.clock.sleep(AGAIN).await;
-    }
+    engine.env.clock.reach(as_of).await;
     Ok(as_of)
 }
 

@@ -2,18 +2,14 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures::future::BoxFuture;
-use kv::clock::{Clock, TimeSource};
-use kv::ids::NodeId;
 use sql::error::SqlError;
 use sql::memory::{DEFAULT_NODE_BYTES, Memory};
 use sql::session::{Session, SqlEngine, resume_jobs};
 use tokio::task::JoinHandle;
 use txn::Env;
 use txn::db::{Config, Db};
-use txn::testing::{LocalCluster, MAX_OFFSET, Mortal};
+use txn::testing::{LocalCluster, Mortal};
 
 use super::schema::{large, lock_row, pause};
 use super::{engine, ok, run, session};
@@ -313,40 +309,4 @@ async fn a_foreign_key_is_added_under_deletes() {
         outcomes.push(added);
     }
     assert!(outcomes.contains(&Ok(())) && outcomes.contains(&Err("23503")), "{outcomes:?}");
-}
-
-/// Four fifths of the maximum offset behind another clock.
-struct Behind(Clock);
-
-impl TimeSource for Behind {
-    fn wall_ms(&self) -> u64 {
-        self.0.now().wall_ms() - 400
-    }
-
-    fn monotonic(&self) -> Duration {
-        self.0.monotonic()
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep(duration)
-    }
-}
-
-/// Caught by seed 21: the job read the table as of its own clock, before its statement's commit, and took the constraint for dropped.
-#[tokio::test(start_paused = true)]
-async fn a_constraint_is_validated_by_a_node_whose_clock_is_behind_its_commit() {
-    let cluster = LocalCluster::new();
-    let mut other = session(&engine(&cluster));
-    ok(&mut other, "create table t (a int primary key)").await;
-    ok(&mut other, "insert into t select generate_series(1, 3000)").await;
-    // Until its lease on the table has ended.
-    drop(other);
-    pause(60_000).await;
-    let clock = Clock::new(Arc::new(Behind(cluster.env.clock.clone())), MAX_OFFSET);
-    let env = Env { node_id: NodeId(2), clock, ..cluster.env.clone() };
-    let db = Db::new(env.clone(), cluster.clone(), Config::default());
-    let mut behind = session(&SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES)));
-    cluster.close(cluster.env.clock.now());
-    ok(&mut behind, "alter table t add check (a > 0)").await;
-    assert_eq!(youngest(&mut behind).await.1, "succeeded");
 }
