@@ -289,6 +289,16 @@ impl LockTable {
         blockers
     }
 
+    /// For which holders a transaction waits in a key's queue.
+    pub fn awaited(&self, txn_id: &[u8], key: &[u8]) -> Vec<TxnMeta> {
+        self.with(key, |state| {
+            let Some(key) = state.keys.get(key) else { return Vec::new() };
+            let own = key.queue.values().filter(|waiter| waiter.txn.id == txn_id);
+            let holders = own.flat_map(|waiter| key.in_the_way(txn_id, waiter.strength));
+            holders.map(|holder| holder.txn).collect()
+        })
+    }
+
     /// Who keeps a request without a place from locking the key.
     pub fn in_the_way(&self, key: &[u8], txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
         self.with(key, |state| {

@@ -12,11 +12,13 @@
 //!   others' waits may be over, which costs a restart that was not needed, and nothing else.
 //! - W4. A session has locks beside its transaction's. That the one has nothing to do before the other goes on is reported as
 //!   a wait without a key; it can close a circle, and nobody can be made to give it up.
+//! - W5. Who stays in a queue while its lock changes hands is not woken: with a thousand of them each commit would wake a thousand. It
+//!   waits for the new holder all the same, and that is entered when a circle could go through it ([`Waits::update`]).
 //!
 //! Bounds: the waits of this node are as many as its requests; reports so many.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -151,6 +153,26 @@ impl Waits {
             entry.holders.iter().map(wait).collect::<Vec<_>>()
         };
         believed.flat_map(each).collect()
+    }
+
+    /// Enters for whom these wait on this node by now, and for whom those do, and so on (W5). `holders` gives who is in a transaction's
+    /// way at a key, and is called under this graph's lock.
+    pub fn update(&self, ids: &[Bytes], holders: impl Fn(&[u8], &[u8]) -> Vec<TxnMeta>) {
+        let mut state = self.state();
+        let (mut next, mut seen) = (ids.to_vec(), BTreeSet::new());
+        while let Some(id) = next.pop().filter(|_| seen.len() < MAX_STEPS) {
+            let Some(waiter) = state.waiters.get_mut(&id).filter(|_| seen.insert(id)) else {
+                continue;
+            };
+            for entry in waiter.waits.iter_mut().filter(|e| matches!(e.source, Source::Here(_))) {
+                for holder in holders(&waiter.txn.id, &entry.key) {
+                    if entry.holders.iter().all(|known| known.id != holder.id) {
+                        entry.holders.push(holder);
+                    }
+                }
+                next.extend(entry.holders.iter().map(|holder| holder.id.clone()));
+            }
+        }
     }
 
     /// Looks for a circle through a transaction, and makes one of those in it give up.

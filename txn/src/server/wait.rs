@@ -244,6 +244,7 @@ impl Inner {
             return None;
         }
         let (waiting, verdict) = self.waits.enter(txn, others.to_vec(), key);
+        self.waits.update(&ids, |waiter, key| self.locks.awaited(waiter, key));
         self.break_circle(&txn.id);
         Some(Entered { holders: ids, _waiting: waiting, verdict: Some(verdict) })
     }

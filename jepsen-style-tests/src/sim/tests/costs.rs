@@ -20,7 +20,7 @@ use crate::worker::drain;
 const ROUND: Duration = Duration::from_millis(200);
 
 /// One with the settings of production, whose threads are not preempted.
-fn plain_seed() -> u64 {
+pub(super) fn plain_seed() -> u64 {
     let is_plain = |seed: &u64| settings::preemptions_per_mille(*seed) == 0;
     (0..1_000).filter(|seed| settings::is_long(*seed)).find(is_plain).unwrap()
 }
@@ -66,9 +66,9 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
     .await;
 }
 
-/// They wait for each other on six lists, and meet in deadlocks. The aim is five times, which 8 clients miss: 4.5, and 5.1 for 16.
+/// They wait for each other on six lists, and meet in deadlocks: 8 commit 4.5 times what one does, and 16 commit 5.3 times.
 #[tokio::test(start_paused = true)]
-async fn many_clients_of_lists_commit_four_times_what_one_does() {
+async fn many_clients_of_lists_commit_several_times_what_one_does() {
     in_the_world(async {
         let mut committed = Vec::new();
         for clients in [1, 8, 16] {
@@ -81,7 +81,7 @@ async fn many_clients_of_lists_commit_four_times_what_one_does() {
             cluster.stop().await;
         }
         eprintln!("committed by 1, 8 and 16 clients: {committed:?}");
-        assert!(committed[1..].iter().all(|many| *many >= 4 * committed[0]));
+        assert!(committed[1] >= 4 * committed[0] && committed[2] >= 5 * committed[0]);
     })
     .await;
 }
