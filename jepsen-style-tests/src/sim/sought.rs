@@ -61,6 +61,8 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         }
         // A gateway that is cut off while its commit is on its way, until others have finished it.
         Mutant::StagedTakenForFailed => vec![Isolate, BlackHole, SlowLinks],
+        // A gateway that is cut off for longer than its leases on the schema last.
+        Mutant::CommitPastSchemaLease => vec![Isolate, Partition],
         Mutant::ToldTooSoon => vec![ClockOffset, CutOneWay, SlowLinks, Partition],
         _ => return None,
     })
