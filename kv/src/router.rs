@@ -241,13 +241,22 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Moves the replicas of the range that holds `key` to these places; gives the range as it is then. Repeatable.
+    /// Moves the replicas of the range that begins at `start` to these places; gives the range as it is then. Repeatable.
+    ///
+    /// # Errors
+    /// [`SendError::Moved`] if no range is known to begin there, or the one that did is no more.
     pub async fn move_replicas(
         &self,
-        key: Bytes,
+        start: Bytes,
         places: Vec<Place>,
     ) -> Result<RangeDescriptor, SendError> {
-        let range = self.lookup_key(&key, self.deadline()).await?;
+        // What the cache has from before a split is the left neighbour by now, which is to stay where it is.
+        let find = |known: &Directory| known.lookup(&start).filter(|at| at.start == start).cloned();
+        self.lookup_key(&start, self.deadline()).await?;
+        if find(&self.state().directory).is_none() {
+            self.ask_directory(&start, self.deadline(), |known| find(known).is_some()).await;
+        }
+        let range = find(&self.state().directory).ok_or(SendError::Moved)?;
         let request = MoveReplicas { range_id: range.range_id, places };
         self.one_descriptor(self.ask_holder(&range, &RequestBody::MoveReplicas(request)).await?)
     }

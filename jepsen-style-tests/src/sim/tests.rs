@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
 mod costs;
+mod moves;
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -243,6 +243,7 @@ impl Applier {
             Some(staging) if staging.continues(&stage.part) => {
                 if let Some(staged) = staging.take(&*self.engine, stage, now)? {
                     self.shared.unsynced(|unsynced| unsynced.staged.push(staged));
+                    self.shared.sync_due.notify_one();
                 }
             }
             Some(staging) if staging.has(&stage.part) => drop(stage.answer.send(Ok(()))),
@@ -323,6 +324,7 @@ impl Applier {
             return Ok(());
         }
         self.shared.unsynced(|unsynced| unsynced.installed.push((range, installed)));
+        self.shared.sync_due.notify_one();
         Ok(())
     }
 

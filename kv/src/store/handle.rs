@@ -336,10 +336,7 @@ impl StoreHandle {
         let published = self.shared.published(range);
         let now = self.env.clock.now();
         let held = published.as_ref().filter(|shown| self.usable_lease(shown, now).is_some());
-        let Some(held) = held else {
-            let reason = RefusalReason::NotLeaseHolder;
-            return Err(self.refuse(range, published.as_deref(), reason));
-        };
+        let Some(held) = held else { return Err(self.not_holder(range)) };
         Ok(RangeStatus {
             descriptor: (*held.descriptor).clone(),
             bytes: held.size.total(),
@@ -484,7 +481,8 @@ impl StoreHandle {
         }
     }
 
-    /// The refusal of what only the lease holder of a range does.
+    /// The refusal of what only the lease holder of a range does. It tells a range that is not here from one that another replica serves:
+    /// only then does a router ask the directory again.
     pub(crate) fn not_holder(&self, range: RangeId) -> Refusal {
         let published = self.shared.published(range);
         let is_here =
@@ -522,8 +520,7 @@ impl StoreHandle {
             Some((lease, slot))
         });
         let Some((lease, slot)) = usable else {
-            let reason = RefusalReason::NotLeaseHolder;
-            return Err(ProposeError::Rejected(self.refuse(range, published.as_deref(), reason)));
+            return Err(ProposeError::Rejected(self.not_holder(range)));
         };
         let command =
             Command { lease_sequence: lease.sequence, kind: Some(kind), ..Command::default() };

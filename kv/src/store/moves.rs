@@ -32,13 +32,10 @@ impl StoreHandle {
         let deadline = self.env.clock.monotonic() + PATIENCE;
         while self.env.clock.monotonic() < deadline {
             let published = self.shared.published(range);
-            let refuse = |reason| self.refuse(range, published.as_deref(), reason);
             let usable = published.as_ref().and_then(|published| {
                 Some((published, self.usable_lease(published, self.env.clock.now())?))
             });
-            let Some((state, lease)) = usable else {
-                return Err(refuse(RefusalReason::NotLeaseHolder));
-            };
+            let Some((state, lease)) = usable else { return Err(self.not_holder(range)) };
             let descriptor = &state.descriptor;
             match descriptor.towards(places, ReplicaId(lease.replica_id)) {
                 Next::Nothing => return Ok((**descriptor).clone()),

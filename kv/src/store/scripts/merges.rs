@@ -58,11 +58,16 @@ impl World {
         self.settle()
     }
 
-    /// The engine is made durable where somebody waits for that. True: it was somewhere.
+    /// The engine is made durable where somebody waits for that. True: it was somewhere. For a snapshot the script says when:
+    /// it is about what happens in between.
     pub(super) fn sync_where_due(&mut self) -> Answer<bool> {
         use futures::FutureExt;
-        let due =
-            |node: &super::Node| node.handle.shared().sync_due.notified().now_or_never().is_some();
+        let due = |node: &super::Node| {
+            let shared = node.handle.shared();
+            let mut is_due = shared.sync_due.notified().now_or_never().is_some();
+            shared.unsynced(|left| is_due &= left.staged.is_empty() && left.installed.is_empty());
+            is_due
+        };
         let ids: Vec<NodeId> =
             self.nodes.iter().filter(|(_, node)| due(node)).map(|(id, _)| *id).collect();
         for id in &ids {

@@ -32,7 +32,8 @@
 //!   goes on where a link broke, unless that lasts so long that the other store may have given its place away.
 //!
 //! Bounds: a store sends one snapshot at a time, as fast as [`crate::store::StoreConfig::snapshot_bytes_per_second`] allows, one
-//! part of about half a mebibyte (or one entry) on its way; and takes one at a time.
+//! part of about half a mebibyte (or one entry) on its way; and takes one at a time. Both syncs of the engine are asked for at once:
+//! all other snapshots of the two stores wait for them.
 //!
 //! Not here: snapshots that go on when either store has restarted; other senders than leaders.
 

@@ -1,0 +1,84 @@
+//! Moves of replicas that are asked for through a node whose cache of ranges is old, and what one takes.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kv::ids::NodeId;
+use kv::range::bootstrap::DATA_PREFIX;
+use kv::range::members::Place;
+use kv::seam::{Routing, SendError};
+use kv::store::StoreConfig;
+use tokio::time::{Instant, sleep};
+
+use super::{holder, in_the_world};
+use crate::sim::cluster::{Cluster, NODES};
+
+const KEY: Bytes = Bytes::from_static(&[DATA_PREFIX, b'm']);
+/// Until the directory has heard.
+const NEWS: Duration = Duration::from_secs(2);
+
+async fn cluster() -> Cluster {
+    let cluster = Cluster::start(super::costs::plain_seed(), None, None).await;
+    holder(&cluster).await;
+    cluster
+}
+
+/// One replica more.
+fn places() -> Vec<Place> {
+    NODES.into_iter().chain([NodeId(4)]).map(Place::first_of).collect()
+}
+
+/// Caught by seed 886 at READ COMMITTED: all said that another one had the lease of a range that was no more, and were asked for ever.
+#[tokio::test(start_paused = true)]
+async fn a_range_is_found_that_has_taken_the_place_of_a_merged_one() {
+    in_the_world(async {
+        let cluster = cluster().await;
+        let [knows, asks] = [1, 5].map(|id| cluster.node(NodeId(id)).unwrap().0.router().clone());
+        let left = asks.split(KEY).await.unwrap().remove(0);
+        sleep(NEWS).await;
+        let shows = cluster.node(NodeId(4)).unwrap().0.router().clone();
+        shows.status(KEY).await.unwrap();
+        knows.merge(left.start).await.unwrap();
+        let right = knows.split(KEY).await.unwrap().remove(1);
+        sleep(NEWS).await;
+        assert_eq!(shows.status(KEY).await.unwrap().descriptor.id(), right.id());
+        assert!(matches!(asks.move_replicas(KEY, places()).await, Err(SendError::Moved)));
+        assert_eq!(asks.move_replicas(KEY, places()).await.unwrap().id(), right.id());
+        cluster.stop().await;
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_left_side_of_a_split_is_not_moved_for_the_right() {
+    in_the_world(async {
+        let cluster = cluster().await;
+        let [knows, asks] = [1, 5].map(|id| cluster.node(NodeId(id)).unwrap().0.router().clone());
+        asks.covering(KEY).await.unwrap();
+        knows.split(KEY).await.unwrap();
+        sleep(NEWS).await;
+        assert_eq!(asks.move_replicas(KEY, places()).await.unwrap().start, KEY);
+        cluster.stop().await;
+    })
+    .await;
+}
+
+/// Caught by seed 700 at SERIALIZABLE: each snapshot waited for two of the engine's regular syncs, and ten of them took half a minute.
+#[tokio::test(start_paused = true)]
+async fn a_small_snapshot_waits_for_no_regular_sync() {
+    in_the_world(async {
+        let cluster = cluster().await;
+        let router = cluster.node(NODES[0]).unwrap().0.router().clone();
+        router.split(KEY).await.unwrap();
+        sleep(NEWS).await;
+        let begin = Instant::now();
+        router.move_replicas(KEY, places()).await.unwrap();
+        assert!(
+            begin.elapsed() < StoreConfig::recommended().sync_interval,
+            "{:?}",
+            begin.elapsed()
+        );
+        cluster.stop().await;
+    })
+    .await;
+}
