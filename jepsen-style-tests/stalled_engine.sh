@@ -62,9 +62,10 @@ for node in 1 2 3; do
     fi
 done
 [ -n "$holder" ] || fail "nobody has the lease of r3"
-gateway=$((holder % 3 + 1))
-others=$((6 - holder - gateway))
-before=$(($(leases "$gateway") + $(leases "$others")))
+# Were the writers elsewhere, the lease would go to them, stall or none (`kv::store::follow`).
+gateway=$holder
+of_others() { echo $(($(leases $((holder % 3 + 1))) + $(leases $(((holder + 1) % 3 + 1))))); }
+before=$(of_others)
 echo "n$holder has the lease; its engine's disk is frozen for $stall s, under 64 writers at n$gateway"
 
 (for _ in $(seq 8); do
@@ -77,7 +78,7 @@ sleep "$stall"
 fsfreeze -u "$work/$holder/data"
 sleep 3
 wait $load
-after=$(($(leases "$gateway") + $(leases "$others")))
+after=$(of_others)
 for node in 1 2 3; do
     pid=${pids[$((node - 1))]}
     kill -0 "$pid" 2>/dev/null || fail "n$node has ended: $(tail -1 "$work/$node.log")"
