@@ -64,6 +64,9 @@ const LEASES_SETTLE: Duration = Duration::from_secs(5);
 const STRICT_CROWD: usize = 6;
 /// Operations that must succeed in the calm at the end.
 const PROGRESS_MIN: u64 = 50;
+/// So much longer that calm is if they have not, where the clients' own tables are changed: all stand behind a change that waits for a
+/// dead node's lease (10 s) and then for blocks that pause (6 s each). In seed 792 at READ COMMITTED that was all of it.
+const LONGER_CALM: Duration = Duration::from_secs(20);
 
 /// How to run a seed.
 #[derive(Clone)]
@@ -291,7 +294,7 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
         nemesis::run(cluster.clone(), plan, Instant::now(), &note).await;
     };
     inflict().await;
-    let mut calm_from = start.elapsed();
+    let (mut calm_from, mut ok_before) = (start.elapsed(), loads.counts().ok);
     violations.extend(drain(tasks, DRAIN_MAX).await);
     if is_long && violations.is_empty() {
         violations.extend(night::pass(&cluster, &loads, options.duration, &mut inflict).await);
@@ -305,10 +308,13 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
         }
         let tasks = loads.begin(start.elapsed() + options.duration);
         inflict().await;
-        calm_from = start.elapsed();
+        (calm_from, ok_before) = (start.elapsed(), loads.counts().ok);
         violations.extend(drain(tasks, DRAIN_MAX).await);
     }
     drop(note);
+    if workloads.contains(&Workload::SchemaChange) && loads.counts().ok < ok_before + PROGRESS_MIN {
+        violations.extend(drain(loads.begin(start.elapsed() + LONGER_CALM), DRAIN_MAX).await);
+    }
     violations.extend(cluster.come_home(SETTLE_MAX).await);
 
     if let Some(sweeps) = sweeps {
