@@ -216,9 +216,11 @@ impl<W> Group<W> {
         self.fix_election_timeout();
     }
 
-    /// Stands for election now rather than at the next timeout.
+    /// Stands for election now rather than at the next timeout. Not a replica without data: it knows of no members, itself
+    /// included, and raft-rs would have it win by the votes of none, and panic.
     pub(crate) fn campaign(&mut self) {
-        if !self.may_stand() {
+        let raft = &self.node.raft;
+        if !self.may_stand() || raft.prs().get(raft.id).is_none() {
             return;
         }
         // An error means that it cannot stand now; the timeout will make it try again.
@@ -845,5 +847,17 @@ mod tests {
         }
         world.group.campaign();
         assert_eq!(role(&world), StateRole::PreCandidate);
+    }
+
+    /// Caught by seed 463 at SERIALIZABLE and 313 at REPEATABLE READ: a split was applied where its right side had been removed and added
+    /// again, and the new replica stood in the old one's place.
+    #[test]
+    fn a_replica_without_data_does_not_stand() {
+        let log = Arc::new(SimLog::open(SimDisk::new(), false).unwrap());
+        let storage = GroupStorage::uninitialised(log, RangeId(7), Arc::default()).unwrap();
+        let rng = Arc::new(Seeded::new(1));
+        let mut group = Group::<()>::new(RangeId(7), ReplicaId(5), storage, 0, rng).unwrap();
+        group.campaign();
+        assert_eq!(group.node.raft.state, StateRole::Follower);
     }
 }
