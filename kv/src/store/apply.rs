@@ -21,7 +21,7 @@ use crate::ids::{NodeId, RangeId, StoreId};
 use crate::keys::Space;
 use crate::mutant::Mutant;
 use crate::range::command::{Command, LeaseReplaced};
-use crate::range::lease::{Holder, Lease};
+use crate::range::lease::Holder;
 use crate::range::state::RangeState;
 use crate::rpc::SnapshotHead;
 use crate::seam::{RangeEvent, RangeObserver};
@@ -305,14 +305,20 @@ impl Applier {
         };
         let descriptor = state.descriptor.clone();
         self.observer.on_event(&RangeEvent::Installed { descriptor: descriptor.clone() });
-        if let Some(lease) = state.lease.clone().filter(|lease| lease.is_held_by(self.holder)) {
-            // It was handed over here, by another's clock. What its holder before has served is not in a snapshot, but before this lease's end.
+        let own = state.lease.as_ref().filter(|lease| lease.is_held_by(self.holder));
+        if let Some(lease) = own.cloned() {
+            // It was handed over here, by another's clock.
             let _ = self.env.clock.update(lease.start_ts());
-            let lease = Lease { start: lease.expiration, ..lease };
             self.observer.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary: None });
         }
         let mut shown = None;
-        self.shared.publish(&state, |_, state| shown = Some(state.clone()));
+        self.shared.publish(&state, |_, state| {
+            // By S10 of `store::snapshot`, before anybody sees it.
+            if let Some(lease) = own {
+                state.tracker.revoke(lease.sequence);
+            }
+            shown = Some(state.clone());
+        });
         // It may have come with the lease.
         self.shared.report(range);
         self.states.insert(range, state);

@@ -4,6 +4,9 @@
 //! - I2. It is bounded: of what has no room, the new holder knows the latest time at which it was.
 //! - I3. What cannot be understood counts as the strictest summary that the old lease allows: everything was read at its end.
 //! - I4. What is locked stays locked. Where there are too many locks to say so, that is told before, and the lease stays if it can.
+//!
+//! HAZARD: by I3 writes go to a time that no clock shows yet, and reads miss them until then (S10 of `kv::store::snapshot`). So a second
+//! version of summaries must not be sent before all nodes understand it.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;

@@ -30,6 +30,8 @@
 //!   the snapshot may have it.
 //! - S9. A part that does not get through is sent again, from the same view, and one whose answer was lost is not taken twice. So a snapshot
 //!   goes on where a link broke, unless that lasts so long that the other store may have given its place away.
+//! - S10. A lease that comes to its holder within a snapshot is not used, and ends: what the holder before has served is not in there. To
+//!   take everything for read until the lease's end would put writes at a time that no clock shows, where later readers do not look.
 //!
 //! Bounds: a store sends one snapshot at a time, as fast as [`crate::store::StoreConfig::snapshot_bytes_per_second`] allows, one
 //! part of about half a mebibyte (or one entry) on its way; and takes one at a time. Both syncs of the engine are asked for at once:
