@@ -625,7 +625,7 @@ impl Ranges for LocalCluster {
     }
 
     fn damaged(&self, error: &EngineError) {
-        panic!("no test damages the engine: {error}");
+        panic!("the store stops: {error}");
     }
 
     fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, Refusal> {

@@ -91,6 +91,22 @@ impl Latches {
         })
     }
 
+    /// The smallest span over all write latches, held or waited for, that overlap a half-open span. It may reach beyond that.
+    pub(crate) fn written_within(&self, start: &[u8], end: &[u8]) -> Option<(Bytes, Bytes)> {
+        let mut cover: Option<(Bytes, Bytes)> = None;
+        for requests in self.0.each(ShardSet::of_span(start, end)) {
+            for writes in requests.iter().map(|request| &request.spans.writes) {
+                let writes = &writes[writes.partition_point(|(_, to)| *to <= start)..];
+                let writes = &writes[..writes.partition_point(|(from, _)| *from < end)];
+                if let (Some((from, _)), Some((_, to))) = (writes.first(), writes.last()) {
+                    let (low, high) = cover.as_ref().map_or((from, to), |(low, high)| (low, high));
+                    cover = Some((low.min(from).clone(), high.max(to).clone()));
+                }
+            }
+        }
+        cover
+    }
+
     pub(crate) fn enter(&self, spans: &[LatchSpan]) -> (LatchGuard, Option<oneshot::Receiver<()>>) {
         let shards = spans.iter().map(|span| ShardSet::of_span(&span.start, &span.end));
         let request = Arc::new(Request {

@@ -29,6 +29,9 @@ use crate::api::{
 
 /// Keys that are resolved together with their record, at most: a client may be waiting for it.
 const RESOLVED_WITH_RECORD: usize = 256;
+/// Spans that are being resolved at a time. They go into one batch for a range: so a large transaction is resolved at one place in each, and
+/// leaves the rest of the range, and of the node's threads, to its readers.
+const SPANS_AT_ONCE: usize = 32;
 
 /// What a gateway knows of the end of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -186,8 +189,12 @@ impl Remains {
         };
         let of_keys = |keys: &[Bytes]| Resolve { keys: keys.to_vec(), ..resolution.clone() };
         let of_spans = |spans: &[Span]| Resolve { spans: spans.to_vec(), ..resolution.clone() };
-        resolve_all(sender, self.keys.clone(), of_keys).await
-            && resolve_all(sender, self.spans.iter().collect(), of_spans).await
+        let mut is_done = resolve_all(sender, self.keys.clone(), of_keys).await;
+        let spans: Vec<Span> = self.spans.iter().collect();
+        for spans in spans.chunks(SPANS_AT_ONCE) {
+            is_done = is_done && resolve_all(sender, spans.to_vec(), of_spans).await;
+        }
+        is_done
     }
 }
 

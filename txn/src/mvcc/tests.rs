@@ -318,7 +318,9 @@ impl World {
                 let commit_ts = (self.rng.below(3) > 0)
                     .then(|| Timestamp::from_raw(intent.ts().raw() + self.rng.below(4)));
                 let finished = Finished { commit_ts, ignored: Vec::new() };
-                assert!(resolve(&snapshot, &mut batch, &key, &intent.txn.id, &finished).unwrap());
+                assert!(
+                    resolve(&snapshot, &mut batch, &key, None, &intent.txn.id, &finished).unwrap()
+                );
                 if let Some(version) = finished.version_of(&intent) {
                     self.model.put(key, version);
                 }

@@ -29,20 +29,23 @@ pub fn put_version(
 }
 
 /// Turns the intent of a finished transaction on a key into the version that it becomes, or removes it if that is none.
-/// Does nothing when the transaction has no intent there.
+/// Does nothing when the transaction has no intent there. `known`: the key's intent and newest version, if they were looked up before.
 pub fn resolve(
     snapshot: &RangeSnapshot,
     batch: &mut WriteBatch,
     key: &Bytes,
+    known: Option<(Option<Intent>, Option<Version>)>,
     txn_id: &[u8],
     finished: &Finished,
 ) -> Result<bool, EngineError> {
-    let Some(found) = intent::get(snapshot, key)? else { return Ok(false) };
-    if found.txn.id != txn_id {
-        return Ok(false);
-    }
+    let (found, newest) = known.unzip();
+    let found = found.map_or_else(|| intent::get(snapshot, key), Ok)?;
+    let Some(found) = found.filter(|found| found.txn.id == txn_id) else { return Ok(false) };
     if let Some(version) = finished.version_of(&found) {
-        put_version(snapshot, batch, key.clone(), &version)?;
+        match newest {
+            Some(newest) => layout::put(batch, key.clone(), &version, newest.as_ref()),
+            None => put_version(snapshot, batch, key.clone(), &version)?,
+        }
     }
     intent::remove(batch, key.clone());
     Ok(true)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goldenscript::Command as Line;
+use kv::mutant::Mutant;
 use tokio::runtime::Runtime;
 
 use super::Answer;
@@ -28,6 +29,12 @@ pub(super) fn settle(runtime: &Runtime) {
             tokio::task::yield_now().await;
         }
     });
+}
+
+/// The deliberate bug of this name.
+pub(super) fn mutant(name: &str) -> Answer<Mutant> {
+    let found = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
+    Ok(*found.ok_or_else(|| format!("no mutant {name}"))?)
 }
 
 /// Does what a line asks of the cluster; none if it is about something else.

@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use goldenscript::Command as Line;
 use kv::clock::Timestamp;
-use kv::mutant::Mutant;
 use kv::rpc::Refusal;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
@@ -470,10 +469,7 @@ impl World {
     /// Another cluster from here on.
     fn build(&mut self, line: &Line) -> Answer<()> {
         let mut args = line.consume_args();
-        let mutant = args.take_key("mutant").map(|name| {
-            let named = |mutant: &&Mutant| mutant.name() == name;
-            Mutant::ALL.iter().find(named).copied().ok_or_else(|| format!("no mutant {name}"))
-        });
+        let mutant = args.take_key("mutant").map(cluster::mutant);
         let (mutant, pair) = (mutant.transpose()?, args.take_key("pair"));
         let build = || match (mutant, pair) {
             (Some(mutant), _) => LocalCluster::with_mutant(mutant),

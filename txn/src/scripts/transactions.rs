@@ -14,7 +14,6 @@ use bytes::Bytes;
 use goldenscript::Command as Line;
 use kv::clock::Timestamp;
 use kv::env::Env;
-use kv::mutant::Mutant;
 use kv::placement::Rule;
 use kv::seam::Ranges;
 use tokio::runtime::Runtime;
@@ -599,9 +598,13 @@ impl World {
                 self.build(|| LocalCluster::with_splits(&splits));
             }
             "mutant" => {
-                let named = |mutant: &&Mutant| mutant.name() == first;
-                let mutant = Mutant::ALL.iter().find(named).ok_or("no such mutant")?;
-                self.build(|| LocalCluster::with_mutant(*mutant));
+                let mutant = cluster::mutant(first)?;
+                self.build(|| LocalCluster::with_mutant(mutant));
+            }
+            // Two nodes from here on, the second from this key: what one learns of a transaction, the other does not.
+            "pair" => {
+                let mutant = args.take_key("mutant").map(cluster::mutant).transpose()?;
+                self.build(|| LocalCluster::pair_with(first, mutant));
             }
             other => return Err(format!("no command {other}").into()),
         }

@@ -1,4 +1,4 @@
-//! What the keys of a batch's next writes have: their intents and newest versions, by a few scans instead of lookups key by
+//! What the keys of a batch's next writes, or of a resolution, have: their intents and newest versions, by a few scans instead of lookups key by
 //! key. Statements write in the order of keys, so the scans pass over little else.
 //!
 //! - I1. A window says what lookups in the evaluation's snapshot would. It covers its keys and nothing else: of what it
@@ -14,16 +14,18 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use kv::engine::EngineError;
 use kv::keys::{self, Space};
+use kv::seam::RangeSnapshot;
+use prost::Message;
 
 use super::evaluation::Evaluation;
-use crate::api::{Put, Request, RequestKind};
+use crate::api::{Request, RequestKind};
 use crate::mvcc::{Intent, Order, Version, intent};
 
 /// Fewer writes are looked up one by one.
 const LEAST: usize = 32;
 /// Entries that are passed over for each write at most.
 const ENTRIES_PER_WRITE: usize = 4;
-/// Bytes of values that a window keeps; its last may go beyond.
+/// Bytes of versions that a window keeps; its last may go beyond. With its intents, twice as many.
 const BYTES: usize = 1 << 20;
 
 /// What a key has: its intent, its newest version.
@@ -43,6 +45,63 @@ pub(super) struct Window {
 }
 
 impl Window {
+    /// Looks at what the first of these keys have, as far as they ascend. Of locks and readers it knows nothing.
+    pub(super) fn over<'k>(
+        snapshot: &RangeSnapshot,
+        next: impl Iterator<Item = &'k Bytes>,
+    ) -> Result<Window, EngineError> {
+        let mut ascending: Vec<&Bytes> = Vec::new();
+        for key in next {
+            if ascending.last().is_some_and(|last| key < *last) {
+                break;
+            }
+            ascending.push(key);
+        }
+        if ascending.len() < LEAST {
+            return Ok(Window::default());
+        }
+        let (start, whole) =
+            (ascending[0].clone(), keys::successor(ascending[ascending.len() - 1]));
+        let mut end = whole.clone();
+        let mut found: VecDeque<(Bytes, Found)> = VecDeque::with_capacity(ascending.len());
+        let mut wanted = ascending.iter().copied().peekable();
+        let (mut left, mut bytes) = (ENTRIES_PER_WRITE * ascending.len(), 0);
+        snapshot.visit(Space::Data, (&start, &whole), false, &mut |key, stored| {
+            while wanted.next_if(|next| &next[..] < key).is_some() {}
+            if let Some(wanted) = wanted.peek().filter(|next| &next[..] == key) {
+                let version = Version::decode(Bytes::copy_from_slice(stored))?;
+                found.push_back(((*wanted).clone(), (None, Some(version))));
+                bytes += stored.len();
+            }
+            left -= 1;
+            if left > 0 && bytes < BYTES {
+                return Ok(ControlFlow::Continue(()));
+            }
+            end = keys::successor(key);
+            Ok(ControlFlow::Break(()))
+        })?;
+        // As the lock space was left by others, it may hold more than the data do.
+        let mut left = ENTRIES_PER_WRITE * ascending.len();
+        let mut at = 0;
+        for entry in intent::scan(snapshot, &start, &end.clone(), Order::Ascending) {
+            let (key, intent) = entry?;
+            left -= 1;
+            bytes += intent.encoded_len();
+            if left == 0 || bytes > 2 * BYTES {
+                end = key;
+                break;
+            }
+            while found.get(at).is_some_and(|(before, _)| *before < key) {
+                at += 1;
+            }
+            match found.get_mut(at).filter(|(same, _)| *same == key) {
+                Some((_, (place, _))) => *place = Some(intent),
+                None => found.insert(at, (key, (Some(intent), None))),
+            }
+        }
+        Ok(Window { start, end, found, ..Window::default() })
+    }
+
     fn covers(&self, key: &Bytes) -> bool {
         self.start <= *key && *key < self.end
     }
@@ -50,6 +109,8 @@ impl Window {
     /// What the key has, if that is known. To be asked for ascending keys: of those before, nothing is known any more.
     pub(super) fn find(&mut self, key: &Bytes) -> Option<Found> {
         if !self.covers(key) {
+            // Whoever comes back from beyond the end may ask for a key that was not looked for.
+            *self = Window::default();
             return None;
         }
         while self.found.front().is_some_and(|(front, _)| front < key) {
@@ -74,68 +135,19 @@ impl Window {
 impl Evaluation<'_> {
     /// Looks at what is beneath the writes at the head of these requests, as far as they ascend.
     pub(super) fn look_ahead(&mut self, requests: &[Request]) -> Result<(), EngineError> {
-        self.ahead = Window::default();
-        let puts = ascending(requests);
-        let (Some(first), Some(last)) = (puts.first(), puts.last()) else { return Ok(()) };
-        if puts.len() < LEAST {
-            return Ok(());
+        let written = requests.iter().map_while(|request| match &request.kind {
+            Some(RequestKind::Put(put)) => Some(&put.key),
+            _ => None,
+        });
+        self.ahead = Window::over(&self.eval.snapshot, written)?;
+        let Window { start, end, is_free, is_unread, .. } = &mut self.ahead;
+        if start < end {
+            let (read, reader) = self.server.reads.max_of_span(start, end, self.write_ts);
+            let own =
+                reader.is_some() && reader.as_ref() == self.request.txn.as_ref().map(|t| &t.id);
+            *is_unread = read < self.write_ts || (own && read <= self.write_ts);
+            *is_free = self.server.locks.has_nothing(start, end);
         }
-        let (start, whole) = (first.key.clone(), keys::successor(&last.key));
-        let mut end = whole.clone();
-        let snapshot = &self.eval.snapshot;
-        let mut found: VecDeque<(Bytes, Found)> = VecDeque::with_capacity(puts.len());
-        let mut wanted = puts.iter().map(|put| &put.key).peekable();
-        let (mut left, mut bytes) = (ENTRIES_PER_WRITE * puts.len(), 0);
-        snapshot.visit(Space::Data, (&start, &whole), false, &mut |key, stored| {
-            while wanted.next_if(|next| &next[..] < key).is_some() {}
-            if let Some(wanted) = wanted.peek().filter(|next| &next[..] == key) {
-                let version = Version::decode(Bytes::copy_from_slice(stored))?;
-                found.push_back(((*wanted).clone(), (None, Some(version))));
-                bytes += stored.len();
-            }
-            left -= 1;
-            if left > 0 && bytes < BYTES {
-                return Ok(ControlFlow::Continue(()));
-            }
-            end = keys::successor(key);
-            Ok(ControlFlow::Break(()))
-        })?;
-        // As the lock space was left by others, it may hold more than the data do.
-        let mut left = ENTRIES_PER_WRITE * puts.len();
-        let mut at = 0;
-        for entry in intent::scan(snapshot, &start, &end, Order::Ascending) {
-            let (key, intent) = entry?;
-            left -= 1;
-            if left == 0 {
-                return Ok(());
-            }
-            while found.get(at).is_some_and(|(before, _)| *before < key) {
-                at += 1;
-            }
-            match found.get_mut(at).filter(|(same, _)| *same == key) {
-                Some((_, (place, _))) => *place = Some(intent),
-                None => found.insert(at, (key, (Some(intent), None))),
-            }
-        }
-        let (read, reader) = self.server.reads.max_of_span(&start, &end, self.write_ts);
-        let own = reader.is_some() && reader.as_ref() == self.request.txn.as_ref().map(|t| &t.id);
-        let is_unread = read < self.write_ts || (own && read <= self.write_ts);
-        let is_free = self.server.locks.has_nothing(&start, &end);
-        self.ahead = Window { start, end, found, is_free, is_unread };
         Ok(())
     }
-}
-
-/// The writes at the head of the requests whose keys ascend.
-fn ascending(requests: &[Request]) -> Vec<&Put> {
-    let mut puts: Vec<&Put> = Vec::new();
-    for request in requests {
-        match &request.kind {
-            Some(RequestKind::Put(put)) if puts.last().is_none_or(|last| last.key <= put.key) => {
-                puts.push(put);
-            }
-            _ => break,
-        }
-    }
-    puts
 }

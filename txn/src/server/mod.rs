@@ -23,7 +23,7 @@
 //!
 //! A plain read of one key by a gateway of this node is mostly answered without any of that, too ([`glance`]).
 //!
-//! What reads the past needs little of all that ([`past`]), and no lease.
+//! What reads the past needs little of all that ([`past`]), and no lease. A scan may get by with a part of its latches ([`near`]).
 
 mod ahead;
 mod command;
@@ -33,6 +33,7 @@ mod garbage;
 mod glance;
 mod intents;
 mod markers;
+mod near;
 mod past;
 mod plan;
 mod propose;
@@ -248,8 +249,10 @@ impl RangeObserver for Server {
                 let mut locks = Vec::new();
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
-                        let range = (descriptor, lease);
-                        locks = summary::learn(summary, range, &inner.reads, &inner.markers);
+                        match summary::learn(summary, descriptor, &inner.reads, &inner.markers) {
+                            Ok(handed_over) => locks = handed_over,
+                            Err(error) => inner.ranges.damaged(&error),
+                        }
                     }
                 } else if !inner.env.mutation(Mutant::TimestampCacheLostOnLeaseChange) {
                     inner.reads.add(start, end, began, None);
@@ -406,14 +409,22 @@ impl Inner {
         attempt: &mut Attempt,
     ) -> Result<Result<Vec<Response>, BatchError>, Refusal> {
         let mut evaluations = 0;
+        let mut tries_near = true;
         loop {
             match evaluations < HASTY_EVALUATIONS {
                 true => evaluations += 1,
                 false => self.env.clock.sleep(EVALUATION_PAUSE).await,
             }
-            let guards = self.latch(plan).await?;
+            let near = if tries_near { self.near_part(request) } else { None };
+            let (part, its_plan) = near.as_ref().map_or((request, plan), |near| (&near.0, &near.1));
+            let guards = self.latch(its_plan).await?;
             self.env.preemption().await;
-            let stop = match self.evaluate(range, request, plan, attempt, guards).await? {
+            let evaluated = self.evaluate(range, part, its_plan, attempt, guards).await?;
+            if near.is_some() && !near::suffices(&evaluated) {
+                tries_near = false;
+                continue;
+            }
+            let stop = match evaluated {
                 Ok((responses, proposal)) => {
                     if let Some(proposal) = proposal {
                         proposal.await.map_err(refused)?;

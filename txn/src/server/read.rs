@@ -123,10 +123,11 @@ impl Evaluation<'_> {
         if mode.is_none() && self.server.env.mutation(Mutant::IntentsPassedOver) {
             outcome.conflicts.clear();
         }
-        if outcome.conflicts.is_empty() {
-            return Ok(());
+        let Some((_, first)) = outcome.conflicts.first() else { return Ok(()) };
+        // A plain reader is not going to wait for who has finished: behind a large transaction it would fill the lock table for nothing.
+        if mode.is_some() || self.server.finished.recall(&first.txn.id).is_none() {
+            self.discovered(&outcome.conflicts);
         }
-        self.discovered(&outcome.conflicts);
         let is_alive = |(_, intent): &(Bytes, Intent)| self.alive.contains(&intent.txn.id);
         if mode.is_some_and(|mode| mode.policy == WaitPolicy::Skip)
             && outcome.conflicts.iter().all(is_alive)

@@ -2,17 +2,17 @@
 //!
 //! - I1. Whatever must lie above a read, or must not be after a marker, by the memory of the old holder, must by the new one's.
 //! - I2. It is bounded: of what has no room, the new holder knows the latest time at which it was.
-//! - I3. What cannot be understood counts as the strictest summary that the old lease allows: everything was read at its end.
+//! - I3. What cannot be understood stops the store, before the lease is used. No guess is safe: to take everything for read until the lease's
+//!   end would put writes at a time that no clock shows (S10 of `kv::store::snapshot`). Started again, the node has no lease.
 //! - I4. What is locked stays locked. Where there are too many locks to say so, that is told before, and the lease stays if it can.
 //!
-//! HAZARD: by I3 writes go to a time that no clock shows yet, and reads miss them until then (S10 of `kv::store::snapshot`). So a second
-//! version of summaries must not be sent before all nodes understand it.
+//! HAZARD: by I3 a second version of summaries must not be sent before all nodes understand it.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::engine::EngineError;
 use kv::keys::{self, Space};
 use kv::range::descriptor::RangeDescriptor;
-use kv::range::lease::Lease;
 use kv::seam::ReadSummary;
 use prost::Message;
 
@@ -79,26 +79,24 @@ pub(super) fn of_range(
     (ReadSummary(out.into()), is_whole)
 }
 
-/// From now on these know of a range what the summary says. It was made for a lease that ends no later than this one. Gives the locks that
-/// come with it.
+/// From now on these know of a range what the summary says. Gives the locks that come with it.
 pub(super) fn learn(
     summary: &ReadSummary,
-    (range, lease): (&RangeDescriptor, &Lease),
+    range: &RangeDescriptor,
     reads: &TimestampCache,
     markers: &Markers,
-) -> Vec<TxnLocks> {
+) -> Result<Vec<TxnLocks>, EngineError> {
     let understood = match summary.0.split_first() {
         Some((&VERSION, body)) => Summary::decode(body).ok(),
         _ => None,
     };
-    let summary = understood.unwrap_or_else(|| {
-        let strictest = Memory { low_water: lease.expiration, spans: Vec::new() };
-        Summary { reads: strictest.clone(), markers: strictest, locks: Vec::new() }
-    });
+    let summary = understood.ok_or_else(|| {
+        EngineError::Corrupt(format!("the lease of {} has an undecodable read summary", range.id()))
+    })?;
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
     remember(reads, summary.reads, &range.start, &range.end);
     remember(markers.cache(), summary.markers, &records.start, &records.end);
-    summary.locks
+    Ok(summary.locks)
 }
 
 fn memory(cache: &TimestampCache, start: &Bytes, end: &Bytes) -> Memory {
@@ -128,11 +126,11 @@ mod tests {
     use crate::api::{LockStrength, TxnMeta};
 
     #[test]
-    fn a_damaged_summary_is_understood_or_the_strictest() {
+    fn a_damaged_summary_is_understood_or_refused() {
         let key = |text: &'static str| Bytes::from_static(text.as_bytes());
         let range =
             RangeDescriptor { start: key("a"), end: key("z"), ..RangeDescriptor::default() };
-        let (ts, lease) = (Timestamp::from_raw(10), Lease { expiration: 99, ..Lease::default() });
+        let ts = Timestamp::from_raw(10);
         let memory = || (TimestampCache::new(100), Markers::new(), LockTable::default());
         let (reads, markers, locks) = memory();
         let txn = TxnMeta { id: key("sixteen bytes id"), anchor: key("k"), ..TxnMeta::default() };
@@ -143,12 +141,10 @@ mod tests {
         // When a key counts as read that nobody has read.
         let learned = |bytes: Bytes| {
             let (reads, markers, locks) = memory();
-            locks.take_over(&learn(&ReadSummary(bytes), (&range, &lease), &reads, &markers));
-            reads.max(b"x").0
+            locks.take_over(&learn(&ReadSummary(bytes), &range, &reads, &markers).ok()?);
+            Some(reads.max(b"x").0)
         };
-        assert!(learned(whole.0.clone()) < ts);
-        assert!(
-            damaged(&whole.0).map(learned).filter(|ts| *ts == lease.expiration_ts()).count() > 0
-        );
+        assert!(learned(whole.0.clone()).is_some_and(|read| read < ts));
+        assert!(damaged(&whole.0).map(learned).filter(Option::is_none).count() > 0);
     }
 }

@@ -19,5 +19,4 @@ mod large;
 mod lifetimes;
 mod reads;
 mod server;
-mod stage;
 mod waits;

@@ -12,6 +12,7 @@ use kv::seam::WriteBatch;
 use super::{Command, Within};
 use crate::api::{Resolve, Response, TxnRecord};
 use crate::mvcc::{self, Finished};
+use crate::server::ahead::Window;
 use crate::server::evaluation::{Effect, Evaluation, Stop};
 use crate::server::plan::{Plan, check_id, check_ts};
 use crate::server::records::answer;
@@ -60,10 +61,17 @@ impl Evaluation<'_> {
             finished.ignored.clear();
         }
         let mut resolved = keys.len();
+        let mut ahead = Window::over(&self.eval.snapshot, keys.iter())?;
         for (at, key) in keys.iter().enumerate() {
             let mut changes = WriteBatch::default();
-            if !mvcc::resolve(&self.eval.snapshot, &mut changes, key, id, &finished)?
-                && !self.server.locks.is_replicated(key, id)
+            if !mvcc::resolve(
+                &self.eval.snapshot,
+                &mut changes,
+                key,
+                ahead.find(key),
+                id,
+                &finished,
+            )? && !self.server.locks.is_replicated(key, id)
             {
                 continue;
             }

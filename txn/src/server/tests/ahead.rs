@@ -161,3 +161,36 @@ async fn what_is_closed_is_written_above() {
     txn.commit(&of(&names(0), "v")).await.unwrap();
     assert!(txn.meta.write_ts > closed.raw());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_resolution_moves_old_versions_and_leaves_others_alone() {
+    for (gap, bytes) in [(0, 1), (1, 1), (10, 1), (0, 20_000)] {
+        let (keys, value) = (names(gap), "n".repeat(bytes));
+        let cluster = with_old(&keys, gap).await;
+        let mut txn = Txn::new(&cluster, 1);
+        Txn::new(&cluster, 2).put(&keys[0], "another's").await.unwrap();
+        for key in &keys[1..] {
+            txn.put(key, &value).await.unwrap();
+        }
+        // The last of them comes back to where the others have been.
+        let mut all: Vec<&str> = keys.iter().map(String::as_str).collect();
+        let commit_ts = txn.commit_two_phase(&all).await.unwrap().commit_ts;
+        all[7..].rotate_left(1);
+        // Large values take two commands.
+        txn.resolve(&all, commit_ts).await;
+        txn.resolve(&all, commit_ts).await;
+        assert_eq!(cluster.count(Space::Lock), 1, "{gap} between");
+        assert_eq!(cluster.count(Space::History), keys.len() - keys.len().div_ceil(3));
+        assert!(values(&cluster, &keys[1..]).await.iter().all(|found| *found == Some(key(&value))));
+    }
+}
+
+/// The window has ended early, among keys that are not the batch's. One of these was taken for new when it came at last.
+#[tokio::test(start_paused = true)]
+async fn a_key_out_of_order_is_looked_up() {
+    let mut keys = names(1_000)[..40].to_vec();
+    let cluster = with_old(&[], 5).await;
+    keys.push("k000003x".into());
+    Txn::new(&cluster, 1).commit(&of(&keys, "new")).await.unwrap();
+    assert_eq!(cluster.count(Space::History), 1);
+}

@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-use kv::clock::Timestamp;
 use kv::seam::{RangeObserver, ReadSummary};
 
 use super::*;
@@ -27,11 +26,7 @@ async fn a_hand_over_waits_for_what_is_under_way_and_keeps_off_what_comes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_summary_that_nobody_understands_is_the_strictest() {
-    let new = LocalCluster::new();
-    new.take_over(b"k", ReadSummary(Bytes::from_static(b"\x09what is this")));
-    let mut writer = Txn::new(&new, 1);
-    let began = Timestamp::from_raw(writer.meta.write_ts);
-    writer.put("k", "v").await.unwrap();
-    assert!(writer.meta.write_ts > began.saturating_add(Duration::from_secs(5)).raw());
+#[should_panic = "undecodable read summary"]
+async fn a_summary_that_nobody_understands_stops_the_store() {
+    LocalCluster::new().take_over(b"k", ReadSummary(Bytes::from_static(b"\x09what is this")));
 }

@@ -210,31 +210,7 @@ async fn who_needs_gone_what_cannot_be_resolved_is_refused() {
     assert_eq!(refused.unwrap_err().reason(), RefusalReason::Unavailable);
 }
 
-/// Caught by seed 461 through keys, which never ended. Writers of two keys that nobody held any more waited in both queues. Each found another one
-/// in the queue of its other key, and went there, behind it: and so on, in a circle. I8 of `lock_table`.
-#[tokio::test(start_paused = true)]
-async fn writers_of_several_free_keys_do_not_chase_each_other() {
-    let cluster = LocalCluster::new();
-    let mut holder = Txn::new(&cluster, 9);
-    let mut writers = Vec::new();
-    // The first ones find the second key locked, the others the first one.
-    for (at, numbers) in [("b", [1, 2]), ("a", [3, 4])] {
-        holder.lock(at).await.unwrap();
-        for number in numbers {
-            let mut txn = Txn::new(&cluster, number);
-            txn.can_forward = true;
-            writers.push(tokio::spawn(async move { txn.commit(&[("a", "v"), ("b", "v")]).await }));
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    }
-    holder.resolve(&["a", "b"], 0).await;
-    for writer in writers {
-        writer.await.unwrap().unwrap();
-    }
-    assert!(cluster.server().0.locks.is_empty());
-}
-
-/// The same of one writer, which had earlier places for both keys: it went from the head of one queue to that of the other.
+/// As the script `writers_of_free_keys`, of one writer, which had earlier places for both keys: it went from the head of one queue to that of the other.
 #[tokio::test(start_paused = true)]
 async fn a_writer_with_earlier_places_for_two_free_keys_goes_on() {
     let cluster = LocalCluster::new();
