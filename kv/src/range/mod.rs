@@ -1,13 +1,14 @@
 //! What a range is, the commands that change it, and how they are applied.
 //!
 //! - Bounds and members ([`descriptor`]) and how those change ([`members`], [`merge`]), who may serve ([`lease`]), who is being served
-//!   ([`tracker`]), and for which keys ([`load`]).
+//!   ([`tracker`]; of many that sleep, their `cohort`), and for which keys ([`load`]).
 //! - What is replicated and is not keys: [`state`], on the meta range with the [`directory`] of all ranges and the [`nodes`], how much there is
 //!   ([`size`]), and what is said of whole [`spans`] of keys. How it begins: [`bootstrap`].
 //! - What changes it: a [`command`] in the range's log, mostly a [`batch`] of keys; and how entries are applied, the
 //!   [`machine`].
 //! - What a replica holds, as bytes: a [`snapshot`].
 
+pub(crate) mod cohort;
 pub mod descriptor;
 pub mod lease;
 pub mod load;

@@ -26,7 +26,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::Notify;
 
+use super::cohort::Cohort;
 use crate::clock::Timestamp;
+use crate::ids::RangeId;
 
 /// Who evaluates on a range of this store.
 #[derive(Debug, Default)]
@@ -42,6 +44,8 @@ pub struct Tracker {
     /// Somebody waits for the last slot to be given back.
     is_awaited: AtomicBool,
     left: Notify,
+    /// Whether `writers` names a cohort: for readers, who take no lock otherwise.
+    has_cohort: AtomicBool,
     writers: Mutex<Writers>,
 }
 
@@ -51,6 +55,8 @@ struct Writers {
     /// Number of the older bucket; the younger one has the next.
     oldest: u64,
     buckets: [Bucket; 2],
+    /// Only while there are none. With the range that this is there.
+    cohort: Option<(Arc<Cohort>, RangeId)>,
 }
 
 /// Slots, by what is known of all of them.
@@ -85,7 +91,7 @@ impl Tracker {
         if self.is_revoked(lease) {
             return None;
         }
-        slot.writer = min_write_ts.map(|ts| self.writers().enter(ts));
+        slot.writer = min_write_ts.map(|ts| self.single().enter(ts));
         Some(slot)
     }
 
@@ -101,7 +107,9 @@ impl Tracker {
 
     /// Nobody begins under the lease of this sequence any more. False: that was so before.
     pub fn revoke(&self, lease: u64) -> bool {
-        self.revoked.fetch_max(lease, Ordering::SeqCst) < lease
+        let is_news = self.revoked.fetch_max(lease, Ordering::SeqCst) < lease;
+        self.leave();
+        is_news
     }
 
     /// Takes [`Tracker::revoke`] back: the lease was not given away, and certainly will not be.
@@ -131,7 +139,8 @@ impl Tracker {
             0 => target,
             _ => target.min(writers.oldest().min.prev().unwrap_or_default()),
         };
-        writers.closed = writers.closed.max(allowed);
+        let common = writers.cohort.as_ref().map(|(cohort, _)| cohort.closed());
+        writers.closed = writers.closed.max(allowed).max(common.unwrap_or_default());
         writers.closed
     }
 
@@ -147,7 +156,12 @@ impl Tracker {
 
     /// Until when a lease that is held here lasts without having been extended in the log, if it does.
     pub fn lasts(&self) -> Timestamp {
-        Timestamp::from_raw(self.lasts.load(Ordering::SeqCst))
+        // The cohort's first: it is the own before the cohort is gone.
+        let common = match self.has_cohort.load(Ordering::SeqCst) {
+            true => self.writers().cohort.as_ref().map(|(cohort, _)| cohort.lasts()),
+            false => None,
+        };
+        Timestamp::from_raw(self.lasts.load(Ordering::SeqCst)).max(common.unwrap_or_default())
     }
 
     /// A lease that is held here lasts until then, or longer.
@@ -159,6 +173,37 @@ impl Tracker {
     pub fn learn(&self, ts: Timestamp) {
         let mut writers = self.writers();
         writers.closed = writers.closed.max(ts);
+    }
+
+    /// From now on the lease of this sequence lasts, and timestamps are closed, as the cohort's. False: somebody writes, the lease is
+    /// revoked, or the cohort is ahead (I2 of `range::cohort`).
+    pub(crate) fn join(&self, cohort: &Arc<Cohort>, range: RangeId, lease: u64) -> bool {
+        let lasts = self.lasts();
+        let mut writers = self.single();
+        let joins = writers.buckets.iter().all(|bucket| bucket.count == 0)
+            && !self.is_revoked(lease)
+            && cohort.lasts() <= lasts
+            && cohort.closed() <= writers.closed;
+        writers.cohort = joins.then(|| (cohort.clone(), range));
+        self.has_cohort.store(joins, Ordering::SeqCst);
+        joins
+    }
+
+    /// Leaves its cohort, if it has one.
+    pub(crate) fn leave(&self) {
+        drop(self.single());
+    }
+
+    /// The writers, out of any cohort.
+    fn single(&self) -> MutexGuard<'_, Writers> {
+        let mut writers = self.writers();
+        if let Some((cohort, range)) = writers.cohort.take() {
+            let (lasts, closed) = cohort.leave(range);
+            writers.closed = writers.closed.max(closed);
+            self.last_until(lasts);
+            self.has_cohort.store(false, Ordering::SeqCst);
+        }
+        writers
     }
 
     fn writers(&self) -> MutexGuard<'_, Writers> {
@@ -221,6 +266,34 @@ mod tests {
 
     fn ts(raw: u64) -> Timestamp {
         Timestamp::from_raw(raw)
+    }
+
+    const RANGE: RangeId = RangeId(7);
+
+    #[test]
+    fn a_cohort_is_left_with_what_it_had_and_joined_for_no_gain() {
+        let (tracker, cohort) = (Arc::new(Tracker::default()), Arc::new(Cohort::default()));
+        let move_to = |closed| (cohort.close(ts(closed)), cohort.last_until(ts(closed + 5)));
+        let times = || (tracker.close(ts(0)).raw(), tracker.lasts().raw());
+        assert!(tracker.join(&cohort, RANGE, 1));
+        let _reader = tracker.enter(1, None);
+        move_to(10);
+        assert_eq!((times(), cohort.take_left()), ((10, 15), vec![]));
+        move_to(20);
+        let writer = tracker.enter(1, Some(ts(1))).unwrap();
+        assert_eq!((writer.min_write_ts(), cohort.take_left()), (ts(21), vec![RANGE]));
+        assert!(!tracker.join(&cohort, RANGE, 1), "somebody writes");
+        drop(writer);
+        move_to(30);
+        assert_eq!(times(), (20, 25));
+        tracker.close(ts(30));
+        assert!(!tracker.join(&cohort, RANGE, 1), "its lease is shorter");
+        tracker.last_until(ts(35));
+        assert!(tracker.join(&cohort, RANGE, 1));
+        tracker.revoke(1);
+        assert!(!tracker.join(&cohort, RANGE, 1), "its lease is revoked");
+        move_to(40);
+        assert_eq!((times(), cohort.take_left()), ((30, 35), vec![RANGE]));
     }
 
     #[test]

@@ -29,6 +29,7 @@ mod members;
 mod merges;
 mod pledges;
 mod sleep;
+mod sleepers;
 mod snapshots;
 mod uninitialised;
 
@@ -314,7 +315,7 @@ pub(crate) struct Core {
     /// The groups that count time: all others are pledged, or sleep.
     awake: BTreeSet<RangeId>,
     /// Those that sleep and are led from here.
-    led: BTreeMap<RangeId, sleep::Led>,
+    sleepers: sleepers::Sleepers,
     /// Ranges of which the others have been told that they are quiet, and that are not held here any more.
     unsaid: BTreeSet<RangeId>,
     /// Until when this store can have promised something in a former life, by its own clock; zero if it had none.
@@ -369,7 +370,7 @@ impl Core {
             paused: BTreeMap::new(),
             refused: Vec::new(),
             awake: BTreeSet::new(),
-            led: BTreeMap::new(),
+            sleepers: sleepers::Sleepers::default(),
             unsaid: BTreeSet::new(),
             promised_before,
             active: BTreeSet::new(),

@@ -52,14 +52,12 @@ impl Core {
                 changes.insert(*range, quiet);
             }
         }
-        for (range, led) in &mut self.led {
-            let is_held = now < led.lease_end() && !led.tracker.is_revoked(led.sequence);
-            let is_quiet = is_held && closes(&self.env, &led.tracker, target);
-            let quiet = is_quiet.then_some(led.place);
-            if std::mem::replace(&mut led.said_quiet, quiet) != quiet {
-                changes.insert(*range, quiet);
-            }
-        }
+        self.sleepers.close(
+            now,
+            target,
+            |tracker| closes(&self.env, tracker, target),
+            &mut changes,
+        );
         self.shared.closed_quiet(self.own.node, target, changes);
     }
 }
