@@ -23,6 +23,8 @@ const SILENT_TICKS: u64 = 30;
 
 /// Replicas that are pledged, and are asked about in one look: such a one does not miss its leader, and may have missed its removal.
 const SLEEPERS: usize = 16;
+/// Replicas that are gone through for them at one look: most may be led from here.
+const VISITS: usize = 256;
 
 /// Replicas that are on their way out at a time. Whoever asks about others asks again.
 const ENDING_MAX: usize = 64;
@@ -120,10 +122,17 @@ impl Core {
         let asked = self.leaving.asked.unwrap_or(RangeId(0));
         let after = self.replicas.range((Bound::Excluded(asked), Bound::Unbounded));
         let in_turn = after.chain(self.replicas.range(..=asked));
+        let in_turn = in_turn.take(VISITS);
+        let last = in_turn.clone().nth(VISITS - 1).map(|(range, _)| *range);
         let sleepers = in_turn.filter(|(_, replica)| replica.pledges.follows());
+        let mut found = 0;
         for (range, _) in sleepers.take(SLEEPERS) {
             self.shared.doubt(*range);
             self.leaving.asked = Some(*range);
+            found += 1;
+        }
+        if found < SLEEPERS {
+            self.leaving.asked = last.or(self.leaving.asked);
         }
     }
 
