@@ -175,3 +175,27 @@ impl Sleepers {
         self.all.contains_key(&range)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Its followers may be released once it is awake: a lease that went on growing would overlap the next one.
+    #[test]
+    fn the_lease_of_who_has_woken_does_not_grow_with_the_others() {
+        let (ts, mut sleepers) = (Timestamp::from_raw, Sleepers::default());
+        let trackers = [1, 2].map(|range_id| {
+            let range = Arc::new(RangeDescriptor { range_id, ..RangeDescriptor::default() });
+            let (tracker, expiration) = (Arc::new(Tracker::default()), ts(10));
+            let place = Place { sequence: 1, lease_index: 0 };
+            let sleeper = Sleeper { tracker: tracker.clone(), expiration, place, said_quiet: None };
+            sleepers.insert(&range, &[], sleeper);
+            tracker
+        });
+        sleepers.close(ts(5), ts(1), |_| true, &mut Changes::default());
+        assert!(sleepers.single.is_empty());
+        let (_, pact) = sleepers.remove(RangeId(1)).unwrap();
+        sleepers.pacts[&pact].cohort.last_until(ts(20));
+        assert_eq!(trackers.map(|tracker| tracker.lasts()), [ts(0), ts(20)]);
+    }
+}
