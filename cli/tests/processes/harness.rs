@@ -14,8 +14,13 @@ use tokio_postgres::{Client, NoTls};
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
+/// What is tested: the binary that was built with these tests, or the one at the absolute path `MERIDIAN`, as the one to ship.
+fn binary() -> PathBuf {
+    std::env::var_os("MERIDIAN").map_or(env!("CARGO_BIN_EXE_meridian").into(), PathBuf::from)
+}
+
 pub(crate) fn meridian(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_meridian"));
+    let mut command = Command::new(binary());
     command.args(arguments);
     command
 }
@@ -74,7 +79,7 @@ impl Node {
         let store = directory.join("alone");
         // A write beyond the limit of file sizes is an error, not a signal, where the signal is ignored.
         let mut command = Command::new("sh");
-        command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_meridian")]);
+        command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]).arg(binary());
         command.args(["start-single-node", "--insecure", "--sql-addr", sql]);
         command.args(["--rpc-addr", rpc, "--http-addr", http, "--store"]).arg(&store);
         Node::spawn(command, sql, &store)
