@@ -296,6 +296,27 @@ mod tests {
         assert_eq!((times(), cohort.take_left()), ((30, 35), vec![RANGE]));
     }
 
+    /// I1 of `range::cohort`, which no seed can try: the simulator has one thread.
+    #[test]
+    fn who_leaves_a_cohort_on_another_thread_writes_above_what_was_closed_for_it() {
+        for _ in 0..2_000 {
+            let (tracker, cohort) = (Arc::new(Tracker::default()), Arc::new(Cohort::default()));
+            assert!(tracker.join(&cohort, RANGE, 1));
+            std::thread::scope(|threads| {
+                let writer = threads.spawn(|| tracker.enter(1, Some(ts(1))).unwrap());
+                let stays_at = |closed: &u64| {
+                    let was_done = writer.is_finished();
+                    cohort.close(ts(*closed));
+                    let stays = cohort.take_left().is_empty();
+                    assert!(!(stays && was_done), "it has left without saying so");
+                    stays
+                };
+                let promised = (1..u64::MAX).take_while(stays_at).last().unwrap_or(0);
+                assert!(ts(promised) < writer.join().unwrap().min_write_ts());
+            });
+        }
+    }
+
     #[test]
     fn nothing_is_closed_at_or_above_whoever_writes() {
         for seed in 0..200 {
