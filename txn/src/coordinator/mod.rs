@@ -248,20 +248,26 @@ impl Txn {
     }
 
     /// Reads at the present time from here on, if everything that was read so far is still the same there. If not, the
-    /// transaction is dead.
+    /// transaction is dead. What it reads afterwards has all that was acknowledged before, whatever this node's clock shows.
     pub async fn catch_up(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.move_reads(now, deadline).await;
-        self.settle(moved)
+        self.settle(moved)?;
+        self.state.renew_uncertainty(&self.sender.env, now);
+        Ok(())
     }
 
     /// As [`Txn::catch_up`], and not below its own intents, if that is possible; the transaction goes on where it was if not, and this is false.
+    /// A statement of READ COMMITTED, whose rows may have left, is uncertain of no more than before (V4 of `isolation`).
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.move_reads(now.max(self.state.write_ts()), deadline).await;
         self.survives = false;
+        if moved.is_ok() && self.isolation != Isolation::ReadCommitted {
+            self.state.renew_uncertainty(&self.sender.env, now);
+        }
         match moved {
             Err(error) if error.is_retry() => Ok(false),
             moved => moved.map(|()| true),
@@ -274,7 +280,7 @@ impl Txn {
         self.commit_deadlines.push(deadline);
     }
 
-    /// The commit is to happen at this time or later, which is at or before the present: behind whatever was acknowledged by then.
+    /// The commit is to happen at this time or later, which is at or before the present on some node's clock: behind whatever was acknowledged by then.
     pub fn commit_after(&mut self, ts: Timestamp) {
         self.state.forward_writes(ts);
     }

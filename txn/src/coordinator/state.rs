@@ -1,7 +1,7 @@
 //! A transaction's place in time: its timestamps, what it read there, and what it knows of the nodes' clocks.
 //!
 //! - T1. `read_ts <= write_ts`; neither goes back; `min_ts` and the id never change once anything is held by them, and `global_limit` only where a
-//!   statement of READ COMMITTED begins: to what is said here of transactions, that is a beginning.
+//!   statement of READ COMMITTED begins, or the transaction catches up: to what is said here of transactions, that is a beginning.
 //! - T2. Everything in `reads` would read the same at `read_ts` as it did when it was read.
 //! - T3. `observed[n]` is the first reading of node n's own clock after the transaction began. It is never used
 //!   for another node: the server picks its own.
@@ -84,6 +84,14 @@ impl TxnState {
         let now = env.clock.now();
         if self.reads.is_empty() {
             self.forward(now);
+        }
+        self.renew_uncertainty(env, now);
+    }
+
+    /// What is read from here on has all that was acknowledged before `now`, a reading of this node's clock. Not of the past (T4).
+    pub(crate) fn renew_uncertainty(&mut self, env: &Env, now: Timestamp) {
+        if self.is_past {
+            return;
         }
         self.meta.global_limit = now.saturating_add(env.clock.max_offset()).raw();
         self.observed = BTreeMap::from([(env.node_id, now)]);
