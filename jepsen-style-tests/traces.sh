@@ -17,7 +17,8 @@ for name in "$@"; do
     (cd "$work/source" && cargo run --quiet -p jepsen-style-tests -- sim --seeds 20 --hashes) >"$work/$commit" ||
         verdict=" (FAILED: see $work/$commit)"
     all=$(grep '^traces of all' "$work/$commit")
-    differ=$(grep '^trace of seed' "$work/$commit" | grep -cvxFf "$work/${before:-$commit}" || true)
-    printf '%s %2s differ  %s%s\n' "${all##* }" "$differ" "$(git log -1 --format='%h %s' "$commit")" "$verdict"
+    differ=
+    [ -z "$before" ] || differ="$(grep '^trace of seed' "$work/$commit" | grep -cvxFf "$work/$before" || true) differ"
+    printf '%s %9s  %s%s\n' "${all##* }" "$differ" "$(git log -1 --format='%h %s' "$commit")" "$verdict"
     before=$commit
 done
