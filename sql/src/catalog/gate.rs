@@ -18,6 +18,9 @@
 //!   long as it is there. So both may serve in one cluster while it is upgraded.
 //! - B6. Whoever waits for a gate waits for one owner: a change that follows at once does not keep it waiting again. And
 //!   who may be waited for itself, by the owner or by whom the owner waits for, does not wait for ever ([`STANDOFF`]).
+//! - B7. A change keeps writers without a lease out by the descriptor that it writes. LOCK TABLE writes none, but a *fence*, which such a
+//!   writer reads and relies on: so that commits below the fence or not at all, and the lock's owner reads above it. A fence counts while
+//!   its owner has the gate closed, and goes with the gate.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -175,6 +178,8 @@ pub(super) struct ClosedGate {
     table: TableId,
     owner: u64,
     deadline: CommitDeadline,
+    /// It may have put up a fence.
+    is_fenced: bool,
     /// Beats are sent while this is there.
     life: Arc<()>,
 }
@@ -193,6 +198,7 @@ impl ClosedGate {
             table,
             owner: leases.env().rng.next_u64(),
             deadline: CommitDeadline::new(Timestamp::ZERO),
+            is_fenced: false,
             life: Arc::default(),
         };
         let owner = gate.owner;
@@ -244,6 +250,34 @@ impl ClosedGate {
         txn.commit_before(self.deadline.clone());
         Ok(())
     }
+
+    /// Puts up the fence, and returns when this node's clock is beyond it (B7).
+    pub(super) async fn fence(&mut self) -> Result<(), TxnError> {
+        self.is_fenced = true;
+        let (table, owner) = (self.table, self.owner);
+        let fenced = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
+            Box::pin(async move {
+                // Not below the gate, where it would not count. Who has lost that cannot commit.
+                if closed_by(txn, table).await?.is_some_and(|gate| gate.owner == owner) {
+                    txn.put(keys::fence(table), fence_of(owner))?;
+                }
+                Ok::<_, TxnError>(())
+            })
+        });
+        let ((), at) = fenced.await?;
+        self.leases.env().clock.reach(at).await;
+        Ok(())
+    }
+}
+
+fn fence_of(owner: u64) -> Bytes {
+    Bytes::copy_from_slice(&owner.to_be_bytes())
+}
+
+/// True iff the table has a fence that counts at the transaction's time (B7).
+pub(super) async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
+    let Some(fence) = txn.get(keys::fence(table)).await? else { return Ok(false) };
+    Ok(closed_by(txn, table).await?.is_some_and(|gate| fence == fence_of(gate.owner)))
 }
 
 /// Opens the gate of a table with the change, whose commit is next.
@@ -254,9 +288,10 @@ pub(super) fn open_with(txn: &mut Txn, table: TableId) -> SqlResult<()> {
 impl Drop for ClosedGate {
     fn drop(&mut self) {
         let (leases, table, owner) = (self.leases.clone(), self.table, self.owner);
+        let is_fenced = self.is_fenced;
         let task = async move {
             // That it fails is no harm: the gate opens by itself when its last beat is over.
-            let opened = open(&leases, table, owner).await;
+            let opened = open(&leases, table, owner, is_fenced).await;
             if let Err(error) = opened {
                 tracing::debug!(%error, table = table.0, "a schema gate stays closed for a while");
             }
@@ -416,7 +451,12 @@ pub(super) async fn renew(leases: &Leases, key: &Bytes, next: Beat) -> Result<bo
 }
 
 /// Opens the gate if this owner closed it.
-async fn open(leases: &Leases, table: TableId, owner: u64) -> Result<(), TxnError> {
+async fn open(
+    leases: &Leases,
+    table: TableId,
+    owner: u64,
+    is_fenced: bool,
+) -> Result<(), TxnError> {
     let opened = leases.db().run(TxnOptions::default(), move |txn| {
         Box::pin(async move {
             if let Some(bytes) = txn.get(keys::gate(table)).await? {
@@ -424,6 +464,9 @@ async fn open(leases: &Leases, table: TableId, owner: u64) -> Result<(), TxnErro
                 if gate.owner == owner {
                     txn.delete(keys::gate(table))?;
                 }
+            }
+            if is_fenced && txn.get(keys::fence(table)).await? == Some(fence_of(owner)) {
+                txn.delete(keys::fence(table))?;
             }
             if let Some(bytes) = txn.get(keys::beat(table)).await? {
                 let beat: Beat = codec::decode(&bytes).map_err(invalid)?;

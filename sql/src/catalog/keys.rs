@@ -115,7 +115,7 @@ pub(crate) fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
     }
 }
 
-/// What is deleted whenever a table is locked against writers. It never has a value.
+/// Has the owner of a table's gate while that has locked the table (B7 of `gate`).
 pub(crate) fn fence(id: TableId) -> Bytes {
     key(b'm', &[&id.0.to_be_bytes()])
 }

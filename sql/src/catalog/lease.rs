@@ -28,6 +28,8 @@
 //! - L8. Who can neither wait longer at a gate nor do without a lease gets one for itself alone, as long as the gate is not shut.
 //! - L9. A lease starts no earlier than where its descriptor was read, whatever the node's clock shows: below the change that has made a
 //!   version, an index of it is empty.
+//! - L10. A lease that is given back ends where its row is removed, so that is no earlier than any commit that has relied on it. The node's
+//!   clock does not see to this: a commit may have been pushed ahead of it, and the change would go through the rows below that one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -83,6 +85,8 @@ struct State {
     is_kept: bool,
     /// Whose deletion is under way (`debris`).
     clearing: BTreeSet<Bytes>,
+    /// The latest time at which a transaction of the node has relied on what it holds (L10).
+    relied_until: Timestamp,
 }
 
 /// What this node's transactions have of all the leases on a version of a table that it ever had.
@@ -355,7 +359,7 @@ impl Leases {
                 None => return,
             }
         };
-        let own = keys::lease(id, self.holder);
+        let (own, relied_until) = (keys::lease(id, self.holder), self.relied_until());
         let removed = self.db.run(TxnOptions::default(), move |txn| {
             let own = own.clone();
             Box::pin(async move {
@@ -363,6 +367,7 @@ impl Leases {
                 let row: LeaseRecord = codec::decode(&bytes).map_err(invalid)?;
                 if row.end <= end.raw() {
                     txn.delete(own)?;
+                    txn.commit_after(relied_until);
                 }
                 Ok(())
             })
@@ -370,6 +375,17 @@ impl Leases {
         if removed.await.is_ok() {
             self.state().forget_unused(id, end);
         }
+    }
+
+    /// A transaction that still has its leases needs them to have lasted until this time: that of its commit, usually.
+    pub(super) fn relied_on_at(&self, at: Timestamp) {
+        let mut state = self.state();
+        state.relied_until = state.relied_until.max(at);
+    }
+
+    /// What a row that lets the node's sessions commit must not be removed before (L10).
+    pub(super) fn relied_until(&self) -> Timestamp {
+        self.state().relied_until
     }
 
     /// A commit that relies on the table's lease, which its transaction still has, may arrive until this time.

@@ -5,8 +5,8 @@
 //!
 //! - P1. The row is written, and written anew, only by a transaction that finds the database. Who drops or renames a database finds no row
 //!   that has not ended, in the transaction that does it.
-//! - P2. Whatever a session commits, it commits before the end in its node's row. So nothing is written in a database after it was
-//!   dropped, and nothing that was read there after that is taken for true.
+//! - P2. Whatever a session commits, it commits before the end in its node's row, and no later than that is removed (as L10 of `lease`). So
+//!   nothing is written in a database after it was dropped, and nothing that was read there after that is taken for true.
 //! - P3. A row that is *evicted* is not renewed: its node ends the sessions, and removes the row when they are gone.
 //! - P4. A row that has ended because its node was cut off may be written again: ids are not given twice, so a database that is found at
 //!   two times was there in between.
@@ -163,9 +163,10 @@ impl Presences {
                 self.activities.end_all_in(presence.database.id);
             }
         }
-        let key = presence.key.clone();
+        let (key, relied_until) = (presence.key.clone(), self.leases.relied_until());
         let removed = self.leases.db().run(TxnOptions::default(), move |txn| {
             let key = key.clone();
+            txn.commit_after(relied_until);
             Box::pin(async move { txn.delete(key) })
         });
         if let Err(error) = removed.await {

@@ -51,6 +51,8 @@ pub type QualifiedName = (String, String);
 struct Used {
     table: Arc<TableDescriptor>,
     lease: Option<Lease>,
+    /// The transaction has found no fence at the table, and relies on that.
+    is_unfenced: bool,
 }
 
 /// Gates that a session holds. They outlive the attempts of a transaction that is run again, and end with it.
@@ -83,6 +85,8 @@ pub struct TxnCatalog {
     changing: BTreeSet<TableId>,
     /// Those whose gates open with the commit.
     entered: BTreeSet<TableId>,
+    /// Those of them whose fences go with it.
+    fenced: BTreeSet<TableId>,
     created: BTreeSet<TableId>,
     /// Their gates are closed by the session that this belongs to, for an earlier attempt: there is nobody to wait for.
     gated: BTreeSet<TableId>,
@@ -117,6 +121,7 @@ impl TxnCatalog {
             names: BTreeMap::new(),
             changing: BTreeSet::new(),
             entered: BTreeSet::new(),
+            fenced: BTreeSet::new(),
             created: BTreeSet::new(),
             gated: BTreeSet::new(),
             whole: false,
@@ -159,6 +164,7 @@ impl TxnCatalog {
             names: self.names.clone(),
             changing: self.changing.clone(),
             entered: BTreeSet::new(),
+            fenced: BTreeSet::new(),
             created: self.created.clone(),
             gated: self.gated.clone(),
             whole: self.whole,
@@ -372,7 +378,7 @@ impl TxnCatalog {
             None => table,
         };
         self.names.insert((table.schema.clone(), table.name.clone()), table.id);
-        self.used.insert(table.id, Used { table: table.clone(), lease });
+        self.used.insert(table.id, Used { table: table.clone(), lease, is_unfenced: false });
         table
     }
 
@@ -739,14 +745,27 @@ impl TxnCatalog {
     }
 
     /// A statement is about to write by these tables' descriptors: those that are not leased must hold at the commit, at
-    /// every level (C1); and nobody may have locked their tables meanwhile, who could not wait for this transaction.
-    pub fn rely_on(&self, txn: &mut Txn, tables: impl Iterator<Item = TableId>) {
-        let is_leased = |id: &TableId| self.used.get(id).is_none_or(|used| used.lease.is_some());
-        let read = tables.filter(|id| !is_leased(id) && !self.changing.contains(id));
-        for id in read {
+    /// every level (C1). 40001 if somebody has locked one of them, who could not wait for this transaction (B7 of `gate`).
+    pub async fn rely_on(&mut self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
+        for &(id, _) in tables {
+            let Some(used) = self.used.get_mut(&id) else { continue };
+            if used.lease.is_some() || self.changing.contains(&id) {
+                continue;
+            }
             txn.rely_on(&keys::descriptor(self.database, id));
+            // Behind the session's own gate there is nobody else's fence.
+            if self.gated.contains(&id) {
+                continue;
+            }
+            if !used.is_unfenced && Box::pin(gate::is_fenced(txn, id)).await.or_sql()? {
+                let text =
+                    format!("could not serialize access: \"{}\" has been locked", used.table.name);
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+            }
+            used.is_unfenced = true;
             txn.rely_on(&keys::fence(id));
         }
+        Ok(())
     }
 
     /// 40001 if one of its tables has been changed meanwhile, by somebody who could not wait for this transaction. That cannot commit
@@ -774,7 +793,7 @@ impl TxnCatalog {
 
     /// Sees to it that they do (C4). 40001 if one cannot be had for so long: its table has been changed, or may have been.
     pub(crate) async fn cover(&mut self, read_ts: Timestamp) -> SqlResult<()> {
-        for Used { table, lease } in self.used.values_mut() {
+        for Used { table, lease, .. } in self.used.values_mut() {
             let Some(lease) = lease.as_mut().filter(|lease| lease.end <= read_ts) else { continue };
             lease.end = lease.end.max(self.leases.extended(table).await.unwrap_or_default());
             if lease.end <= read_ts && !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
@@ -799,6 +818,9 @@ impl TxnCatalog {
         for table in std::mem::take(&mut self.entered) {
             gate::open_with(txn, table)?;
         }
+        for table in std::mem::take(&mut self.fenced) {
+            txn.delete(keys::fence(table)).or_sql()?;
+        }
         for used in self.used.values_mut() {
             let Some(lease) = &mut used.lease else { continue };
             if let Some(end) = self.leases.extended(&used.table).await {
@@ -812,11 +834,13 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// The commit's outcome is known.
-    pub fn commit_settled(&mut self, committed: bool) {
+    /// The commit's outcome is known: its time, or none if it has failed.
+    pub fn commit_settled(&mut self, committed: Option<Timestamp>) {
         self.committing = false;
         let debris = std::mem::take(&mut self.debris);
-        for prefix in debris.into_iter().filter(|_| committed) {
+        let Some(at) = committed else { return };
+        self.leases.relied_on_at(at);
+        for prefix in debris {
             debris::clear(&self.leases, prefix);
         }
     }

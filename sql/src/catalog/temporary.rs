@@ -206,7 +206,7 @@ async fn remove_some(
     }
     catalog.bind_commit(&mut txn).await?;
     let result = txn.commit().await;
-    catalog.commit_settled(result.is_ok());
+    catalog.commit_settled(result.as_ref().ok().copied());
     result.or_sql()?;
     Ok(is_last)
 }

@@ -15,6 +15,8 @@
 //! - U4. A constraint is validated against the rows as they all were at one time after the first step. Were each portion read at a time
 //!   of its own, a row could get a new key behind the job's back; and whoever changes other columns does not look at what it refers to.
 //! - U5. A job that makes a row refer to a key locks that, as any writer does: at READ COMMITTED, who deletes a key counts on nothing else.
+//! - U6. Rows are looked for at a time after the first step, whatever the runner's clock shows. A commit by the version before may still be
+//!   on its way, for nobody waits for who has no lease: the look finds its row, or pushes it beyond that step, where it fails.
 
 use std::collections::BTreeMap;
 
@@ -87,9 +89,11 @@ impl Work<'_> {
 
     /// Gives the next rows what a job is about: their entries in an index, or what the table's next form needs (U2).
     pub(crate) async fn write_portion(&mut self, job: &Job, count: usize) -> SqlResult<Progress> {
+        let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
+        // U6: where the transaction finds the job's version of the table, that has been committed.
+        self.engine.env.clock.reach(self.open.txn.read_ts()).await;
         // Beside the transaction: rows that come between these are none of its business.
         let mut beside = self.engine.db.begin(TxnOptions::default());
-        let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
         let (found, progress) = next_rows(&mut beside, &table, job, count).await?;
         let transition = transition_of(job, &table);
         let (indexes, columns): (_, Vec<_>) = match (building_of(job, &table), transition) {

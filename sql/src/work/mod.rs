@@ -482,7 +482,7 @@ impl Work<'_> {
             open.note_used(plan.tables.iter().map(|(id, _)| *id));
         }
         if plan.writes {
-            open.catalog.rely_on(&mut open.txn, plan.tables.iter().map(|(id, _)| *id));
+            open.catalog.rely_on(&mut open.txn, &plan.tables).await?;
             open.note_temporary(plan.tables.iter().map(|(id, _)| *id));
         }
         let tables = SystemTables {

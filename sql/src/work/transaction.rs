@@ -374,7 +374,7 @@ impl Open {
         }
         self.committing = false;
         if result != Err(TxnError::Ambiguous) {
-            self.catalog.commit_settled(result.is_ok());
+            self.catalog.commit_settled(result.as_ref().ok().copied());
         }
         result.or_sql()
     }

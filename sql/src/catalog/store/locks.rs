@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::{Object, TableDescriptor, TableId};
 use sql_exec::OrSql;
 use sql_values::error::SqlResult;
-use txn::db::{Txn, TxnError, TxnOptions};
+use txn::db::{Txn, TxnOptions};
 
 use super::{Gates, TxnCatalog, find_name};
 use crate::catalog::{codec, keys};
@@ -42,7 +42,9 @@ impl TxnCatalog {
 
     /// Gives back the lease on a table, if there is one. What was done by its descriptor needs that to be the same at the commit (C1).
     pub(crate) fn do_without_lease(&mut self, txn: &mut Txn, id: TableId) {
-        if self.used.get_mut(&id).is_some_and(|used| used.lease.take().is_some()) {
+        if let Some(_lease) = self.used.get_mut(&id).and_then(|used| used.lease.take()) {
+            // Up to here the lease vouches for the descriptor, from here on a refresh does.
+            self.leases.relied_on_at(txn.read_ts());
             txn.rely_on(&keys::descriptor(self.database, id));
         }
     }
@@ -57,12 +59,9 @@ impl TxnCatalog {
     ) -> SqlResult<Arc<TableDescriptor>> {
         let is_kept = self.changing.contains(&id);
         let table = self.begin_change(txn, gates, id).await?;
-        if !is_kept {
-            let fence = self.leases.db().run(TxnOptions::default(), move |txn| {
-                Box::pin(async move { txn.delete(keys::fence(id)) })
-            });
-            let fenced: Result<(), TxnError> = fence.await;
-            fenced.or_sql()?;
+        if !is_kept && let Some(gate) = gates.0.get_mut(&id) {
+            self.fenced.insert(id);
+            gate.fence().await.or_sql()?;
             txn.catch_up().await.or_sql()?;
         }
         Ok(table)
