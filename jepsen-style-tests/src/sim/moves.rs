@@ -12,9 +12,12 @@ use kv::range::members::Place;
 use tokio::time::Instant;
 
 use crate::sim::cluster::{ALL, Cluster, NODES};
+use crate::sim::settings;
 
 /// Between two looks whether all replicas are where they were at the beginning.
 const PAUSE: Duration = Duration::from_millis(50);
+/// Bytes of the snapshots that a node which was away is owed, and that a replica may have to wait behind.
+const OWED_BYTES: usize = 2_000_000;
 
 /// A range that is being moved: one at a time.
 pub(super) struct Busy(Arc<AtomicBool>);
@@ -66,11 +69,12 @@ impl Cluster {
     pub async fn come_home(&self, patience: Duration) -> Option<String> {
         // What the cluster does itself it plans once a second, and a few moves at a time.
         let times = if self.growth.is_some() { 4 } else { 1 };
-        let (mut deadline, mut come) = (Instant::now() + patience * times, BTreeSet::new());
+        let patience = patience * times + self.round_trips_of_snapshots();
+        let (mut deadline, mut come) = (Instant::now() + patience, BTreeSet::new());
         while !self.bring_home() {
             let (home, away): (Vec<_>, Vec<_>) = self.ranges().into_iter().partition(is_home);
             if home.iter().filter(|range| come.insert(range.id())).count() > 0 {
-                deadline = Instant::now() + patience * times;
+                deadline = Instant::now() + patience;
             } else if Instant::now() > deadline {
                 let away: Vec<_> =
                     away.into_iter().map(|range| (range.id(), range.replicas)).collect();
@@ -79,6 +83,13 @@ impl Cluster {
             tokio::time::sleep(PAUSE).await;
         }
         None
+    }
+
+    /// What distance adds to [`OWED_BYTES`], at a round trip for each part. Seed 27 had parts of a kilobyte and a node 30 ms away: a range of
+    /// half a megabyte took 33 s.
+    fn round_trips_of_snapshots(&self) -> Duration {
+        let parts = OWED_BYTES / settings::store_config(self.seed).snapshot_part_bytes;
+        2 * self.distances.get().longest() * parts as u32
     }
 
     /// The ranges as their lease holders know them.

@@ -55,6 +55,12 @@ impl Distances {
             |node| ALL.iter().position(|id| *id == node).map_or(Duration::ZERO, |at| self.0[at]);
         of(one) + of(other)
     }
+
+    /// The same of the two that are furthest apart.
+    pub(super) fn longest(mut self) -> Duration {
+        self.0.sort();
+        self.0.iter().rev().take(2).sum()
+    }
 }
 
 /// The nodes that workloads speak to. In a third of the seeds, and always where real time counts, also those that have no replicas: they
