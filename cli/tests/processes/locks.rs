@@ -75,6 +75,8 @@ async fn silence(cluster: &Cluster) {
 async fn one_deadlock(cluster: &Cluster) {
     let (one, two) = (client(cluster, 0).await, client(cluster, 1).await);
     one.batch_execute("BEGIN; UPDATE t SET n = 1 WHERE a = 2").await.unwrap();
+    // Within a millisecond each node counts for itself: either could be the younger.
+    tokio::time::sleep(Duration::from_millis(2)).await;
     two.batch_execute("BEGIN; UPDATE t SET n = 1 WHERE a = 3").await.unwrap();
     let first = async {
         one.batch_execute("UPDATE t SET n = 1 WHERE a = 3").await?;
@@ -85,9 +87,9 @@ async fn one_deadlock(cluster: &Cluster) {
         two.batch_execute("COMMIT").await
     };
     let both = async { tokio::join!(first, second) };
-    let (first, second) = tokio::time::timeout(PATIENCE, both).await.unwrap();
-    let (Ok(()), Err(error)) = (first, second) else { panic!("the younger one gives up") };
-    assert_eq!(code(&error), &SqlState::T_R_DEADLOCK_DETECTED);
+    let ends = tokio::time::timeout(PATIENCE, both).await.unwrap();
+    let (Ok(()), Err(error)) = &ends else { panic!("the younger one gives up: {ends:?}") };
+    assert_eq!(code(error), &SqlState::T_R_DEADLOCK_DETECTED);
     assert!(error.as_db_error().unwrap().detail().unwrap().lines().count() >= 2);
 }
 

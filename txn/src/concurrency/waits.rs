@@ -35,7 +35,8 @@ const MAX_REPORTS: usize = 50_000;
 const MAX_STEPS: usize = 10_000;
 
 /// The order of transactions: of those that wait for each other in a circle, the last gives up. The more often one was
-/// restarted the earlier it comes, then the older.
+/// restarted the earlier it comes, then the older: by its gateway's clock, so that of two which began on different nodes within a
+/// millisecond, or within the offset of their clocks, either may be that. All nodes agree on which.
 pub fn order(txn: &TxnMeta) -> impl Ord + use<> {
     (Reverse(txn.priority), txn.min_ts, txn.id.clone())
 }
