@@ -472,6 +472,14 @@ pub(super) struct Beat {
     pub(super) until: u64,
 }
 
+/// That a table is locked against writers without a lease.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(super) struct Fence {
+    /// The owner of the gate that it goes with.
+    #[prost(fixed64, tag = "1")]
+    pub(super) owner: u64,
+}
+
 /// That one thing goes with another, as the key says.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Link {}

@@ -32,7 +32,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use super::codec::{self, Beat, Gate, LeaseRecord};
+use super::codec::{self, Beat, Fence, Gate, LeaseRecord};
 use super::keys;
 use super::lease::{Leases, invalid};
 
@@ -259,7 +259,7 @@ impl ClosedGate {
             Box::pin(async move {
                 // Not below the gate, where it would not count. Who has lost that cannot commit.
                 if closed_by(txn, table).await?.is_some_and(|gate| gate.owner == owner) {
-                    txn.put(keys::fence(table), fence_of(owner))?;
+                    txn.put(keys::fence(table), codec::encode(&Fence { owner }))?;
                 }
                 Ok::<_, TxnError>(())
             })
@@ -270,14 +270,16 @@ impl ClosedGate {
     }
 }
 
-fn fence_of(owner: u64) -> Bytes {
-    Bytes::copy_from_slice(&owner.to_be_bytes())
+/// The table's fence, whether it counts or not.
+async fn fence_of(txn: &mut Txn, table: TableId) -> Result<Option<Fence>, TxnError> {
+    let bytes = txn.get(keys::fence(table)).await?;
+    bytes.map(|bytes| codec::decode(&bytes)).transpose().map_err(invalid)
 }
 
 /// True iff the table has a fence that counts at the transaction's time (B7).
 pub(super) async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
-    let Some(fence) = txn.get(keys::fence(table)).await? else { return Ok(false) };
-    Ok(closed_by(txn, table).await?.is_some_and(|gate| fence == fence_of(gate.owner)))
+    let Some(fence) = fence_of(txn, table).await? else { return Ok(false) };
+    Ok(closed_by(txn, table).await?.is_some_and(|gate| gate.owner == fence.owner))
 }
 
 /// Opens the gate of a table with the change, whose commit is next.
@@ -465,7 +467,7 @@ async fn open(
                     txn.delete(keys::gate(table))?;
                 }
             }
-            if is_fenced && txn.get(keys::fence(table)).await? == Some(fence_of(owner)) {
+            if is_fenced && fence_of(txn, table).await? == Some(Fence { owner }) {
                 txn.delete(keys::fence(table))?;
             }
             if let Some(bytes) = txn.get(keys::beat(table)).await? {

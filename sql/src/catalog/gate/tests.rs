@@ -196,3 +196,31 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     let table = catalog.table(&mut txn, &world.table.schema, "t3").await.unwrap().unwrap();
     assert_eq!(table.version, world.table.version + 1);
 }
+
+/// B7: the fence that a dead owner has left keeps nobody out, also behind the next owner's gate.
+#[tokio::test(start_paused = true)]
+async fn a_fence_counts_while_its_owner_has_the_gate() {
+    let world = World::new().await;
+    let counts = async || is_fenced(&mut world.db.begin(TxnOptions::default()), world.id()).await;
+    let mut dead = world.close(&world.here).await;
+    dead.fence().await.unwrap();
+    assert_eq!(counts().await, Ok(true));
+    die(&mut dead);
+    let mut next = world.close(&world.there).await;
+    assert_eq!(counts().await, Ok(false));
+    next.fence().await.unwrap();
+    drop(dead);
+    world.sleep(Duration::from_millis(10)).await;
+    assert_eq!(counts().await, Ok(true), "each removes only its own");
+    drop(next);
+    world.sleep(Duration::from_millis(10)).await;
+    assert_eq!(fence_of(&mut world.db.begin(TxnOptions::default()), world.id()).await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
+    let world = World::new().await;
+    let mut txn = world.db.begin(TxnOptions::default());
+    txn.put(keys::fence(world.id()), Bytes::from_static(&[0xff])).unwrap();
+    is_fenced(&mut txn, world.id()).await.unwrap_err();
+}
