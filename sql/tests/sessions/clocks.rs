@@ -188,6 +188,25 @@ async fn no_row_arrives_where_a_change_has_been() {
     change_beside(async |cluster, change| commit_late(cluster, change).await).await;
 }
 
+/// U6 again, for a job that gets no lease, whose start would have made it wait: each commit of the change's node is lost in turn.
+#[tokio::test(start_paused = true)]
+async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
+    for spared in 1..16 {
+        let cluster = LocalCluster::new();
+        tables(&cluster, 600).await;
+        let mut changer = behind(&cluster);
+        let made = commit_late(&cluster, async {
+            for (fate, times) in [(Way::Late(0), spared), (Way::Unreachable, 1)] {
+                cluster.meet(Meeting { request: "commit".into(), fate, times });
+            }
+            // If it fails there is no index to lack a row.
+            let _ = run(&mut changer, "create index on t (b)").await;
+        })
+        .await;
+        assert_eq!(rows_where(&mut changer, "b = -1").await, made, "after {spared} commits");
+    }
+}
+
 /// L10 of `catalog::lease`: given back by its node's clock, the lease would let the change go on below the commit.
 #[tokio::test(start_paused = true)]
 async fn a_change_sees_the_row_of_a_commit_that_it_has_waited_for() {
