@@ -60,6 +60,16 @@ fn a_single_node_goes_on_with_its_data() {
 }
 
 #[test]
+fn a_node_whose_address_for_clients_is_taken_ends_before_it_joins() {
+    let directory = tempfile::tempdir().unwrap();
+    let [sql, rpc, other] = free();
+    let _taken = std::net::TcpListener::bind(&sql).unwrap();
+    let mut node = Node::start_or_join(&directory.path().join("n"), &sql, &rpc, Some(&other), &[]);
+    assert_eq!(node.ended(), Some(1));
+    assert!(node.log().contains(&format!("cannot listen on {sql}")));
+}
+
+#[test]
 fn three_processes_become_a_cluster_once_and_end_cleanly() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = Cluster::start(directory.path());

@@ -11,6 +11,7 @@ pub mod inspect;
 pub mod listener;
 mod members;
 pub mod node;
+mod ports;
 pub mod process;
 mod rng;
 pub mod setup;
@@ -18,6 +19,7 @@ mod tasks;
 mod time;
 pub mod transport;
 
+pub use ports::SparePort;
 pub use rng::os_rng;
 pub use tasks::RealScope;
 use tasks::WorkRuntime;

@@ -21,11 +21,11 @@ use super::http::{Health, Readiness};
 use super::listener::SqlListener;
 use super::members::keep_up;
 use super::node::{RealNode, RealOptions, StartError};
-use super::os_rng;
 use super::setup::{
     BUILD, MAX_OFFSET, Member, Membership, SetupError, StoreFile, StoreState, Waiting, look_around,
     wait_for_membership,
 };
+use super::{os_rng, ports};
 use crate::node::{Node, NodeConfig};
 use crate::pg::{Limits, SessionFactory};
 
@@ -120,6 +120,9 @@ impl<F: SessionFactory> Process<F> {
         let rng = os_rng()?;
         let mut file = StoreFile::open(&options.store, &*rng)?;
         let mut rpc = bind(options.rpc_address).await?;
+        // Before it becomes a member: the cluster would count on a node that cannot start.
+        let held = ports::hold(options.sql_address)
+            .map_err(|error| ProcessError::Bind(options.sql_address, error))?;
         let listens = rpc.local_addr()?;
         let address = options.advertised.unwrap_or(listens);
         let mut told = options.join.clone().unwrap_or_default();
@@ -147,6 +150,7 @@ impl<F: SessionFactory> Process<F> {
             }
         };
         membership.hear(node_id, address);
+        drop(held);
         // Before the node serves its peers: who hears from them that it does may connect.
         let sql = bind(options.sql_address).await?;
         let mut config = options.upkeep.config();
