@@ -2,17 +2,20 @@
 
 use std::fs::File;
 use std::io::{Read, Write};
-use std::net::TcpListener;
+use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use node::real::SparePort;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
 /// How long anything may take to come up: a debug build on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
+/// Lines of each node's log that a test shows when it fails.
+const LAST_LINES: usize = 20;
 
 /// What is tested: the binary that was built with these tests, or the one at the absolute path `MERIDIAN`, as the one to ship.
 fn binary() -> PathBuf {
@@ -33,10 +36,9 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Addresses that are free at this moment.
+/// Addresses that nobody else is given while these tests run.
 pub(crate) fn free<const N: usize>() -> [String; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().to_string())
+    [(); N].map(|()| ManuallyDrop::new(SparePort::claim().unwrap()).address().to_string())
 }
 
 /// Tries until it works.
@@ -61,6 +63,13 @@ pub(crate) struct Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
+        // The log goes with the test's directory, and a failure may not come again.
+        if std::thread::panicking() {
+            let log = text(&std::fs::read(&self.log).unwrap_or_default());
+            let earlier = log.lines().count().saturating_sub(LAST_LINES);
+            eprintln!("the node at {}, ended: {:?}", self.sql, self.process.try_wait());
+            log.lines().skip(earlier).for_each(|line| eprintln!("  {line}"));
+        }
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

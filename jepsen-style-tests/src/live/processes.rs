@@ -11,9 +11,9 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
-use node::real::os_rng;
 use node::real::setup::{StoreFile, StoreState};
-use tokio::net::{TcpListener, TcpStream};
+use node::real::{SparePort, os_rng};
+use tokio::net::TcpStream;
 use tokio_postgres::Config;
 
 use super::Nemesis;
@@ -64,6 +64,7 @@ pub struct Processes {
     seats: RefCell<BTreeMap<NodeId, Seat>>,
     in_force: RefCell<Vec<Fault>>,
     complaints: RefCell<Vec<String>>,
+    _ports: Vec<SparePort>,
 }
 
 impl Processes {
@@ -85,14 +86,9 @@ impl Processes {
         std::fs::create_dir_all(&directory)?;
         let has_machines = faults.iter().any(|kind| machine::FAULTS.contains(kind));
         let machines = has_machines.then(|| Machines::new(&directory, &NODES)).transpose()?;
-        let mut free = Vec::new();
-        for _ in 0..2 * NODES.len() {
-            free.push(TcpListener::bind("127.0.0.1:0").await?);
-        }
-        let addresses: Result<Vec<SocketAddr>, _> =
-            free.iter().map(TcpListener::local_addr).collect();
-        let mut addresses = addresses?;
-        drop(free);
+        let ports = (0..2 * NODES.len()).map(|_| SparePort::claim());
+        let ports = ports.collect::<Result<Vec<_>, _>>()?;
+        let mut addresses: Vec<SocketAddr> = ports.iter().map(SparePort::address).collect();
         // Members are numbered by their addresses.
         addresses.sort_unstable();
         let (rpc, sql) = addresses.split_at(NODES.len());
@@ -108,6 +104,7 @@ impl Processes {
             seats: RefCell::new(seats),
             in_force: RefCell::default(),
             complaints: RefCell::default(),
+            _ports: ports,
         };
         NODES.iter().try_for_each(|id| processes.restart(*id))?;
         processes.create().await?;

@@ -8,10 +8,12 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
+
+use node::real::SparePort;
 
 /// How often it is tried to connect to a process that starts, and the pause between two attempts.
 const ATTEMPTS: u32 = 600;
@@ -32,6 +34,7 @@ struct Own {
     nodes: u64,
     preload: Option<PathBuf>,
     process: Option<Child>,
+    _port: SparePort,
 }
 
 impl Server {
@@ -45,9 +48,10 @@ impl Server {
     /// # Errors
     /// When there is no free port.
     pub fn own(binary: PathBuf, directory: PathBuf) -> io::Result<Server> {
-        let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?.to_string();
+        let port = SparePort::claim()?;
+        let address = port.address().to_string();
         let store = directory.join("store");
-        let own = Own { binary, store, nodes: 1, preload: None, process: None };
+        let own = Own { binary, store, nodes: 1, preload: None, process: None, _port: port };
         Ok(Server { address, own: Some(own), id: None })
     }
 

@@ -13,8 +13,8 @@ use kv::clock::TimeSource;
 use kv::ids::NodeId;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
 use kv::store::StoreConfig;
-use node::real::RealTime;
 use node::real::node::{RealNode, RealOptions, StartError};
+use node::real::{RealTime, SparePort};
 use tokio::net::TcpListener;
 use txn::coordinator::TxnError;
 use txn::db::TxnOptions;
@@ -32,6 +32,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<NodeId, RealNode>,
     /// Settings of all stores.
     store: StoreConfig,
+    _ports: [SparePort; 3],
 }
 
 /// Opens one node's store below the cluster's directory, and starts the node.
@@ -67,9 +68,10 @@ impl Cluster {
         let directory = tempfile::tempdir().unwrap();
         let mut members = BTreeMap::new();
         let mut listeners = Vec::new();
-        for node_id in NODES {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            members.insert(node_id, listener.local_addr().unwrap());
+        let ports = NODES.map(|_| SparePort::claim().unwrap());
+        for (node_id, port) in NODES.into_iter().zip(&ports) {
+            let listener = TcpListener::bind(port.address()).await.unwrap();
+            members.insert(node_id, port.address());
             listeners.push((node_id, listener));
         }
         let mut nodes = BTreeMap::new();
@@ -79,7 +81,7 @@ impl Cluster {
             let node = start(path, &members, node_id, listener, time, store.clone()).await;
             nodes.insert(node_id, node.expect("an empty directory and a free port"));
         }
-        Cluster { directory, members, nodes, store }
+        Cluster { directory, members, nodes, store, _ports: ports }
     }
 
     /// Starts a stopped node again, over what it left on disk and at its old address.
@@ -89,8 +91,7 @@ impl Cluster {
 
     /// As [`Cluster::restart`], by a clock of its own.
     pub(crate) async fn restart_by(&mut self, node_id: NodeId, time: Arc<dyn TimeSource>) {
-        // Somebody else may have been given the free port meanwhile, for a moment; and connections that were being served when
-        // the node was stopped may hold its store a moment longer.
+        // Tasks that were running when the node was stopped may hold its port and its store a moment longer.
         let node = loop {
             let listener = match TcpListener::bind(self.members[&node_id]).await {
                 Ok(listener) => listener,

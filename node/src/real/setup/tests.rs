@@ -8,7 +8,7 @@ use kv::env::Rng;
 use tokio::net::TcpListener;
 
 use super::*;
-use crate::real::os_rng;
+use crate::real::{SparePort, os_rng};
 
 async fn bind(count: usize) -> Vec<(SocketAddr, TcpListener)> {
     let mut bound = Vec::new();
@@ -76,10 +76,9 @@ async fn waiting_nodes_become_members_and_remember_it() {
 #[tokio::test]
 async fn init_needs_every_node() {
     let directory = tempfile::tempdir().unwrap();
-    let mut bound = bind(2).await;
-    let (missing, gone) = bound.pop().unwrap();
-    drop(gone);
-    let (address, listener) = bound.pop().unwrap();
+    let unused = SparePort::claim().unwrap();
+    let missing = unused.address();
+    let (address, listener) = bind(1).await.pop().unwrap();
     let join = BTreeSet::from([address, missing]);
     let node = start(directory.path(), address, listener, &join);
     let why = client::ask_init(address, false).await.unwrap_err();
