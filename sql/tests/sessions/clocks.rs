@@ -188,7 +188,8 @@ async fn no_row_arrives_where_a_change_has_been() {
     change_beside(async |cluster, change| commit_late(cluster, change).await).await;
 }
 
-/// U6 again, for a job that gets no lease, whose start would have made it wait: each commit of the change's node is lost in turn.
+/// U6 of `ddl::backfill` for a job that gets no lease, whose start would have made it wait: each commit of the change's node is lost
+/// in turn.
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
     for spared in 1..16 {
