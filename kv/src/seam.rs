@@ -31,17 +31,19 @@ use crate::engine::{EngineError, EngineSnapshot, Visit};
 use crate::failure::Failure;
 use crate::ids::{NodeId, RangeId};
 use crate::keys::{self, Space};
+use crate::range::descriptor::RangeDescriptor;
+use crate::range::lease::Lease;
+use crate::range::span_entry::SpanEntry;
+use crate::range::spans::SpanEntries;
+use crate::range::tracker::Slot;
+use crate::rpc::{NodesAnswer, RangeStatus, Refusal};
+
 pub use crate::placement::{Rule, SpanRules, Terms};
 pub use crate::range::batch::{BatchOp, WriteBatch};
 pub use crate::range::command::MAX_BATCH_BYTES;
-use crate::range::descriptor::RangeDescriptor;
-use crate::range::lease::Lease;
 pub use crate::range::lease::ReadSummary;
 pub use crate::range::nodes::Room;
 pub use crate::range::size::Size;
-use crate::range::spans::{SpanEntries, SpanEntry};
-use crate::range::tracker::Slot;
-use crate::rpc::{NodesAnswer, RangeStatus, Refusal};
 
 /// An entry of a range: user key, suffix, value.
 pub type RangeEntry = (Bytes, Bytes, Bytes);

@@ -5,7 +5,7 @@ use prost::Message;
 
 use crate::keys::Space;
 use crate::range::size::Size;
-use crate::range::spans::SpanEntry;
+use crate::range::span_entry::SpanEntry;
 
 /// One change to the keyed part of a range.
 #[derive(Clone, PartialEq, prost::Message)]

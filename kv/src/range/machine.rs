@@ -27,8 +27,9 @@ use ::raft::eraftpb::{Entry, EntryType};
 
 use crate::engine::{EngineBatch, EngineError};
 use crate::mutant::Mutant;
-use crate::range::command::{Command, CommandKind, Rejection, SideEffects};
+use crate::range::command::{Command, CommandKind, SideEffects};
 use crate::range::merge::Merging;
+use crate::range::rejection::Rejection;
 use crate::range::state::{RangeState, damaged};
 
 /// What applying an entry did, or which check of its command failed.

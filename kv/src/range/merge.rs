@@ -23,9 +23,9 @@
 //!
 //! Why so, and what happens when somebody dies in between: `docs/design/0015-merges.md`.
 
-use crate::range::command::Rejection;
 use crate::range::descriptor::{RangeDescriptor, Replica};
 use crate::range::lease::Lease;
+use crate::range::rejection::Rejection;
 
 /// What a range has to do with a merge that is under way.
 #[derive(Clone, PartialEq, prost::Oneof)]

@@ -12,12 +12,12 @@ use crate::engine::{EngineBatch, EngineError, EngineSnapshot};
 use crate::ids::RangeId;
 use crate::keys::{self, Space};
 use crate::log::{INITIAL_INDEX, INITIAL_TERM};
-use crate::range::command::Rejection;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
 use crate::range::lease::Lease;
 use crate::range::merge::Merging;
 use crate::range::nodes::{NodeDescriptor, Nodes};
+use crate::range::rejection::Rejection;
 use crate::range::size::Size;
 use crate::range::spans::SpanEntries;
 

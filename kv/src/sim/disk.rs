@@ -27,6 +27,9 @@ use crate::clock::TimeSource;
 use crate::engine::DiskSpace;
 use crate::env::Rng;
 
+/// The engine's journal: the one file that [`Stall::Engine`] stops.
+pub(crate) const ENGINE_FILE: &str = "engine";
+
 /// The unit that reaches the platter or does not.
 pub const PAGE: usize = 4096;
 /// How large a disk says that it is.
@@ -282,7 +285,7 @@ impl State {
     fn stalls(&self, name: &str) -> bool {
         match self.stall {
             None => false,
-            Some(Stall::Engine) => name == crate::sim::engine::FILE,
+            Some(Stall::Engine) => name == ENGINE_FILE,
             Some(Stall::All) => true,
         }
     }

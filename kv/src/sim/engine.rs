@@ -21,10 +21,9 @@ use futures::future::BoxFuture;
 use crate::engine::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot,
 };
-use crate::sim::disk::{DiskError, SimDisk};
+use crate::sim::disk::{DiskError, ENGINE_FILE, SimDisk};
 use crate::sim::journal::Journal;
 
-pub(crate) const FILE: &str = "engine";
 /// Below this a journal is never rewritten.
 const CHECKPOINT_FLOOR: usize = 256 << 10;
 /// Records of a checkpoint are about this long.
@@ -85,7 +84,7 @@ impl SimEngine {
 
     /// Opens with a chosen length below which the journal is not rewritten.
     pub fn open_with(disk: Arc<SimDisk>, checkpoint_floor: usize) -> Result<Self, EngineError> {
-        let (journal, records) = Journal::open(disk, FILE)?;
+        let (journal, records) = Journal::open(disk, ENGINE_FILE)?;
         let mut state = State::default();
         for record in records {
             state.apply(decode(record)?);
@@ -112,7 +111,7 @@ impl SimEngine {
 
 impl Engine for SimEngine {
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
-        self.journal.disk().stall(FILE)
+        self.journal.disk().stall(ENGINE_FILE)
     }
 
     fn space(&self) -> Option<DiskSpace> {

@@ -26,11 +26,12 @@ use crate::range::state::RangeState;
 use crate::rpc::SnapshotHead;
 use crate::seam::{RangeEvent, RangeObserver};
 use crate::store::gone;
+use crate::store::install_note::parts_span;
 use crate::store::proposal::{Fate, Waiter};
 use crate::store::removal::Remains;
-use crate::store::shared::{SharedRef, StopOnPanic};
+use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
-use crate::store::snapshot::{Answer, Installed, Stage, Staged, Staging, check};
+use crate::store::snapshot::{Stage, Staging, check};
 
 /// Tasks that go into the engine together.
 const TASKS_PER_BATCH_MAX: usize = 64;
@@ -205,7 +206,7 @@ impl Applier {
             Work::Install(staged) => self.install(*staged),
             Work::Discard(range) => {
                 self.staging = None;
-                install::wipe_all(&*self.engine, install::parts_span(range))
+                install::wipe_all(&*self.engine, parts_span(range))
             }
             Work::Forget(range) => install::forget(&*self.engine, range),
             Work::Remove(range) => {
@@ -264,7 +265,7 @@ impl Applier {
         if let Err(why) = check(&head, replica, states) {
             let _ = answer.send(Err(why));
             self.staging = None;
-            install::wipe_all(&*self.engine, install::parts_span(range))?;
+            install::wipe_all(&*self.engine, parts_span(range))?;
             self.shared.notify(|notices| notices.installed.push((range, None)));
             return Ok(());
         }

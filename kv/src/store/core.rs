@@ -50,15 +50,15 @@ use crate::raft::{
     Address, FollowerState, Group, GroupStorage, Peers, RecentBytes, SnapshotGate,
     UNCOMMITTED_BYTES_MAX, bytes_of,
 };
-use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES, Rejection, Truncate};
+use crate::range::command::{Command, CommandKind, MAX_COMMAND_BYTES, Truncate};
 use crate::range::lease::{Holder, Lease};
+use crate::range::rejection::Rejection;
 use crate::rpc::RaftMessage;
 use crate::store::StoreConfig;
 use crate::store::apply::{ApplyTask, Work};
-use crate::store::closing::Place;
 use crate::store::credit::{Applying, Taken};
 use crate::store::proposal::{Fate, Proposal, Waiter};
-use crate::store::shared::{Published, SharedRef};
+use crate::store::shared::{Place, Published, SharedRef};
 use crate::store::truncation::{self, Bounds, Length};
 
 /// Proposals of one group that are not decided; more are refused.

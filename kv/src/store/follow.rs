@@ -7,9 +7,6 @@
 //! - F1. A lease moves only for a share that the next holder has for itself: while gateways share a range it stays.
 //! - F2. It moves after two looks in a row, and so no more often than that.
 //! - F3. It never goes to a node where the range's rule likes it less. Who decides when: `placement::leases`.
-//!
-//! The favourite is found by Boyer and Moore's vote ("MJRTY", 1981): one name and one number a range, whatever asks. The number
-//! is what the favourite has more than all other nodes together, so it is never too high.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -18,40 +15,12 @@ use crate::env::Env;
 use crate::ids::{NodeId, RangeId};
 use crate::store::StoreConfig;
 use crate::store::handle::StoreHandle;
+use crate::store::shared::Favourite;
 
 /// Fewer requests of another node in an interval move nothing.
 const REQUESTS_MIN: u64 = 200;
 /// Intervals in a row in which a node has to be the favourite.
 const INTERVALS: u32 = 2;
-/// Ranges that are counted. Of more, those that come later wait for the next interval.
-const RANGES_MAX: usize = 4_096;
-
-/// Who of the other nodes asks most for the ranges here.
-#[derive(Default)]
-pub(crate) struct Demand(BTreeMap<RangeId, Favourite>);
-
-/// The node that asks for a range more often than all other nodes but the own one, if there is one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Favourite {
-    node: NodeId,
-    /// So much more often than they do together, at least.
-    lead: u64,
-}
-
-impl Demand {
-    /// Another node has asked for a range.
-    pub(crate) fn note(&mut self, range: RangeId, node: NodeId) {
-        if self.0.len() >= RANGES_MAX && !self.0.contains_key(&range) {
-            return;
-        }
-        let favourite = self.0.entry(range).or_insert(Favourite { node, lead: 0 });
-        match favourite.node == node {
-            true => favourite.lead += 1,
-            false if favourite.lead == 0 => *favourite = Favourite { node, lead: 1 },
-            false => favourite.lead -= 1,
-        }
-    }
-}
 
 /// What the loop remembers of a range from one look to the next.
 #[derive(Clone, Copy, Debug, Default)]
@@ -105,6 +74,7 @@ pub(crate) async fn follow_loop(env: Env, handle: StoreHandle, config: StoreConf
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::shared::Demand;
 
     const RANGE: RangeId = RangeId(3);
 

@@ -23,10 +23,11 @@ use crate::ids::RangeId;
 use crate::mutant::Mutant;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, META_RANGE, SYSTEM_RANGE};
 use crate::range::command::{
-    Command, CommandKind, CommitMerge, Freeze, PrepareMerge, Rejection, RollbackMerge,
+    Command, CommandKind, CommitMerge, Freeze, PrepareMerge, RollbackMerge,
 };
 use crate::range::descriptor::{RangeDescriptor, Replica};
 use crate::range::merge::{Frozen, Merging, Takes};
+use crate::range::rejection::Rejection;
 use crate::rpc::{Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest};
 use crate::store::core::Input;
 use crate::store::hand_over::{Revoked, STEP_TIMEOUT};

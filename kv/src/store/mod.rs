@@ -43,6 +43,7 @@ mod follow;
 mod gone;
 mod hand_over;
 mod handle;
+mod install_note;
 mod looks;
 mod merges;
 mod moves;

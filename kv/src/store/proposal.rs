@@ -4,7 +4,8 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use crate::ids::RangeId;
-use crate::range::command::{Command, Rejection};
+use crate::range::command::Command;
+use crate::range::rejection::Rejection;
 use crate::range::tracker::Slot;
 use crate::seam::{Consequences, Settled};
 use crate::store::credit::Taken;

@@ -1,349 +1,43 @@
 //! What the loops of a store publish for those who serve requests.
+//!
+//! The modules here are data: the ranges ([`table`]), what the loops leave for each other ([`notices`]), and what single protocols of the
+//! store remember. Those protocols, with their rules and their loops, stand on [`Shared`]; it knows none of them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, Range};
+mod closings;
+mod demand;
+mod disk;
+mod notices;
+mod supports;
+mod table;
+mod views;
+
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use crate::clock::Timestamp;
+use self::supports::Supports;
+use self::views::Views;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
-use crate::keys;
 use crate::placement::{Locality, Rule, SpanRules, Terms};
 use crate::range::bootstrap::META_RANGE;
-use crate::range::command::Command;
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::directory::Directory;
-use crate::range::lease::{Holder, Lease};
-use crate::range::load::Load;
-use crate::range::merge::Merging;
 use crate::range::nodes::{NodeDescriptor, Nodes};
-use crate::range::size::Size;
-use crate::range::spans::SpanEntries;
 use crate::range::state::RangeState;
-use crate::range::tracker::Tracker;
 use crate::seam::RangeObserver;
-use crate::store::check::Views;
-use crate::store::closing::Closings;
-use crate::store::credit::{Applying, Credits};
-use crate::store::follow::Demand;
-use crate::store::snapshot::{Installed, Order, Staged};
-use crate::store::stall::Disk;
-use crate::store::support::Supports;
+use crate::store::credit::Credits;
 
-/// One range as of its last applied command, and who leads it.
-#[derive(Clone, Debug)]
-pub(crate) struct Published {
-    pub(crate) descriptor: Arc<RangeDescriptor>,
-    pub(crate) lease: Option<Lease>,
-    pub(crate) spans: Arc<SpanEntries>,
-    /// Who evaluates here. The same one for as long as the store lives.
-    pub(crate) tracker: Arc<Tracker>,
-    /// What is asked for here.
-    pub(crate) load: Arc<Load>,
-    pub(crate) applied_index: u64,
-    pub(crate) applied_term: u64,
-    pub(crate) lease_index: u64,
-    /// What is closed as of the last command.
-    pub(crate) closed_ts: Timestamp,
-    pub(crate) size: Size,
-    pub(crate) is_counted: bool,
-    pub(crate) merging: Option<Merging>,
-    pub(crate) leader: Option<ReplicaId>,
-}
-
-impl Published {
-    /// True iff a neighbour takes the range: M3 of `range::merge`.
-    pub(crate) fn is_frozen(&self) -> bool {
-        matches!(self.merging, Some(Merging::Frozen(_)))
-    }
-
-    /// True iff the lease ends when the log says so: it rests on no pledges, or has been extended beyond them.
-    pub(crate) fn is_plain(&self) -> bool {
-        self.lease.as_ref().map(Lease::expiration_ts) >= Some(self.tracker.lasts())
-    }
-
-    /// When the lease ends, for whoever holds it here: later than the log says, while it rests on pledges.
-    pub(crate) fn lease_end(&self) -> Timestamp {
-        let end = self.lease.as_ref().map_or(Timestamp::ZERO, Lease::expiration_ts);
-        end.max(self.tracker.lasts())
-    }
-
-    /// True iff a batch passes the checks of [`crate::range::machine`] as things stand; its lease index and its place above what
-    /// is closed are the core's own doing. `span`: its lowest and highest keys.
-    pub(crate) fn admits(&self, command: &Command, span: &Option<(Bytes, Bytes)>) -> bool {
-        let is_current = |lease: &Lease| lease.sequence == command.lease_sequence;
-        let is_inside = |(first, last): &(Bytes, Bytes)| {
-            self.descriptor.contains_key(first) && self.descriptor.contains_key(last)
-        };
-        !self.is_frozen()
-            && self.lease.as_ref().is_some_and(is_current)
-            && span.as_ref().is_some_and(is_inside)
-            && Timestamp::from_raw(command.write_ts) > self.tracker.floor()
-    }
-}
-
-/// Trackers of ranges that are not shown: of those that do not come back, too.
-const ASIDE_MAX: usize = 1_024;
-
-/// The ranges with a replica here. Whoever reads one holds the lock for a look-up and copies nothing.
-#[derive(Default)]
-pub(crate) struct Table {
-    ranges: BTreeMap<RangeId, Arc<Published>>,
-    /// Which of them end where.
-    ends: BTreeMap<Bytes, RangeId>,
-    /// Who evaluates on ranges that are not shown, while a snapshot is installed, say. What is closed and revoked stays so.
-    aside: BTreeMap<RangeId, Arc<Tracker>>,
-    /// The number of each range's last change, and the other way round. They count from one.
-    changes: BTreeMap<RangeId, u64>,
-    changed: BTreeMap<u64, RangeId>,
-    last_change: u64,
-    /// Bytes of versions in all of them.
-    bytes: u64,
-    /// How many of their leases name each holder: a node, and its incarnation.
-    leases: BTreeMap<(u64, u64), u64>,
-}
-
-impl Table {
-    /// How many ranges there are.
-    pub(crate) fn len(&self) -> usize {
-        self.ranges.len()
-    }
-
-    /// Bytes of versions in all ranges.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// Of how many ranges this is the last holder. Some of these leases may be over.
-    pub(crate) fn leases_of(&self, holder: Holder) -> u64 {
-        self.leases.get(&(holder.node.0, holder.incarnation)).copied().unwrap_or(0)
-    }
-
-    /// Grows with whatever is shown otherwise than before.
-    pub(crate) fn last_change(&self) -> u64 {
-        self.last_change
-    }
-
-    /// The ranges that have changed since [`Table::last_change`] was this; with zero, all.
-    pub(crate) fn changed_since(&self, change: u64) -> impl Iterator<Item = RangeId> {
-        self.changed.range(change + 1..).map(|(_, range)| *range)
-    }
-
-    fn note_change(&mut self, range: RangeId) {
-        self.last_change += 1;
-        if let Some(before) = self.changes.insert(range, self.last_change) {
-            self.changed.remove(&before);
-        }
-        self.changed.insert(self.last_change, range);
-    }
-
-    /// What was shown of a range counts no more, and what is shown of it does.
-    fn count(&mut self, old: Option<&Published>, new: Option<&Published>) {
-        let bytes = |shown: Option<&Published>| shown.map_or(0, |shown| shown.size.total());
-        self.bytes = self.bytes.wrapping_sub(bytes(old)).wrapping_add(bytes(new));
-        let holder = |shown: Option<&Published>| {
-            shown?.lease.as_ref().map(|lease| (lease.node_id, lease.incarnation))
-        };
-        let (old, new) = (holder(old), holder(new));
-        if old != new {
-            old.into_iter().for_each(|old| *self.leases.entry(old).or_insert(1) -= 1);
-            new.into_iter().for_each(|new| *self.leases.entry(new).or_default() += 1);
-            self.leases.retain(|_, count| *count > 0);
-        }
-    }
-
-    /// The ranges by id.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (RangeId, &Arc<Published>)> {
-        self.ranges.iter().map(|(range, published)| (*range, published))
-    }
-
-    /// The same from one on.
-    pub(crate) fn from(&self, range: RangeId) -> impl Iterator<Item = (RangeId, &Arc<Published>)> {
-        self.ranges.range(range..).map(|(range, published)| (*range, published))
-    }
-
-    pub(crate) fn get(&self, range: RangeId) -> Option<&Arc<Published>> {
-        self.ranges.get(&range)
-    }
-
-    /// The ranges with keys in the half-open span, by their keys.
-    fn overlapping(&self, start: &[u8], end: &[u8]) -> impl Iterator<Item = &Arc<Published>> {
-        self.ends
-            .range::<[u8], _>((Bound::Excluded(start), Bound::Unbounded))
-            .filter_map(|(_, range)| self.ranges.get(range))
-            .take_while(move |published| published.descriptor.start < end)
-    }
-
-    /// The range that has a key.
-    pub(crate) fn covering(&self, key: &[u8]) -> Option<&Arc<Published>> {
-        let after = (Bound::Excluded(key), Bound::Unbounded);
-        let (_, range) = self.ends.range::<[u8], _>(after).next()?;
-        self.ranges.get(range).filter(|shown| shown.descriptor.contains_key(key))
-    }
-
-    /// All ranges, by their keys.
-    pub(crate) fn by_key(&self) -> impl Iterator<Item = &Arc<Published>> {
-        self.ends.values().filter_map(|range| self.ranges.get(range))
-    }
-
-    /// The range that ends at a key.
-    pub(crate) fn ending_at(&self, key: &[u8]) -> Option<&Arc<Published>> {
-        self.ranges.get(self.ends.get(key)?)
-    }
-
-    /// The range that begins at a key.
-    pub(crate) fn beginning_at(&self, key: &[u8]) -> Option<&Arc<Published>> {
-        let found = self.overlapping(key, &keys::successor(key)).next();
-        found.filter(|shown| shown.descriptor.start == key)
-    }
-
-    /// Shows a range no more.
-    fn remove(&mut self, range: RangeId) {
-        let Some(old) = self.ranges.remove(&range) else { return };
-        self.count(Some(&old), None);
-        if let Some(change) = self.changes.remove(&range) {
-            self.changed.remove(&change);
-        }
-        if self.ends.get(&old.descriptor.end) == Some(&range) {
-            self.ends.remove(&old.descriptor.end);
-        }
-        self.aside.insert(range, old.tracker.clone());
-        if self.aside.len() > ASIDE_MAX {
-            self.aside.pop_first();
-        }
-    }
-
-    /// Shows a range as it is. Who leads it is known from before.
-    fn publish(&mut self, state: &RangeState) -> Arc<Published> {
-        let range = state.descriptor.id();
-        self.note_change(range);
-        let old = self.ranges.get(&range);
-        let leader = old.and_then(|old| old.leader);
-        let load = old.map(|old| old.load.clone()).unwrap_or_default();
-        let tracker = old.map(|old| old.tracker.clone());
-        let tracker = tracker.or_else(|| self.aside.remove(&range)).unwrap_or_default();
-        tracker.learn(Timestamp::from_raw(state.applied.closed_ts));
-        tracker.raise_floor(Timestamp::from_raw(state.applied.floor));
-        let descriptor = match old {
-            Some(old) if *old.descriptor == state.descriptor => old.descriptor.clone(),
-            old => {
-                // Where the left side of a split ended, its right side ends already.
-                if let Some(old) = old
-                    && self.ends.get(&old.descriptor.end) == Some(&range)
-                {
-                    self.ends.remove(&old.descriptor.end);
-                }
-                self.ends.insert(state.descriptor.end.clone(), range);
-                Arc::new(state.descriptor.clone())
-            }
-        };
-        let published = Published {
-            descriptor,
-            tracker,
-            load,
-            lease: state.lease.clone(),
-            spans: state.spans().clone(),
-            applied_index: state.applied.index,
-            applied_term: state.applied.term,
-            lease_index: state.applied.lease_index,
-            closed_ts: Timestamp::from_raw(state.applied.closed_ts),
-            size: state.applied.size,
-            is_counted: state.applied.is_counted,
-            merging: state.applied.merging.clone(),
-            leader,
-        };
-        let published = Arc::new(published);
-        let old = self.ranges.insert(range, published.clone());
-        self.count(old.as_deref(), Some(&published));
-        published
-    }
-}
-
-/// What the core must know of what the other loops have done. One place a range for each: however far the core is behind,
-/// that is all that there is.
-#[derive(Default)]
-pub(crate) struct Notices {
-    /// Ranges that have come into being on this store, as they began, with the ranges of which they were a part.
-    pub(crate) created: BTreeMap<RangeId, (RangeId, Arc<Published>)>,
-    /// What was applied.
-    pub(crate) applied: BTreeMap<RangeId, Applied>,
-    /// The engine is durable through these applied indexes.
-    pub(crate) durable: BTreeMap<RangeId, u64>,
-    /// Snapshots that are staged whole, durably. There is one at a time.
-    pub(crate) staged: Vec<Staged>,
-    /// Snapshots that are in the engine in the place of what replicas had, durably; or that could not be.
-    pub(crate) installed: Vec<(RangeId, Option<Installed>)>,
-    /// Ranges as their lease holders say that they are.
-    pub(crate) members: Vec<RangeDescriptor>,
-    /// Ranges that are no more, and were here until just now: their keys are others'.
-    pub(crate) taken: Vec<RangeId>,
-    /// What of their entries was on its way to the engine.
-    pub(crate) skipped: Applying,
-    /// The engine is durable without these: their logs can go, up to the replicas with these ids.
-    pub(crate) ended: Vec<(RangeId, ReplicaId)>,
-    /// A snapshot was sent, or was not.
-    pub(crate) sent: Option<(RangeId, ReplicaId, bool)>,
-}
-
-/// What was applied since the engine was last asked to be durable.
-#[derive(Default)]
-pub(crate) struct Unsynced {
-    /// Which question to the engine this goes with.
-    number: u64,
-    /// How far each range is.
-    pub(crate) applied: BTreeMap<RangeId, u64>,
-    pub(crate) staged: Vec<Staged>,
-    pub(crate) installed: Vec<(RangeId, Option<Installed>)>,
-    /// Ranges that are no more, with the lowest ids that replicas of them could have.
-    pub(crate) ended: Vec<(RangeId, ReplicaId)>,
-}
-
-impl Unsynced {
-    pub(crate) fn number(&self) -> u64 {
-        self.number
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.applied.is_empty()
-            && self.staged.is_empty()
-            && self.installed.is_empty()
-            && self.ended.is_empty()
-    }
-}
-
-/// What the apply loop has done with a range since the core last looked.
-pub(crate) struct Applied {
-    /// The range as it is now.
-    pub(crate) state: Arc<Published>,
-    /// What is no longer on its way.
-    pub(crate) done: Applying,
-    /// The log up to this index is no longer needed.
-    pub(crate) truncate: Option<u64>,
-}
-
-impl Notices {
-    /// A task of so many bytes was applied.
-    pub(crate) fn applied(
-        &mut self,
-        range: RangeId,
-        state: &Arc<Published>,
-        bytes: usize,
-        truncate: Option<u64>,
-    ) {
-        let applied = self.applied.entry(range).or_insert_with(|| Applied {
-            state: state.clone(),
-            done: Applying::default(),
-            truncate: None,
-        });
-        applied.state = state.clone();
-        applied.done.add(bytes);
-        applied.truncate = applied.truncate.max(truncate);
-    }
-}
+pub(crate) use closings::{Changes, Closings, Place, Quiet};
+pub(crate) use demand::{Demand, Favourite};
+pub(crate) use disk::{Disk, Work};
+pub(crate) use notices::{Answer, Installed, Notices, Order, Staged, Unsynced};
+pub(crate) use supports::{Ended, Had, Promise};
+pub(crate) use table::{Published, Table};
 
 /// State shared between the loops and the handles.
 #[derive(Default)]
@@ -556,9 +250,7 @@ impl Shared {
         shown.1 = Some(Arc::new(SpanRules::new(shown.0.clone(), rules)));
         drop(shown);
         // Any range may be on other terms now.
-        let mut table = self.table();
-        let all: Vec<RangeId> = table.ranges.keys().copied().collect();
-        all.into_iter().for_each(|range| table.note_change(range));
+        self.table().note_all_changed();
     }
 
     /// How well a node would serve a range, by the range's rule: zero is best.
@@ -613,13 +305,7 @@ impl Shared {
         leaders: impl Iterator<Item = (RangeId, Option<ReplicaId>)>,
     ) {
         let mut table = self.table();
-        for (range, leader) in leaders {
-            if let Some(published) = table.ranges.get_mut(&range)
-                && published.leader != leader
-            {
-                Arc::make_mut(published).leader = leader;
-            }
-        }
+        leaders.for_each(|(range, leader)| table.publish_leader(range, leader));
     }
 
     pub(crate) fn views(&self) -> MutexGuard<'_, Views> {

@@ -13,14 +13,12 @@
 //! HAZARD: a process that was stopped (SIGSTOP) finds all its works old. So they are not measured by the clock: the watch
 //! counts its own looks, of which a stopped process makes none.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-
-use tokio::sync::Notify;
 
 use crate::env::Env;
 use crate::failure::{Failure, FailureKind};
-use crate::store::shared::SharedRef;
+use crate::store::shared::{Disk, SharedRef, Work};
 
 /// Pause between two looks.
 const LOOK: Duration = Duration::from_millis(500);
@@ -32,74 +30,6 @@ const ENDED_LOOKS: u32 = 30;
 pub const SUSPECTED_AFTER: Duration = LOOK.saturating_mul(SUSPECTED_LOOKS);
 /// How long one work may take before the store fails.
 pub const ENDED_AFTER: Duration = LOOK.saturating_mul(ENDED_LOOKS);
-
-/// What a store asks of its disk.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Work {
-    /// A write of the log.
-    Log,
-    /// A batch for the engine.
-    Apply,
-    /// A sync of the engine.
-    Sync,
-}
-
-impl Work {
-    const ALL: [(Work, &'static str); 3] = [
-        (Work::Log, "a write of the Raft log"),
-        (Work::Apply, "a write of the storage engine"),
-        (Work::Sync, "a sync of the storage engine"),
-    ];
-}
-
-/// The works under way, and whether one has been for too long.
-#[derive(Default)]
-pub(crate) struct Disk {
-    /// Of each kind, a number that grows at each beginning and at each end: odd while it is under way.
-    works: [AtomicU64; 3],
-    suspected: AtomicBool,
-    suspicion: Notify,
-}
-
-/// A work under way.
-pub(crate) struct Busy<'a>(&'a AtomicU64);
-
-impl Drop for Busy<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-impl Disk {
-    /// A work begins; it ends with what is returned.
-    pub(crate) fn begin(&self, work: Work) -> Busy<'_> {
-        let number = &self.works[work as usize];
-        number.fetch_add(1, Ordering::Relaxed);
-        Busy(number)
-    }
-
-    /// True from D1 on, until the disk is back.
-    pub(crate) fn is_suspected(&self) -> bool {
-        self.suspected.load(Ordering::Relaxed)
-    }
-
-    /// Completes when the disk is suspected.
-    pub(crate) async fn suspected(&self) {
-        loop {
-            let news = self.suspicion.notified();
-            if self.is_suspected() {
-                return;
-            }
-            news.await;
-        }
-    }
-
-    fn suspect(&self, suspected: bool) {
-        if self.suspected.swap(suspected, Ordering::Relaxed) != suspected {
-            self.suspicion.notify_waiters();
-        }
-    }
-}
 
 /// What the watch remembers of each work: its number, and in how many looks it was the same.
 #[derive(Default)]

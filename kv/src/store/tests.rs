@@ -10,8 +10,7 @@ use protobuf::ProtobufEnum;
 use raft::eraftpb::MessageType;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::clock::TimeSource;
-use crate::clock::{Clock, Timestamp};
+use crate::clock::{Clock, TimeSource, Timestamp};
 use crate::engine::{Engine, EngineBatch};
 use crate::env::{Env, RpcError, TaskScope, Transport};
 use crate::ids::{NodeId, RangeId, ReplicaId};
@@ -39,12 +38,11 @@ use crate::sim::testing::Seeded;
 use crate::store::apply::{ApplyTask, Work};
 use crate::store::core::Input;
 use crate::store::driver::{Seat, check_size};
-use crate::store::gone;
+use crate::store::install_note::InstallNote;
 use crate::store::proposal::{Fate, Proposal, Waiter};
-use crate::store::snapshot::Staged;
-use crate::store::snapshot::install::InstallNote;
+use crate::store::shared::Staged;
 use crate::store::writer::writer;
-use crate::store::{QueuedBytes, Store, StoreConfig};
+use crate::store::{QueuedBytes, Store, StoreConfig, gone};
 
 /// A world in which nothing moves.
 struct Still;
@@ -296,7 +294,7 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
     assert_eq!(heard.0.lock().unwrap()[1..], ["certain", "certain"], "the latches stay");
     // What stands behind another kind of command waits for that.
     let mut cut = propose(&mut store, CommandKind::Truncate(Truncate { index: 1 }));
-    assert_eq!(told(&mut cut), Some(Fate::Rejected(crate::range::command::Rejection::Lease)));
+    assert_eq!(told(&mut cut), Some(Fate::Rejected(crate::range::rejection::Rejection::Lease)));
     let mut lease = propose(&mut store, CommandKind::Lease(LeaseChange::default()));
     let mut behind = write(&mut store, 7, b"k");
     tasks.extend(turn(&mut store, &log));

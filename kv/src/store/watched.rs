@@ -16,8 +16,7 @@ use crate::engine::{
 };
 use crate::ids::RangeId;
 use crate::log::{GroupState, LogBatch, LogError, RaftLog};
-use crate::store::shared::{Shared, SharedRef};
-use crate::store::stall::Work;
+use crate::store::shared::{Shared, SharedRef, Work};
 
 /// An engine whose errors stop the store.
 pub(crate) struct WatchedEngine {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::Txn;
 use super::error::TxnError;
-use super::wait::RowLock;
+use super::row_lock::RowLock;
 
 /// What a statement sees that another runs within ([`Txn::suspend`]).
 #[derive(Clone, Copy, Debug)]

@@ -5,113 +5,21 @@
 //! task of its own. That ends when its handle is dropped, when the anchor says that the transaction is finished, or with
 //! its node. A beat that is still on its way then does no harm: no record is created for a transaction that ended.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{Either, FutureExt, select};
-use kv::clock::Timestamp;
 use kv::env::Env;
 use kv::seam::SendError;
-use tokio::sync::Notify;
 
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::sender::{Sender, request};
+use super::signs::{Due, Pulses, Signs};
 use crate::api::{
-    BatchRequest, BatchResponse, ErrorKind, Heartbeat, RequestKind, TXN_EXPIRY, TxnMeta, TxnRecord,
-    TxnStatus,
+    BatchRequest, BatchResponse, ErrorKind, Heartbeat, RequestKind, TxnMeta, TxnRecord, TxnStatus,
 };
-use crate::sync::{Mutex, MutexGuard};
-
-/// When a first beat is due (by the monotonic clock), and a number that tells those apart that are due together.
-type Due = (Duration, u64);
-
-/// The transactions of a gateway whose first beat is not due yet.
-#[derive(Default)]
-pub(crate) struct Pulses(Mutex<Queue>);
-
-#[derive(Default)]
-struct Queue {
-    next: u64,
-    waiting: BTreeMap<Due, (TxnMeta, Arc<Signs>)>,
-    /// There is a task that looks at them.
-    is_watched: bool,
-}
-
-/// What a transaction and its heartbeat tell each other.
-#[derive(Default)]
-struct Signs {
-    /// Another transaction, or the anchor's lease holder, has aborted it.
-    aborted: AtomicBool,
-    /// It needs no further beats.
-    ended: AtomicBool,
-    changed: Notify,
-    /// Until when nobody ends it, whatever happens.
-    lasts: CommitDeadline,
-}
-
-impl Signs {
-    /// The anchor has this record of it.
-    fn learn(&self, record: &TxnRecord, env: &Env) {
-        let alive = Timestamp::from_raw(record.heartbeat_ts);
-        // Others' clocks may be ahead, and so may what they do after that.
-        self.lasts.extend(alive.saturating_add(TXN_EXPIRY - env.clock.max_offset()));
-    }
-
-    fn set(&self, sign: &AtomicBool) {
-        sign.store(true, Ordering::SeqCst);
-        self.changed.notify_waiters();
-    }
-
-    async fn until(&self, sign: &AtomicBool) {
-        loop {
-            // Before the look, or a change between look and wait would be missed.
-            let changed = self.changed.notified();
-            if sign.load(Ordering::SeqCst) {
-                return;
-            }
-            changed.await;
-        }
-    }
-}
-
-impl Pulses {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.0.lock().expect("no panic under this lock")
-    }
-
-    /// Gives those whose first beat is due tasks of their own. Ends when nobody waits.
-    async fn watch(sender: Sender) {
-        let clock = &sender.env.clock;
-        loop {
-            let first = {
-                let mut queue = sender.pulses.queue();
-                let first = queue.waiting.keys().next().copied();
-                queue.is_watched = first.is_some();
-                first
-            };
-            let Some((due, _)) = first else { return };
-            clock.sleep(due.saturating_sub(clock.monotonic())).await;
-            let now = clock.monotonic();
-            let due = {
-                let mut queue = sender.pulses.queue();
-                let later = queue.waiting.split_off(&(now, u64::MAX));
-                std::mem::replace(&mut queue.waiting, later)
-            };
-            for (meta, signs) in due.into_values() {
-                let sender_of_beats = sender.clone();
-                let beats = async move {
-                    let beats = std::pin::pin!(beat(sender_of_beats, meta, &signs));
-                    // The end comes first: no beat begins after it.
-                    select(std::pin::pin!(signs.until(&signs.ended)), beats).await;
-                };
-                sender.env.tasks.spawn("txn-heartbeat", beats.boxed());
-            }
-        }
-    }
-}
 
 /// Keeps a transaction alive until it is dropped.
 pub(crate) struct Pulse {
@@ -133,7 +41,7 @@ impl Pulse {
             (due, std::mem::replace(&mut queue.is_watched, true))
         };
         if !is_watched {
-            sender.env.tasks.spawn("txn-pulses", Pulses::watch(sender.clone()).boxed());
+            sender.env.tasks.spawn("txn-pulses", watch(sender.clone()).boxed());
         }
         Pulse { pulses: sender.pulses.clone(), due, signs }
     }
@@ -242,4 +150,34 @@ pub(crate) fn status(response: &BatchResponse) -> Option<TxnStatus> {
     }
     let record = response.responses.first()?.record.as_ref()?;
     TxnStatus::try_from(record.status).ok()
+}
+
+/// Gives those whose first beat is due tasks of their own. Ends when nobody waits.
+async fn watch(sender: Sender) {
+    let clock = &sender.env.clock;
+    loop {
+        let first = {
+            let mut queue = sender.pulses.queue();
+            let first = queue.waiting.keys().next().copied();
+            queue.is_watched = first.is_some();
+            first
+        };
+        let Some((due, _)) = first else { return };
+        clock.sleep(due.saturating_sub(clock.monotonic())).await;
+        let now = clock.monotonic();
+        let due = {
+            let mut queue = sender.pulses.queue();
+            let later = queue.waiting.split_off(&(now, u64::MAX));
+            std::mem::replace(&mut queue.waiting, later)
+        };
+        for (meta, signs) in due.into_values() {
+            let sender_of_beats = sender.clone();
+            let beats = async move {
+                let beats = std::pin::pin!(beat(sender_of_beats, meta, &signs));
+                // The end comes first: no beat begins after it.
+                select(std::pin::pin!(signs.until(&signs.ended)), beats).await;
+            };
+            sender.env.tasks.spawn("txn-heartbeat", beats.boxed());
+        }
+    }
 }

@@ -34,7 +34,7 @@ use kv::mutant::Mutant;
 
 use super::buffer::Savepoint;
 use super::error::TxnError;
-use super::wait::RowLock;
+use super::row_lock::RowLock;
 use super::{Phase, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 

@@ -18,8 +18,8 @@ use kv::seam::{Routing, SendError};
 
 use crate::api::{AtHand, BatchRequest, BatchResponse, Batches, Put, Request, RequestKind, Span};
 use crate::coordinator::config::Config;
-use crate::coordinator::heartbeat::Pulses;
 use crate::coordinator::running::Running;
+use crate::coordinator::signs::Pulses;
 
 /// Batches of one fan-out that are on their way at the same time. What a range has in its queue from one
 /// transaction, others wait behind.

@@ -29,10 +29,11 @@ use super::cleanup::{Outcome, Remains};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::heartbeat::{Pulse, aborted_error};
+use super::row_lock::RowLock;
 use super::sender::{Backoff, Patience, Sender, request};
 use super::spans::SpanSet;
 use super::state::TxnState;
-use super::wait::{LockWait, Released, RowLock, release, tell};
+use super::wait::{LockWait, Released, release, tell};
 use crate::api::{
     BatchRequest, ErrorKind, Get, Heartbeat, LockMode, LockNumbers, RequestKind, ShowLocks,
     ShownLock, Span, TxnMeta,

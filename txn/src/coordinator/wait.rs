@@ -21,8 +21,8 @@ use super::buffer::Savepoint;
 use super::error::TxnError;
 use super::sender::{Patience, Sender, request};
 use crate::api::{
-    BatchRequest, BatchResponse, ErrorKind, LockMode, LockNumbers, LockStrength, RequestKind,
-    Resolve, Ticket, TxnMeta, Wait, WaitPolicy,
+    BatchRequest, BatchResponse, ErrorKind, LockNumbers, RequestKind, Resolve, Ticket, TxnMeta,
+    Wait,
 };
 
 /// Completes when what was given back is free for others, or will not be before its owner's end.
@@ -30,26 +30,6 @@ pub type Released = oneshot::Receiver<()>;
 
 /// Longest wait for a release that others are waiting for anyway.
 const RELEASE: Duration = Duration::from_secs(1);
-
-/// How a read locks what it reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RowLock {
-    /// What the lock keeps out.
-    pub strength: LockStrength,
-    /// What to do about locks of others.
-    pub policy: WaitPolicy,
-}
-
-impl RowLock {
-    /// SELECT FOR UPDATE.
-    pub const UPDATE: RowLock =
-        RowLock { strength: LockStrength::Update, policy: WaitPolicy::Block };
-
-    pub(super) fn mode(self, number: u32, replicated: bool) -> LockMode {
-        let (strength, policy) = (self.strength as i32, self.policy as i32);
-        LockMode { strength, policy, number, replicated }
-    }
-}
 
 /// What an operation waits for.
 #[derive(Debug, Default)]

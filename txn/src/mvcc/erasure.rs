@@ -15,7 +15,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys;
-use kv::range::spans::SpanEntry;
+use kv::range::span_entry::SpanEntry;
 use kv::seam::RangeSnapshot;
 
 use super::version::Times;

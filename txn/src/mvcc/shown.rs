@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::EngineError;
 use kv::keys::Space;
-use kv::range::spans::SpanEntry;
+use kv::range::span_entry::SpanEntry;
 
 use super::version::Version;
 use super::{Intent, record};

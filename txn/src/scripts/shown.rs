@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kv::clock::Timestamp;
 use kv::engine::Engine;
 use kv::keys::{self, Space};
-use kv::range::spans::SpanEntry;
+use kv::range::span_entry::SpanEntry;
 
 use super::Answer;
 use crate::api::{KeyLocks, TxnRecord, TxnStatus};

@@ -17,8 +17,6 @@ use kv::keys::{self, Space};
 use kv::seam::RangeSnapshot;
 use prost::Message;
 
-use super::evaluation::Evaluation;
-use crate::api::{Request, RequestKind};
 use crate::mvcc::{Intent, Order, Version, intent};
 
 /// Fewer writes are looked up one by one.
@@ -34,14 +32,14 @@ pub(super) type Found = (Option<Intent>, Option<Version>);
 /// What is known of the keys of a half-open span that are about to be written.
 #[derive(Default)]
 pub(super) struct Window {
-    start: Bytes,
-    end: Bytes,
+    pub(super) start: Bytes,
+    pub(super) end: Bytes,
     /// Ascending. A key without either is not in it.
     found: VecDeque<(Bytes, Found)>,
     /// Nobody has a lock within the span, or queues for one.
-    is_free: bool,
+    pub(super) is_free: bool,
     /// Nobody else has read within the span at or above the batch's write timestamp.
-    is_unread: bool,
+    pub(super) is_unread: bool,
 }
 
 impl Window {
@@ -129,25 +127,5 @@ impl Window {
     /// True iff it is known that no read of the key keeps the batch from writing at its timestamp.
     pub(super) fn is_unread(&self, key: &Bytes) -> bool {
         self.is_unread && self.covers(key)
-    }
-}
-
-impl Evaluation<'_> {
-    /// Looks at what is beneath the writes at the head of these requests, as far as they ascend.
-    pub(super) fn look_ahead(&mut self, requests: &[Request]) -> Result<(), EngineError> {
-        let written = requests.iter().map_while(|request| match &request.kind {
-            Some(RequestKind::Put(put)) => Some(&put.key),
-            _ => None,
-        });
-        self.ahead = Window::over(&self.eval.snapshot, written)?;
-        let Window { start, end, is_free, is_unread, .. } = &mut self.ahead;
-        if start < end {
-            let (read, reader) = self.server.reads.max_of_span(start, end, self.write_ts);
-            let own =
-                reader.is_some() && reader.as_ref() == self.request.txn.as_ref().map(|t| &t.id);
-            *is_unread = read < self.write_ts || (own && read <= self.write_ts);
-            *is_free = self.server.locks.has_nothing(start, end);
-        }
-        Ok(())
     }
 }

@@ -5,7 +5,7 @@
 //! their reads have been made or refreshed.
 //!
 //! Flow of a batch: checked and its spans declared ([`plan`]) → latches → may this replica serve? (`begin`) →
-//! evaluated over a snapshot ([`evaluation`] and the [`command`]s) → in the way of another: latches off,
+//! evaluated over a snapshot ([`batch`]: each [`command`] on one [`evaluation`]) → in the way of another: latches off,
 //! wait, from the top ([`wait`]) → what was read goes into the timestamp cache → proposed and applied
 //! ([`propose`]) → what follows from it in memory → answer, and latches off when it is applied.
 //!
@@ -26,6 +26,7 @@
 //! What reads the past needs little of all that ([`past`]), and no lease. A scan may get by with a part of its latches ([`near`]).
 
 mod ahead;
+mod batch;
 mod command;
 mod evaluation;
 mod finished;

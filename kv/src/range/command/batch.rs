@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-use super::{Kind, MAX_COMMAND_BYTES, Rejection, SideEffects};
+use super::{Kind, MAX_COMMAND_BYTES, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::keys::{self, Space};
 use crate::range::batch::{BatchOp, WriteBatch};
+use crate::range::rejection::Rejection;
 use crate::range::size::Size;
 use crate::range::state::{RangeState, damaged};
 

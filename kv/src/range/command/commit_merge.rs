@@ -3,9 +3,10 @@
 //! What the neighbour is lies beside this range on each store: whoever applies the command brings both together
 //! ([`RangeState::absorb`]).
 
-use super::{Kind, Rejection, SideEffects, Taken};
+use super::{Kind, SideEffects, Taken};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::merge::Merging;
+use crate::range::rejection::Rejection;
 use crate::range::state::{RangeState, damaged};
 
 /// By M4 to M7 of `range::merge`.

@@ -1,8 +1,9 @@
 //! Nothing is applied any more: the range's left neighbour takes it.
 
-use super::{Kind, Rejection, SideEffects};
+use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::merge::{Frozen, Merging};
+use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
 /// By M2 and M3 of `range::merge`.

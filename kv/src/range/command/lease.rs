@@ -7,10 +7,11 @@
 
 use bytes::Bytes;
 
-use super::{Kind, LeaseReplaced, Rejection, SideEffects};
+use super::{Kind, LeaseReplaced, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::ids::ReplicaId;
 use crate::range::lease::{Lease, ReadSummary};
+use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
 /// Replaces one lease by another.

@@ -27,6 +27,13 @@ mod truncate;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::engine::{EngineBatch, EngineError};
+use crate::range::descriptor::RangeDescriptor;
+use crate::range::lease::{Lease, ReadSummary};
+use crate::range::nodes::NodeDescriptor;
+use crate::range::rejection::Rejection;
+use crate::range::state::RangeState;
+
 pub use batch::{Batch, MAX_BATCH_BYTES};
 pub use checksum::Checksum;
 pub use commit_merge::CommitMerge;
@@ -37,12 +44,6 @@ pub use recount::Recount;
 pub use rollback_merge::RollbackMerge;
 pub use split::Split;
 pub use truncate::Truncate;
-
-use crate::engine::{EngineBatch, EngineError};
-use crate::range::descriptor::RangeDescriptor;
-use crate::range::lease::{Lease, ReadSummary};
-use crate::range::nodes::NodeDescriptor;
-use crate::range::state::RangeState;
 
 const VERSION: u8 = 1;
 
@@ -121,25 +122,6 @@ pub struct LeaseReplaced {
     pub previous: Option<Lease>,
     /// What its holder has served, if it was handed over.
     pub summary: Option<ReadSummary>,
-}
-
-/// Which check failed: the command has no effect, and never will.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rejection {
-    /// Of the lease that it was proposed under: I2 of `range::machine`.
-    Lease,
-    /// Of its lease index: I3 of `range::machine`.
-    LeaseIndex,
-    /// Of its timestamp: I4 of `range::machine`.
-    Floor,
-    /// Of its keys: I5 of `range::machine`, and what a split divides.
-    Bounds,
-    /// Of the range's members as they are: M1 to M3 of `range::members`.
-    Members,
-    /// Of what was closed: I6 of `range::machine`. Whoever proposed it has broken its word.
-    Closed,
-    /// Of a merge that is under way, or is not: M1 and M3 of `range::merge`.
-    Merging,
 }
 
 /// Declares the command, its kinds, and who answers for each.

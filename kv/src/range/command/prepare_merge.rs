@@ -1,8 +1,9 @@
 //! The range is to take its right neighbour: it changes neither bounds nor members until that is done, or given up.
 
-use super::{Kind, Rejection, SideEffects};
+use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::merge::{Merging, Takes};
+use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
 /// By M1 of `range::merge`.

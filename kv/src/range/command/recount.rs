@@ -1,7 +1,8 @@
 //! The lease holder has gone through the range: it is of another size than was believed.
 
-use super::{Kind, Rejection, SideEffects};
+use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
+use crate::range::rejection::Rejection;
 use crate::range::size::Size;
 use crate::range::state::RangeState;
 

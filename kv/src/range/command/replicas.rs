@@ -1,9 +1,10 @@
 //! Changes the members of the range, by one step.
 
-use super::{Kind, Rejection, SideEffects};
+use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::ids::ReplicaId;
 use crate::range::descriptor::RangeDescriptor;
+use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
 /// The body is the range's next descriptor.

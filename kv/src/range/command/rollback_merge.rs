@@ -1,8 +1,9 @@
 //! The range does not take its right neighbour, which was not frozen and never will be.
 
-use super::{Kind, Rejection, SideEffects};
+use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::merge::Merging;
+use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
 /// By M4 of `range::merge`.

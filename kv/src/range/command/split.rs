@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Kind, Rejection, SideEffects};
+use super::{Kind, SideEffects};
 use crate::clock::Timestamp;
 use crate::engine::{EngineBatch, EngineError};
 use crate::keys::{self, Space};
 use crate::range::descriptor::RangeDescriptor;
+use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
 /// Divides a range in two.

@@ -21,7 +21,7 @@ use crate::range::lease::{Lease, ReadSummary};
 use crate::range::merge::{Frozen, Merging, Takes};
 use crate::range::nodes::NodeDescriptor;
 use crate::range::size::Size;
-use crate::range::spans::SpanEntry;
+use crate::range::span_entry::SpanEntry;
 use crate::sim::testing::{assert_finds, each_file};
 
 type Answer<T> = Result<T, Box<dyn Error>>;

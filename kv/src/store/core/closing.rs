@@ -6,7 +6,7 @@ use crate::env::Env;
 use crate::mutant::Mutant;
 use crate::range::lease::Holder;
 use crate::range::tracker::Tracker;
-use crate::store::closing::{Changes, Place};
+use crate::store::shared::{Changes, Place};
 
 /// Ticks between two closings.
 pub(super) const CLOSING_TICKS: u64 = 5;

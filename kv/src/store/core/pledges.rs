@@ -32,8 +32,7 @@ use crate::range::command::CommandKind;
 use crate::range::descriptor::Replica as Member;
 use crate::range::lease::{Holder, Lease};
 use crate::rpc::{Pledge, RaftMessage};
-use crate::store::shared::Published;
-use crate::store::support::{Ended, Had};
+use crate::store::shared::{Ended, Had, Published};
 
 /// Who answers heartbeats has been heard within fewer ticks than these.
 const ANSWER_TICKS: u64 = 3;

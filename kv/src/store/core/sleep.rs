@@ -20,7 +20,7 @@ use super::{Core, Replica};
 use crate::clock::Timestamp;
 use crate::ids::RangeId;
 use crate::range::descriptor::Replica as Member;
-use crate::store::closing::Place;
+use crate::store::shared::Place;
 
 /// Ticks between two times that support is asked for. The answers are there when leases are looked at.
 const SUPPORT_TICKS: u64 = 5;

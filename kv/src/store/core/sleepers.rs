@@ -16,7 +16,7 @@ use crate::ids::{NodeId, RangeId};
 use crate::range::cohort::Cohort;
 use crate::range::descriptor::{RangeDescriptor, Replica as Member, ReplicaKind};
 use crate::range::tracker::Tracker;
-use crate::store::closing::{Changes, Place};
+use crate::store::shared::{Changes, Place};
 
 /// Ranges that are woken at one look for want of support, or since a node is back. All at once would take so much that supports come
 /// late for the next ones, and so on. What has no support now could not be written either.

@@ -4,14 +4,14 @@
 
 use std::sync::Arc;
 
+use raft::eraftpb::HardState;
+
 use super::Core;
 use crate::ids::{RangeId, ReplicaId};
 use crate::log::{GroupWrite, LogError};
 use crate::rpc::RaftMessage;
 use crate::store::apply::Work;
-use crate::store::shared::Published;
-use crate::store::snapshot::{Installed, Order, Staged};
-use raft::eraftpb::HardState;
+use crate::store::shared::{Installed, Order, Published, Staged};
 
 /// Ticks between the end of a snapshot that did not arrive and the next one of the range. Others come first: what is in its way
 /// may be that they have not.

@@ -47,21 +47,5 @@ mod tests;
 
 #[cfg(test)]
 pub(crate) use send::Sending;
-pub(crate) use send::{Order, send_loop};
-pub(crate) use stage::{Stage, Staged, Staging, check};
-
-use std::sync::Arc;
-
-use tokio::sync::oneshot;
-
-use crate::store::shared::Published;
-
-/// Who sends a snapshot hears whether the replica has it now, or why not.
-pub(crate) type Answer = oneshot::Sender<Result<(), String>>;
-
-/// A snapshot that is in the engine, in the place of what the replica had.
-pub(crate) struct Installed {
-    pub(crate) state: Arc<Published>,
-    /// None waits after a restart.
-    pub(crate) answer: Option<Answer>,
-}
+pub(crate) use send::send_loop;
+pub(crate) use stage::{Stage, Staging, check};

@@ -6,30 +6,17 @@ use std::time::Duration;
 use crate::engine::{Engine, EngineError, EngineSnapshot};
 use crate::env::Env;
 use crate::failure::Failure;
-use crate::ids::{RangeId, ReplicaId};
-use crate::raft::Address;
 use crate::range::snapshot::Parts;
 use crate::range::state::RangeState;
 use crate::rpc::{RequestBody, ResponseBody, RpcRequest, SnapshotHead, SnapshotPart};
 use crate::store::StoreConfig;
-use crate::store::shared::SharedRef;
+use crate::store::shared::{Order, SharedRef};
 use crate::store::snapshot::stage::SILENCE_MAX;
 
 /// How long a part may take, and the last one with it the installation.
 const PART_PATIENCE: Duration = Duration::from_secs(60);
 /// Between two attempts to get a part through.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-
-/// A snapshot that a leader owes to another replica.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Order {
-    pub(crate) range: RangeId,
-    pub(crate) from: ReplicaId,
-    pub(crate) to: ReplicaId,
-    pub(crate) address: Address,
-    /// The log begins about here: an older snapshot would not do.
-    pub(crate) index: u64,
-}
 
 /// Why a snapshot did not arrive.
 enum Lost {
@@ -170,6 +157,8 @@ mod tests {
     use crate::clock::{Clock, TimeSource};
     use crate::env::{RpcError, TaskScope, Transport};
     use crate::ids::{NodeId, StoreId};
+    use crate::ids::{RangeId, ReplicaId};
+    use crate::raft::Address;
     use crate::rpc::{RaftMessage, RpcResponse};
     use crate::sim::testing::Seeded;
 

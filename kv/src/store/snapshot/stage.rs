@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use super::Answer;
-use super::install::{InstallNote, part_key, parts_span};
 use crate::engine::{Engine, EngineBatch, EngineError};
 use crate::ids::{RangeId, ReplicaId, StoreId};
 use crate::range::snapshot;
 use crate::range::state::RangeState;
 use crate::rpc::{SnapshotHead, SnapshotPart};
+use crate::store::install_note::{InstallNote, part_key, parts_span};
+use crate::store::shared::{Answer, Staged};
 use crate::store::snapshot::install::wipe_all;
 
 /// A stream of which nothing is heard for so long gives its place away: its sender is gone, perhaps. At once for another of the
@@ -18,16 +18,6 @@ pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// A part that has arrived, and who waits for it to be taken.
 pub(crate) struct Stage {
     pub(crate) part: SnapshotPart,
-    pub(crate) answer: Answer,
-}
-
-/// A snapshot that is staged whole.
-pub(crate) struct Staged {
-    pub(crate) range: RangeId,
-    pub(crate) replica: ReplicaId,
-    /// The leader that has sent it.
-    pub(crate) from: ReplicaId,
-    pub(crate) note: InstallNote,
     pub(crate) answer: Answer,
 }
 

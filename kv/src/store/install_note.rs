@@ -1,0 +1,87 @@
+//! What a store keeps of snapshots that it takes: where their parts are staged, and the note that one is being installed (S2 to S4 of
+//! `store::snapshot`).
+
+use std::ops::Range;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use prost::Message;
+
+use crate::engine::{EngineBatch, EngineError, EngineSnapshot};
+use crate::ids::RangeId;
+use crate::keys;
+use crate::range::descriptor::RangeDescriptor;
+
+const VERSION: u8 = 1;
+/// Parts, by range and number.
+pub(super) const PART: &[u8] = b"p";
+/// Notes, by range.
+const NOTE: &[u8] = b"n";
+
+/// That a snapshot is being installed, or is and the log does not know.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct InstallNote {
+    /// The range as it comes.
+    #[prost(message, required, tag = "1")]
+    pub(crate) descriptor: RangeDescriptor,
+    /// Its applied index.
+    #[prost(uint64, tag = "2")]
+    pub(crate) index: u64,
+    /// The term of the entry there.
+    #[prost(uint64, tag = "3")]
+    pub(crate) term: u64,
+    /// How many parts are staged.
+    #[prost(uint32, tag = "4")]
+    pub(crate) parts: u32,
+    /// The half-open span that the replica had before, if it had one.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(crate) old_start: Bytes,
+    /// Its end.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub(crate) old_end: Bytes,
+    /// All of it is in its place.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_done: bool,
+    /// Ranges that are no more, in whose place it comes.
+    #[prost(message, repeated, tag = "8")]
+    pub(crate) superseded: Vec<RangeDescriptor>,
+}
+
+impl InstallNote {
+    pub(crate) fn save(&self, batch: &mut EngineBatch) {
+        let mut value = BytesMut::with_capacity(1 + self.encoded_len());
+        value.put_u8(VERSION);
+        self.encode(&mut value).expect("the buffer grows");
+        batch.put(note_key(self.descriptor.id()), value.freeze());
+    }
+
+    /// The notes that there are.
+    pub(crate) fn load_all(view: &dyn EngineSnapshot) -> Result<Vec<InstallNote>, EngineError> {
+        let span = keys::store_key(NOTE)..keys::store_key(&[NOTE[0] + 1]);
+        view.scan(span)
+            .map(|entry| {
+                let (_, value) = entry?;
+                let body = value.split_first().filter(|(version, _)| **version == VERSION);
+                body.and_then(|(_, body)| InstallNote::decode(body).ok())
+                    .ok_or_else(|| EngineError::Corrupt("undecodable note of a snapshot".into()))
+            })
+            .collect()
+    }
+}
+
+pub(super) fn store_key(kind: &[u8], range: RangeId, number: &[u8]) -> Bytes {
+    keys::store_key(&[kind, &range.0.to_be_bytes(), number].concat())
+}
+
+pub(super) fn note_key(range: RangeId) -> Bytes {
+    store_key(NOTE, range, &[])
+}
+
+/// Where a part is staged.
+pub(crate) fn part_key(range: RangeId, number: u32) -> Bytes {
+    store_key(PART, range, &number.to_be_bytes())
+}
+
+/// Where the parts of a range are staged.
+pub(crate) fn parts_span(range: RangeId) -> Range<Bytes> {
+    store_key(PART, range, &[])..store_key(PART, RangeId(range.0 + 1), &[])
+}

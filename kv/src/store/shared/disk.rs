@@ -1,0 +1,73 @@
+//! What a store's disk is at, for `store::stall` to watch.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use tokio::sync::Notify;
+
+/// What a store asks of its disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Work {
+    /// A write of the log.
+    Log,
+    /// A batch for the engine.
+    Apply,
+    /// A sync of the engine.
+    Sync,
+}
+
+impl Work {
+    pub(crate) const ALL: [(Work, &'static str); 3] = [
+        (Work::Log, "a write of the Raft log"),
+        (Work::Apply, "a write of the storage engine"),
+        (Work::Sync, "a sync of the storage engine"),
+    ];
+}
+
+/// The works under way, and whether one has been for too long.
+#[derive(Default)]
+pub(crate) struct Disk {
+    /// Of each kind, a number that grows at each beginning and at each end: odd while it is under way.
+    pub(crate) works: [AtomicU64; 3],
+    suspected: AtomicBool,
+    suspicion: Notify,
+}
+
+/// A work under way.
+pub(crate) struct Busy<'a>(&'a AtomicU64);
+
+impl Drop for Busy<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Disk {
+    /// A work begins; it ends with what is returned.
+    pub(crate) fn begin(&self, work: Work) -> Busy<'_> {
+        let number = &self.works[work as usize];
+        number.fetch_add(1, Ordering::Relaxed);
+        Busy(number)
+    }
+
+    /// True from D1 of `store::stall` on, until the disk is back.
+    pub(crate) fn is_suspected(&self) -> bool {
+        self.suspected.load(Ordering::Relaxed)
+    }
+
+    /// Completes when the disk is suspected.
+    pub(crate) async fn suspected(&self) {
+        loop {
+            let news = self.suspicion.notified();
+            if self.is_suspected() {
+                return;
+            }
+            news.await;
+        }
+    }
+
+    pub(crate) fn suspect(&self, suspected: bool) {
+        if self.suspected.swap(suspected, Ordering::Relaxed) != suspected {
+            self.suspicion.notify_waiters();
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! What this node and others have promised each other. The rules are those of `store::support`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::clock::Timestamp;
+use crate::ids::NodeId;
+use crate::range::descriptor::RangeDescriptor;
+use crate::store::shared::Shared;
+
+/// A support that is given or had: a number that another one takes after each break, and until when.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Promise {
+    /// Zero: there is none.
+    pub(crate) number: u64,
+    pub(crate) until: Timestamp,
+}
+
+/// A support of this node's for another that has come to its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ended {
+    pub(crate) node: NodeId,
+    pub(crate) promise: Promise,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Given {
+    /// The life of the node that was promised something.
+    incarnation: u64,
+    promise: Promise,
+}
+
+/// What this node and others have promised each other.
+#[derive(Default)]
+pub(crate) struct Supports {
+    /// The nodes that have replicas of ranges here.
+    neighbours: BTreeSet<NodeId>,
+    given: BTreeMap<NodeId, Given>,
+    had: Had,
+    /// What the core has not heard of.
+    ended: Vec<Ended>,
+}
+
+impl Supports {
+    /// These nodes have replicas of ranges here.
+    pub(crate) fn set_neighbours(&mut self, neighbours: BTreeSet<NodeId>) {
+        self.had.0.retain(|node, _| neighbours.contains(node));
+        self.neighbours = neighbours;
+    }
+
+    /// Who is asked for support.
+    pub(crate) fn neighbours(&self) -> &BTreeSet<NodeId> {
+        &self.neighbours
+    }
+
+    /// Supports a node in one of its lives until a time. `number` is for a new support, and not zero.
+    pub(crate) fn give(
+        &mut self,
+        node: NodeId,
+        incarnation: u64,
+        until: Timestamp,
+        (now, number): (Timestamp, u64),
+    ) -> Promise {
+        let given = self.given.entry(node).or_default();
+        let old = given.promise;
+        if given.incarnation != incarnation || now >= old.until || old.number == 0 {
+            if old.number != 0 {
+                self.ended.push(Ended { node, promise: old });
+            }
+            *given = Given { incarnation, promise: Promise { number, until: old.until } };
+        }
+        given.promise.until = given.promise.until.max(until);
+        given.promise
+    }
+
+    /// What this node has promised to another, if that goes on.
+    pub(crate) fn given(&self, node: NodeId, now: Timestamp) -> Option<Promise> {
+        let promise = self.given.get(&node)?.promise;
+        (promise.number != 0 && now < promise.until).then_some(promise)
+    }
+
+    /// Until when this node has ever promised something to another.
+    pub(crate) fn promised(&self, node: NodeId) -> Timestamp {
+        self.given.get(&node).map_or(Timestamp::ZERO, |given| given.promise.until)
+    }
+
+    /// The supports of others that have ended since this was last called: those for nodes that are not heard any more, and those for
+    /// former lives.
+    pub(crate) fn ended(&mut self, now: Timestamp) -> Vec<Ended> {
+        for (node, Given { promise, .. }) in &mut self.given {
+            if promise.number != 0 && now >= promise.until {
+                self.ended.push(Ended { node: *node, promise: *promise });
+                promise.number = 0;
+            }
+        }
+        std::mem::take(&mut self.ended)
+    }
+
+    /// Another node has promised this.
+    pub(crate) fn take(&mut self, node: NodeId, promise: Promise) {
+        self.had.take(node, promise);
+    }
+
+    /// What others have promised this node.
+    pub(crate) fn had(&self) -> &Had {
+        &self.had
+    }
+}
+
+/// What other nodes have promised this one.
+#[derive(Clone, Default)]
+pub(crate) struct Had(BTreeMap<NodeId, Promise>);
+
+impl Had {
+    /// Another node has promised this. Answers may come out of their order: what lasts longer was said later.
+    fn take(&mut self, node: NodeId, promise: Promise) {
+        let had = self.0.entry(node).or_default();
+        if promise.until > had.until {
+            *had = promise;
+        }
+    }
+
+    /// True iff another node supports this one.
+    pub(crate) fn has(&self, node: NodeId, now: Timestamp) -> bool {
+        self.0.get(&node).is_some_and(|had| now < had.until)
+    }
+
+    /// True iff another node supports this one by another promise than those by which a range's replicas are pledged: it was not there when they
+    /// were called, or has been gone since. By Q6 of `store::support`.
+    pub(crate) fn is_news(&self, node: NodeId, pledged: &[(NodeId, u64)], now: Timestamp) -> bool {
+        let had = self.0.get(&node).filter(|had| now < had.until);
+        had.is_some_and(|had| !pledged.contains(&(node, had.number)))
+    }
+
+    /// Until when the lease of a range lasts that rests on these nodes and numbers, by Q1 of `store::support`. `own`: what this node
+    /// promises itself.
+    pub(crate) fn lasts(
+        &self,
+        pledged: &[(NodeId, u64)],
+        range: &RangeDescriptor,
+        own: Timestamp,
+    ) -> Timestamp {
+        // Who does not vote elects nobody, and so keeps nobody from being elected.
+        let votes = |(node, _): &&(NodeId, u64)| range.voters().any(|voter| voter.node() == *node);
+        let until = |(node, number): &(NodeId, u64)| {
+            let had = self.0.get(node).filter(|had| had.number == *number);
+            had.map_or(Timestamp::ZERO, |had| had.until.min(own))
+        };
+        let mut times: Vec<_> = pledged.iter().filter(votes).map(until).chain([own]).collect();
+        times.sort_unstable_by(|one, other| other.cmp(one));
+        times.get(range.voters().count() / 2).copied().unwrap_or_default()
+    }
+}
+
+impl Shared {
+    pub(crate) fn supports(&self) -> std::sync::MutexGuard<'_, Supports> {
+        self.supports.lock().expect("no panic while promises are held")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::ReplicaId;
+    use crate::range::descriptor::Replica;
+
+    const N1: NodeId = NodeId(1);
+    const N2: NodeId = NodeId(2);
+
+    fn at(ms: u64) -> Timestamp {
+        Timestamp::from_wall_ms(1_800_000_000_000 + ms)
+    }
+
+    /// A range with voters on so many nodes, from the first one on.
+    fn of(voters: u64) -> RangeDescriptor {
+        let replicas = (1..=voters).map(|id| Replica::voter(ReplicaId(id), NodeId(id))).collect();
+        RangeDescriptor { replicas, ..RangeDescriptor::default() }
+    }
+
+    #[test]
+    fn a_support_goes_on_until_it_is_not_asked_for_or_its_node_begins_anew() {
+        let mut supports = Supports::default();
+        let first = supports.give(N1, 7, at(20), (at(0), 1));
+        assert_eq!(first, Promise { number: 1, until: at(20) });
+        assert_eq!(supports.give(N1, 7, at(30), (at(10), 3)), Promise { number: 1, until: at(30) });
+        // What comes late takes nothing back.
+        assert_eq!(supports.give(N1, 7, at(25), (at(11), 3)), Promise { number: 1, until: at(30) });
+        assert_eq!(supports.ended(at(29)), []);
+        let ended = Ended { node: N1, promise: Promise { number: 1, until: at(30) } };
+        assert_eq!((supports.ended(at(30)), supports.given(N1, at(30))), (vec![ended], None));
+        assert_eq!(supports.ended(at(31)), [], "it ends once");
+        assert_eq!(supports.give(N1, 7, at(60), (at(40), 5)).number, 5);
+        // Another life. What the former one was promised stays promised.
+        let other = supports.give(N1, 8, at(55), (at(45), 9));
+        assert_eq!(other, Promise { number: 9, until: at(60) });
+        let ended = Ended { node: N1, promise: Promise { number: 5, until: at(60) } };
+        assert_eq!(supports.ended(at(46)), [ended]);
+    }
+
+    #[test]
+    fn a_lease_lasts_as_long_as_a_majority_has_promised_without_a_break() {
+        let mut had = Had::default();
+        had.take(N1, Promise { number: 1, until: at(20) });
+        had.take(N2, Promise { number: 2, until: at(25) });
+        let pledged = [(N1, 1), (N2, 2)];
+        let own = at(30);
+        assert_eq!(had.lasts(&pledged, &of(3), own), at(25), "two of three");
+        assert_eq!(had.lasts(&pledged, &of(5), own), at(20), "three of five");
+        assert_eq!(had.lasts(&pledged[..1], &of(5), own), Timestamp::ZERO);
+        assert_eq!(had.lasts(&[], &of(1), own), own);
+        assert_eq!(had.lasts(&pledged[..1], &of(2), own), at(20), "both of two");
+        had.take(N2, Promise { number: 4, until: at(40) });
+        assert_eq!(had.lasts(&pledged, &of(3), own), at(20), "there was a break");
+        had.take(N2, Promise { number: 2, until: at(26) });
+        assert_eq!(had.lasts(&pledged, &of(3), own), at(20), "an answer that comes late");
+    }
+
+    #[test]
+    fn who_supports_otherwise_than_it_did_has_been_gone() {
+        let mut had = Had::default();
+        had.take(N1, Promise { number: 1, until: at(20) });
+        had.take(N1, Promise { number: 1, until: at(25) });
+        assert!(!had.is_news(N1, &[(N1, 1)], at(24)), "it has been there all the time");
+        assert!(had.is_news(N1, &[], at(24)), "it was not asked to sleep");
+        assert!(!had.is_news(N1, &[], at(25)), "it is gone");
+        assert!(!had.is_news(N2, &[(N1, 1)], at(24)), "it was never there");
+        had.take(N1, Promise { number: 3, until: at(40) });
+        assert!(had.is_news(N1, &[(N1, 1)], at(30)), "it is back");
+    }
+}

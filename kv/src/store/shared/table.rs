@@ -1,0 +1,268 @@
+//! The ranges with a replica on this store, each as of its last applied command.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::clock::Timestamp;
+use crate::ids::{RangeId, ReplicaId};
+use crate::keys;
+use crate::range::command::Command;
+use crate::range::descriptor::RangeDescriptor;
+use crate::range::lease::{Holder, Lease};
+use crate::range::load::Load;
+use crate::range::merge::Merging;
+use crate::range::size::Size;
+use crate::range::spans::SpanEntries;
+use crate::range::state::RangeState;
+use crate::range::tracker::Tracker;
+
+/// One range as of its last applied command, and who leads it.
+#[derive(Clone, Debug)]
+pub(crate) struct Published {
+    pub(crate) descriptor: Arc<RangeDescriptor>,
+    pub(crate) lease: Option<Lease>,
+    pub(crate) spans: Arc<SpanEntries>,
+    /// Who evaluates here. The same one for as long as the store lives.
+    pub(crate) tracker: Arc<Tracker>,
+    /// What is asked for here.
+    pub(crate) load: Arc<Load>,
+    pub(crate) applied_index: u64,
+    pub(crate) applied_term: u64,
+    pub(crate) lease_index: u64,
+    /// What is closed as of the last command.
+    pub(crate) closed_ts: Timestamp,
+    pub(crate) size: Size,
+    pub(crate) is_counted: bool,
+    pub(crate) merging: Option<Merging>,
+    pub(crate) leader: Option<ReplicaId>,
+}
+
+impl Published {
+    /// True iff a neighbour takes the range: M3 of `range::merge`.
+    pub(crate) fn is_frozen(&self) -> bool {
+        matches!(self.merging, Some(Merging::Frozen(_)))
+    }
+
+    /// True iff the lease ends when the log says so: it rests on no pledges, or has been extended beyond them.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.lease.as_ref().map(Lease::expiration_ts) >= Some(self.tracker.lasts())
+    }
+
+    /// When the lease ends, for whoever holds it here: later than the log says, while it rests on pledges.
+    pub(crate) fn lease_end(&self) -> Timestamp {
+        let end = self.lease.as_ref().map_or(Timestamp::ZERO, Lease::expiration_ts);
+        end.max(self.tracker.lasts())
+    }
+
+    /// True iff a batch passes the checks of [`crate::range::machine`] as things stand; its lease index and its place above what
+    /// is closed are the core's own doing. `span`: its lowest and highest keys.
+    pub(crate) fn admits(&self, command: &Command, span: &Option<(Bytes, Bytes)>) -> bool {
+        let is_current = |lease: &Lease| lease.sequence == command.lease_sequence;
+        let is_inside = |(first, last): &(Bytes, Bytes)| {
+            self.descriptor.contains_key(first) && self.descriptor.contains_key(last)
+        };
+        !self.is_frozen()
+            && self.lease.as_ref().is_some_and(is_current)
+            && span.as_ref().is_some_and(is_inside)
+            && Timestamp::from_raw(command.write_ts) > self.tracker.floor()
+    }
+}
+
+/// Trackers of ranges that are not shown: of those that do not come back, too.
+const ASIDE_MAX: usize = 1_024;
+
+/// The ranges with a replica here. Whoever reads one holds the lock for a look-up and copies nothing.
+#[derive(Default)]
+pub(crate) struct Table {
+    ranges: BTreeMap<RangeId, Arc<Published>>,
+    /// Which of them end where.
+    ends: BTreeMap<Bytes, RangeId>,
+    /// Who evaluates on ranges that are not shown, while a snapshot is installed, say. What is closed and revoked stays so.
+    aside: BTreeMap<RangeId, Arc<Tracker>>,
+    /// The number of each range's last change, and the other way round. They count from one.
+    changes: BTreeMap<RangeId, u64>,
+    changed: BTreeMap<u64, RangeId>,
+    last_change: u64,
+    /// Bytes of versions in all of them.
+    bytes: u64,
+    /// How many of their leases name each holder: a node, and its incarnation.
+    leases: BTreeMap<(u64, u64), u64>,
+}
+
+impl Table {
+    /// How many ranges there are.
+    pub(crate) fn len(&self) -> usize {
+        self.ranges.len()
+    }
+
+    /// Bytes of versions in all ranges.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Of how many ranges this is the last holder. Some of these leases may be over.
+    pub(crate) fn leases_of(&self, holder: Holder) -> u64 {
+        self.leases.get(&(holder.node.0, holder.incarnation)).copied().unwrap_or(0)
+    }
+
+    /// Grows with whatever is shown otherwise than before.
+    pub(crate) fn last_change(&self) -> u64 {
+        self.last_change
+    }
+
+    /// The ranges that have changed since [`Table::last_change`] was this; with zero, all.
+    pub(crate) fn changed_since(&self, change: u64) -> impl Iterator<Item = RangeId> {
+        self.changed.range(change + 1..).map(|(_, range)| *range)
+    }
+
+    /// All ranges count as changed.
+    pub(super) fn note_all_changed(&mut self) {
+        let all: Vec<RangeId> = self.ranges.keys().copied().collect();
+        all.into_iter().for_each(|range| self.note_change(range));
+    }
+
+    fn note_change(&mut self, range: RangeId) {
+        self.last_change += 1;
+        if let Some(before) = self.changes.insert(range, self.last_change) {
+            self.changed.remove(&before);
+        }
+        self.changed.insert(self.last_change, range);
+    }
+
+    /// What was shown of a range counts no more, and what is shown of it does.
+    fn count(&mut self, old: Option<&Published>, new: Option<&Published>) {
+        let bytes = |shown: Option<&Published>| shown.map_or(0, |shown| shown.size.total());
+        self.bytes = self.bytes.wrapping_sub(bytes(old)).wrapping_add(bytes(new));
+        let holder = |shown: Option<&Published>| {
+            shown?.lease.as_ref().map(|lease| (lease.node_id, lease.incarnation))
+        };
+        let (old, new) = (holder(old), holder(new));
+        if old != new {
+            old.into_iter().for_each(|old| *self.leases.entry(old).or_insert(1) -= 1);
+            new.into_iter().for_each(|new| *self.leases.entry(new).or_default() += 1);
+            self.leases.retain(|_, count| *count > 0);
+        }
+    }
+
+    /// The ranges by id.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (RangeId, &Arc<Published>)> {
+        self.ranges.iter().map(|(range, published)| (*range, published))
+    }
+
+    /// The same from one on.
+    pub(crate) fn from(&self, range: RangeId) -> impl Iterator<Item = (RangeId, &Arc<Published>)> {
+        self.ranges.range(range..).map(|(range, published)| (*range, published))
+    }
+
+    pub(crate) fn get(&self, range: RangeId) -> Option<&Arc<Published>> {
+        self.ranges.get(&range)
+    }
+
+    /// The ranges with keys in the half-open span, by their keys.
+    pub(super) fn overlapping(
+        &self,
+        start: &[u8],
+        end: &[u8],
+    ) -> impl Iterator<Item = &Arc<Published>> {
+        self.ends
+            .range::<[u8], _>((Bound::Excluded(start), Bound::Unbounded))
+            .filter_map(|(_, range)| self.ranges.get(range))
+            .take_while(move |published| published.descriptor.start < end)
+    }
+
+    /// The range that has a key.
+    pub(crate) fn covering(&self, key: &[u8]) -> Option<&Arc<Published>> {
+        let after = (Bound::Excluded(key), Bound::Unbounded);
+        let (_, range) = self.ends.range::<[u8], _>(after).next()?;
+        self.ranges.get(range).filter(|shown| shown.descriptor.contains_key(key))
+    }
+
+    /// All ranges, by their keys.
+    pub(crate) fn by_key(&self) -> impl Iterator<Item = &Arc<Published>> {
+        self.ends.values().filter_map(|range| self.ranges.get(range))
+    }
+
+    /// The range that ends at a key.
+    pub(crate) fn ending_at(&self, key: &[u8]) -> Option<&Arc<Published>> {
+        self.ranges.get(self.ends.get(key)?)
+    }
+
+    /// The range that begins at a key.
+    pub(crate) fn beginning_at(&self, key: &[u8]) -> Option<&Arc<Published>> {
+        let found = self.overlapping(key, &keys::successor(key)).next();
+        found.filter(|shown| shown.descriptor.start == key)
+    }
+
+    /// Shows who leads a range.
+    pub(super) fn publish_leader(&mut self, range: RangeId, leader: Option<ReplicaId>) {
+        if let Some(published) = self.ranges.get_mut(&range)
+            && published.leader != leader
+        {
+            Arc::make_mut(published).leader = leader;
+        }
+    }
+
+    /// Shows a range no more.
+    pub(super) fn remove(&mut self, range: RangeId) {
+        let Some(old) = self.ranges.remove(&range) else { return };
+        self.count(Some(&old), None);
+        if let Some(change) = self.changes.remove(&range) {
+            self.changed.remove(&change);
+        }
+        if self.ends.get(&old.descriptor.end) == Some(&range) {
+            self.ends.remove(&old.descriptor.end);
+        }
+        self.aside.insert(range, old.tracker.clone());
+        if self.aside.len() > ASIDE_MAX {
+            self.aside.pop_first();
+        }
+    }
+
+    /// Shows a range as it is. Who leads it is known from before.
+    pub(super) fn publish(&mut self, state: &RangeState) -> Arc<Published> {
+        let range = state.descriptor.id();
+        self.note_change(range);
+        let old = self.ranges.get(&range);
+        let leader = old.and_then(|old| old.leader);
+        let load = old.map(|old| old.load.clone()).unwrap_or_default();
+        let tracker = old.map(|old| old.tracker.clone());
+        let tracker = tracker.or_else(|| self.aside.remove(&range)).unwrap_or_default();
+        tracker.learn(Timestamp::from_raw(state.applied.closed_ts));
+        tracker.raise_floor(Timestamp::from_raw(state.applied.floor));
+        let descriptor = match old {
+            Some(old) if *old.descriptor == state.descriptor => old.descriptor.clone(),
+            old => {
+                // Where the left side of a split ended, its right side ends already.
+                if let Some(old) = old
+                    && self.ends.get(&old.descriptor.end) == Some(&range)
+                {
+                    self.ends.remove(&old.descriptor.end);
+                }
+                self.ends.insert(state.descriptor.end.clone(), range);
+                Arc::new(state.descriptor.clone())
+            }
+        };
+        let published = Published {
+            descriptor,
+            tracker,
+            load,
+            lease: state.lease.clone(),
+            spans: state.spans().clone(),
+            applied_index: state.applied.index,
+            applied_term: state.applied.term,
+            lease_index: state.applied.lease_index,
+            closed_ts: Timestamp::from_raw(state.applied.closed_ts),
+            size: state.applied.size,
+            is_counted: state.applied.is_counted,
+            merging: state.applied.merging.clone(),
+            leader,
+        };
+        let published = Arc::new(published);
+        let old = self.ranges.insert(range, published.clone());
+        self.count(old.as_deref(), Some(&published));
+        published
+    }
+}

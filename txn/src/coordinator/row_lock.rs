@@ -1,0 +1,23 @@
+//! How a read locks what it reads.
+
+use crate::api::{LockMode, LockStrength, WaitPolicy};
+
+/// How a read locks what it reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowLock {
+    /// What the lock keeps out.
+    pub strength: LockStrength,
+    /// What to do about locks of others.
+    pub policy: WaitPolicy,
+}
+
+impl RowLock {
+    /// SELECT FOR UPDATE.
+    pub const UPDATE: RowLock =
+        RowLock { strength: LockStrength::Update, policy: WaitPolicy::Block };
+
+    pub(super) fn mode(self, number: u32, replicated: bool) -> LockMode {
+        let (strength, policy) = (self.strength as i32, self.policy as i32);
+        LockMode { strength, policy, number, replicated }
+    }
+}

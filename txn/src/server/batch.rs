@@ -1,0 +1,119 @@
+//! The evaluation of a whole batch: its requests in turn, each by its [`command`].
+//!
+//! A batch of very many requests gives way to others of its thread now and then. What it reads does not change meanwhile:
+//! it is the snapshot's, and the latches hold off whoever would write it.
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::engine::EngineError;
+
+use super::ahead::Window;
+use super::command;
+use super::evaluation::{Evaluation, Mode, Stop, committed_answers, error};
+use super::markers::Creation;
+use crate::api::{ErrorKind, Request, RequestKind, Response};
+use crate::concurrency::owned;
+use crate::mvcc::intent;
+
+/// Requests between two times that others go first: about a millisecond of work.
+const SLICE: usize = 512;
+
+impl Evaluation<'_> {
+    /// Evaluates the batch.
+    pub(super) async fn run(&mut self) -> Result<Vec<Response>, Stop> {
+        if self.one_phase
+            && let Some(answer) = self.delivered_before()?
+        {
+            return Ok(answer);
+        }
+        let request = self.request;
+        let mut responses = Vec::with_capacity(request.requests.len());
+        for (number, slice) in request.requests.chunks(SLICE).enumerate() {
+            if number > 0 {
+                self.server.env.tasks.give_way().await;
+            }
+            self.look_ahead(slice)?;
+            for one in slice {
+                match self.one(one).await {
+                    Ok(response) => responses.push(response),
+                    Err(stop) => {
+                        if let Stop::Conflict(_) = stop {
+                            self.keep_writes()?;
+                        }
+                        return Err(stop);
+                    }
+                }
+            }
+        }
+        if self.move_to != Timestamp::ZERO {
+            return Err(self.must_move(self.move_to, "a newer version may have to be seen"));
+        }
+        if let Some(txn) = &request.txn {
+            // An intent keeps others off as well.
+            let written: Vec<Bytes> = self.intents.keys().cloned().collect();
+            self.remove_locks(&written, &txn.id, Timestamp::ZERO);
+        }
+        for (key, intent) in std::mem::take(&mut self.intents) {
+            // The command itself lies above what is closed, wherever the intent was written first.
+            self.batch_ts = self.batch_ts.max(intent.ts()).max(self.write_ts);
+            intent::put(&mut self.batch, key, &intent);
+            self.fits()?;
+        }
+        self.fits()?;
+        Ok(responses)
+    }
+
+    /// Looks at what is beneath the writes at the head of these requests, as far as they ascend.
+    fn look_ahead(&mut self, requests: &[Request]) -> Result<(), EngineError> {
+        let written = requests.iter().map_while(|request| match &request.kind {
+            Some(RequestKind::Put(put)) => Some(&put.key),
+            _ => None,
+        });
+        self.ahead = Window::over(&self.eval.snapshot, written)?;
+        let Window { start, end, is_free, is_unread, .. } = &mut self.ahead;
+        if start < end {
+            let (read, reader) = self.server.reads.max_of_span(start, end, self.write_ts);
+            let own =
+                reader.is_some() && reader.as_ref() == self.request.txn.as_ref().map(|t| &t.id);
+            *is_unread = read < self.write_ts || (own && read <= self.write_ts);
+            *is_free = self.server.locks.has_nothing(start, end);
+        }
+        Ok(())
+    }
+
+    async fn one(&mut self, request: &Request) -> Result<Response, Stop> {
+        let unknown = || error(ErrorKind::Invalid, Timestamp::ZERO, "unknown kind of request");
+        let kind = request.kind.as_ref().ok_or_else(unknown)?;
+        command::evaluate(kind, self).await
+    }
+
+    /// Some of the batch's keys are not to be had yet. Those that are free stay so: or a batch of many keys, each of which
+    /// is often locked, would never find all of them free. (A one-phase commit that fails cleans up after nothing.)
+    fn keep_writes(&mut self) -> Result<(), Stop> {
+        if self.one_phase || self.intents.is_empty() {
+            return Ok(());
+        }
+        let txn = owned(self.txn()?);
+        for key in self.intents.keys() {
+            self.server.locks.acquire(key, &txn, (0, Mode::WRITE.strength), self.now);
+        }
+        Ok(())
+    }
+
+    /// A one-phase commit may arrive a second time, or after its transaction was given up.
+    fn delivered_before(&mut self) -> Result<Option<Vec<Response>>, Stop> {
+        let txn = self.txn()?;
+        match self.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {
+            Creation::Allowed => Ok(None),
+            Creation::Refused => Err(error(
+                ErrorKind::Aborted,
+                Timestamp::ZERO,
+                "the transaction has been given up, or the lease is younger than it",
+            )),
+            Creation::Committed(ts) => {
+                (self.read_ts, self.write_ts) = (ts, ts);
+                Ok(Some(committed_answers(self.request, ts)))
+            }
+        }
+    }
+}
