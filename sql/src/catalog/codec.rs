@@ -22,6 +22,7 @@ use sql_catalog::descriptor::{
 use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, UserType};
+use txn::db::TxnError;
 
 use family::{Relatives, decode_family, encode_family};
 use layout::{StoredLayout, decode_layout, encode_layout};
@@ -962,4 +963,9 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         next_column: column_id(table.next_column)?.0,
         next_index: table.next_index,
     })
+}
+
+/// What cannot be decoded, as the error of a transaction that has read it.
+pub(super) fn invalid(error: SqlError) -> TxnError {
+    TxnError::Invalid(error.message)
 }

@@ -7,8 +7,7 @@ use sql_exec::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
 
-use super::store::MAX_TABLES;
-use super::{codec, keys};
+use super::{MAX_TABLES, codec, keys};
 
 /// Comments that are read at a time.
 const MAX_COMMENTS: usize = 10 * MAX_TABLES;

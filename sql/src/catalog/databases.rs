@@ -8,8 +8,8 @@ use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
 
-use super::lease::invalid;
-use super::{codec, keys};
+use super::codec::{self, invalid};
+use super::keys;
 
 /// Databases that a cluster may have. Those that are made at the same time may come to be a few more.
 pub(crate) const MAX_DATABASES: usize = 10_000;

@@ -16,9 +16,9 @@ use sql_exec::row::prefix_span;
 use txn::Timestamp;
 use txn::db::{Txn, TxnError, TxnOptions};
 
-use super::codec::{self, Debris};
+use super::codec::{self, Debris, invalid};
 use super::keys;
-use super::lease::{Leases, invalid};
+use super::lease::Leases;
 
 /// Keys that are deleted by one transaction.
 const BATCH: usize = 500;

@@ -32,9 +32,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use super::codec::{self, Beat, Fence, Gate, LeaseRecord};
+use super::codec::{self, Beat, Fence, Gate, LeaseRecord, invalid};
+use super::gate_state::{Closed, closed_by, closed_gates};
 use super::keys;
-use super::lease::{Leases, invalid};
+use super::lease::Leases;
 
 /// How long a beat lasts: the longest that a change whose node has died keeps others out.
 pub(super) const ALIVE: Duration = Duration::from_secs(10);
@@ -53,8 +54,6 @@ const STANDOFF: Duration = Duration::from_secs(1);
 const DEADLOCK: Duration = Duration::from_secs(10);
 /// Leases of one table that are looked at: one for each life of a node.
 const MAX_LEASES: usize = 10_000;
-/// Gates that are looked at: of changes that are under way, and those that the dead have left.
-const MAX_GATES: usize = 10_000;
 
 /// How somebody waits.
 #[derive(Clone, Debug, Default)]
@@ -63,18 +62,6 @@ pub(super) struct Patience {
     pub(super) limit: Option<Duration>,
     /// Tables that the transaction uses, or changes: others may wait for it.
     pub(super) holds: Vec<TableId>,
-}
-
-/// A closed gate, as its row and its owner's beat say.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Closed {
-    pub(super) owner: u64,
-    /// Until when, if nothing more is heard of its owner.
-    pub(super) until: Timestamp,
-    /// No lease is renewed any more.
-    pub(super) shut: bool,
-    /// A change waits for one of the tables that whoever asks holds.
-    wanted: bool,
 }
 
 /// A wait for a gate.
@@ -307,42 +294,6 @@ fn lost() -> SqlError {
         SqlState::SERIALIZATION_FAILURE,
         "could not change the table: the cluster did not hear of the change for too long",
     )
-}
-
-/// The table's gate, if it is closed at the transaction's time (B1).
-pub(super) async fn closed_by(txn: &mut Txn, table: TableId) -> Result<Option<Closed>, TxnError> {
-    let Some(gate) = txn.get(keys::gate(table)).await? else { return Ok(None) };
-    let beat = txn.get(keys::beat(table)).await?;
-    read(&gate, beat.as_deref(), txn.read_ts())
-}
-
-fn read(gate: &[u8], beat: Option<&[u8]>, now: Timestamp) -> Result<Option<Closed>, TxnError> {
-    let gate: Gate = codec::decode(gate).map_err(invalid)?;
-    let beat = beat.map(codec::decode::<Beat>).transpose().map_err(invalid)?;
-    // B5: without a beat of its owner, the gate's own time counts.
-    let beat = beat.filter(|beat| beat.owner == gate.owner);
-    let until = Timestamp::from_raw(beat.map_or(gate.until, |beat| beat.until));
-    let closed = Closed { owner: gate.owner, until, shut: !gate.renewable, wanted: false };
-    Ok((until > now).then_some(closed))
-}
-
-/// Tables whose gates are closed at the transaction's time.
-pub(super) async fn closed_gates(txn: &mut Txn) -> Result<Vec<(TableId, Closed)>, TxnError> {
-    let (start, end) = keys::gates();
-    let gates = txn.scan(start, end, MAX_GATES).await?;
-    let (start, end) = keys::beats();
-    let beats = match gates.is_empty() {
-        true => Vec::new(),
-        false => txn.scan(start, end, MAX_GATES).await?,
-    };
-    let mut closed = Vec::new();
-    for gate in gates {
-        let Some(table) = keys::table_of(&gate.key) else { continue };
-        let key = keys::beat(table);
-        let beat = beats.iter().find(|beat| beat.key == key).map(|beat| &beat.value[..]);
-        closed.extend(read(&gate.value, beat, txn.read_ts())?.map(|found| (table, found)));
-    }
-    Ok(closed)
 }
 
 fn row(owner: u64, renewable: bool) -> Gate {

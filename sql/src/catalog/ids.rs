@@ -12,9 +12,8 @@ use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Db, TxnError, TxnOptions};
 
-use super::codec::{self, NextId};
+use super::codec::{self, NextId, invalid};
 use super::keys;
-use super::lease::invalid;
 
 /// The first id of a user's object, as in PostgreSQL.
 const FIRST_ID: u32 = 16_384;

@@ -27,10 +27,10 @@ use sql_values::types::{cut_bytes, kept};
 use txn::Timestamp;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 
-use super::codec::{self, Beat};
+use super::codec::{self, Beat, invalid};
 use super::gate::{ALIVE, beat};
 use super::keys;
-use super::lease::{Leases, invalid};
+use super::lease::Leases;
 
 /// Jobs that have not ended and are looked at; each has had a statement that waited for it.
 const MAX_ACTIVE: usize = 10_000;

@@ -36,18 +36,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
 use sql_catalog::descriptor::roles::ROLES;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_values::error::SqlError;
 use txn::db::{Db, TxnError, TxnOptions};
 use txn::{Env, Timestamp};
 
-use super::codec::{self, LeaseRecord};
+use super::codec::{self, LeaseRecord, invalid};
 use super::decoded::Decoded;
-use super::gate::{Closed, closed_by, closed_gates};
+use super::gate_state::{Closed, closed_by, closed_gates};
 use super::ids::Ids;
-use super::{debris, keys, temporary};
+use super::keys;
 
 /// How long a lease lasts: the longest that a schema change waits for a node that is dead or cut off.
 const DURATION: Duration = Duration::from_secs(10);
@@ -118,6 +118,9 @@ impl Uses {
     }
 }
 
+/// What a node that uses tables does every [`SWEEP`] beside keeping its leases.
+pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
+
 /// A node's leases. One for all its sessions.
 pub struct Leases {
     db: Db,
@@ -126,6 +129,7 @@ pub struct Leases {
     /// life left on the network for its own.
     holder: u64,
     ids: Ids,
+    sweep: Sweep,
     state: Mutex<State>,
     /// What has been decoded of the catalog.
     pub(super) decoded: Decoded,
@@ -133,10 +137,10 @@ pub struct Leases {
 
 impl Leases {
     /// None yet.
-    pub fn new(db: Db, env: Env) -> Arc<Self> {
+    pub fn new(db: Db, env: Env, sweep: Sweep) -> Arc<Self> {
         let holder = env.rng.next_u64();
         let (state, decoded) = (Mutex::default(), Decoded::default());
-        Arc::new(Leases { db, env, holder, ids: Ids::default(), state, decoded })
+        Arc::new(Leases { db, env, holder, ids: Ids::default(), sweep, state, decoded })
     }
 
     pub(super) fn db(&self) -> &Db {
@@ -320,16 +324,9 @@ impl Leases {
             let time = self.env.clock.monotonic();
             if time.saturating_sub(swept) >= SWEEP {
                 swept = time;
-                self.sweep().await;
+                (self.sweep)(&self).await;
             }
         }
-    }
-
-    /// Looks for what changes have left that came to no end.
-    async fn sweep(self: &Arc<Self>) {
-        // Without an answer there is the next time.
-        let _ = debris::sweep(self).await;
-        let _ = temporary::sweep(self).await;
     }
 
     /// True if nobody here was at it.
@@ -476,10 +473,6 @@ impl State {
         self.leases.remove(&id);
         self.names.retain(|_, named| *named != id);
     }
-}
-
-pub(super) fn invalid(error: SqlError) -> TxnError {
-    TxnError::Invalid(error.message)
 }
 
 #[cfg(test)]

@@ -14,8 +14,7 @@ use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::Txn;
 
-use super::store::MAX_TABLES;
-use super::{codec, keys};
+use super::{MAX_TABLES, codec, keys};
 
 /// The links that a descriptor stands for.
 fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {

@@ -10,6 +10,7 @@ pub(crate) mod databases;
 mod debris;
 mod decoded;
 mod gate;
+mod gate_state;
 mod ids;
 pub(crate) mod jobs;
 pub(crate) mod keys;
@@ -24,5 +25,24 @@ mod testing;
 pub mod view;
 pub(crate) mod zone;
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use self::lease::Leases;
+
 pub use codec::is_readable;
 pub use sql_catalog::{CatalogView, descriptor};
+
+/// Relations and types that a catalog may have, as long as it is read whole for `pg_catalog`: ten thousand tables of which
+/// each has a sequence or two.
+const MAX_TABLES: usize = 50_000;
+
+/// Looks for what has been left by changes and sessions that came to no end.
+pub(crate) fn sweep(leases: &Arc<Leases>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        // Without an answer there is the next time.
+        let _ = debris::sweep(leases).await;
+        let _ = temporary::sweep(leases).await;
+    })
+}

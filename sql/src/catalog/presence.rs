@@ -25,9 +25,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 
+use super::codec::{self, invalid};
 use super::decoded::Decoded;
-use super::lease::{Leases, invalid};
-use super::{codec, databases, keys};
+use super::lease::Leases;
+use super::{databases, keys};
 use crate::activity::Activities;
 
 /// How long a row lasts: the longest that a node which is dead keeps a database from being dropped.

@@ -8,8 +8,7 @@ use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Txn, TxnError};
 
-use super::store::MAX_TABLES;
-use super::{codec, keys};
+use super::{MAX_TABLES, codec, keys};
 
 /// What is stored of a sequence: of another relation there is no state.
 pub(crate) struct Stored {

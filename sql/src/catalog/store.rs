@@ -15,14 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use sql_catalog::LooksUp;
 use sql_catalog::descriptor::database::{Database, DatabaseId, TablePlace};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{IndexId, Object, ObjectKind, TableDescriptor, TableId, TableKind};
-use sql_catalog::system;
-use sql_exec::OrSql;
-use sql_exec::row;
+use sql_catalog::{LooksUp, system};
+use sql_exec::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Db, Isolation, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
@@ -31,13 +29,10 @@ use super::comments::{self, Comment, Place};
 use super::gate::{self, ClosedGate, Patience};
 use super::lease::{Lease, Leases};
 use super::presence::Presence;
-use super::{codec, databases, debris, keys, links};
+use super::{MAX_TABLES, codec, databases, debris, keys, links};
 
 /// What a schema's name has that would be there if it had not been dropped.
 const DROPPED: u32 = 0;
-/// Relations and types that a catalog may have, as long as it is read whole for `pg_catalog`: ten thousand tables of which
-/// each has a sequence or two.
-pub const MAX_TABLES: usize = 50_000;
 
 /// How often a name is looked up whose table was changed meanwhile.
 const MAX_NAMESAKES: usize = 10;
@@ -412,7 +407,7 @@ impl TxnCatalog {
         schema: &str,
     ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         let mut found = Vec::new();
-        for id in super::temporary::relations(txn, self.database, schema).await? {
+        for id in relations(txn, self.database, schema).await? {
             found.extend(self.table_by_id(txn, id).await?);
         }
         Ok(found)
@@ -912,4 +907,22 @@ pub(crate) async fn descriptors_of(
     let (start, end) = keys::descriptors(database);
     let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
     rows.iter().map(|row| codec::decode_table(&row.value)).collect()
+}
+
+/// The relations of a schema, by what has names there.
+pub(super) async fn relations(
+    txn: &mut Txn,
+    database: DatabaseId,
+    schema: &str,
+) -> SqlResult<Vec<TableId>> {
+    let (start, end) = keys::names_in(database, schema);
+    let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
+    let mut found = Vec::new();
+    for row in rows {
+        let object = codec::decode_object(&row.value)?;
+        if object.kind.has_descriptor() {
+            found.push(object.table);
+        }
+    }
+    Ok(found)
 }

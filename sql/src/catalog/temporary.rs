@@ -21,9 +21,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::Timestamp;
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 
-use super::codec::{self, Beat};
-use super::lease::{Leases, invalid};
-use super::store::{Gates, TxnCatalog};
+use super::codec::{self, Beat, invalid};
+use super::lease::Leases;
+use super::store::{Gates, TxnCatalog, relations};
 use super::{comments, keys};
 
 /// How long a session is taken for alive that says nothing.
@@ -209,24 +209,6 @@ async fn remove_some(
     catalog.commit_settled(result.as_ref().ok().copied());
     result.or_sql()?;
     Ok(is_last)
-}
-
-/// The relations of a schema, by what has names there.
-pub(super) async fn relations(
-    txn: &mut Txn,
-    database: DatabaseId,
-    schema: &str,
-) -> SqlResult<Vec<TableId>> {
-    let (start, end) = keys::names_in(database, schema);
-    let rows = txn.scan(start, end, super::store::MAX_TABLES).await.or_sql()?;
-    let mut found = Vec::new();
-    for row in rows {
-        let object = codec::decode_object(&row.value)?;
-        if object.kind.has_descriptor() {
-            found.push(object.table);
-        }
-    }
-    Ok(found)
 }
 
 /// Removes, in the background, the schemas of sessions whose nodes have died.

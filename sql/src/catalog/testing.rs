@@ -27,7 +27,7 @@ impl World {
     pub(super) async fn new() -> World {
         let cluster = LocalCluster::new();
         let db = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
-        let leases = || Leases::new(db.clone(), cluster.env.clone());
+        let leases = || Leases::new(db.clone(), cluster.env.clone(), super::sweep);
         let (here, there) = (leases(), leases());
         let table = TestCatalog::new().table(None, "t").unwrap().unwrap();
         let mut txn = db.begin(TxnOptions::default());

@@ -7,8 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::create::{hidden_primary, key_constraint, several_primary_keys};
 use super::depend::{Part, Thing};
-use super::index::key_columns;
-use super::partition::check_covers;
+use super::key::{check_covers, key_columns};
 use super::rows::check_none_is_built;
 use super::{Table, about, notice, quoted};
 use crate::work::Work;

@@ -10,9 +10,9 @@ use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Form, SqlType, TextStyle};
 
-use super::create::columns_in;
+use super::depend::columns_in;
 use super::generated::{check_identity_type, sequence_in};
-use super::index::check_ordered;
+use super::key::check_ordered;
 use super::rows::check_none_is_built;
 use super::{Table, column, column_name, quote};
 use crate::catalog::links;

@@ -8,19 +8,17 @@ use sql_catalog::descriptor::{
 };
 use sql_catalog::system;
 use sql_parse::{ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Lasting, Name};
-use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
+use super::depend::columns_in;
 use super::foreign_key::deferral_of;
 use super::generated::check_spec;
 use super::inherit::Inherited;
-use super::partition::check_covers;
+use super::key::{check_covers, key_columns};
 use super::schema::no_schema;
 use super::temporary::persistence_of;
-use super::{
-    Done, MAX_COLUMNS, Run, column_name, duplicate_constraint, index::key_columns, is_pseudo, taken,
-};
+use super::{Done, MAX_COLUMNS, Run, column_name, duplicate_constraint, is_pseudo, taken};
 use crate::work::Work;
 
 /// The hidden key of a table without a declared one.
@@ -289,21 +287,6 @@ impl Work<'_> {
         }
         Ok(())
     }
-}
-
-/// The columns that an expression over a table's rows reads, in the order in which it does.
-pub(super) fn columns_in(expr: &Expr, table: &TableDescriptor) -> Vec<ColumnId> {
-    let mut found = Vec::new();
-    expr.any(&mut |part| {
-        if let Expr::Slot(at, _) = part
-            && let Some(column) = table.columns.get(*at)
-            && !found.contains(&column.id)
-        {
-            found.push(column.id);
-        }
-        false
-    });
-    found
 }
 
 /// An index as PRIMARY KEY or UNIQUE wants it.

@@ -23,8 +23,6 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::stack::roomy;
 use sql_values::types::UserType;
 
-use super::create::columns_in;
-use super::routine::shown;
 use super::{Table, column_name, notice};
 use crate::catalog::{comments, links};
 use crate::work::Work;
@@ -718,4 +716,25 @@ fn calls_in(node: &Node, oid: u32) -> bool {
         node.inputs(&mut |input, _| found = found || calls_in(input, oid));
         found
     })
+}
+
+/// The columns that an expression over a table's rows reads, in the order in which it does.
+pub(super) fn columns_in(expr: &Expr, table: &TableDescriptor) -> Vec<ColumnId> {
+    let mut found = Vec::new();
+    expr.any(&mut |part| {
+        if let Expr::Slot(at, _) = part
+            && let Some(column) = table.columns.get(*at)
+            && !found.contains(&column.id)
+        {
+            found.push(column.id);
+        }
+        false
+    });
+    found
+}
+
+/// `f(integer,text)`.
+pub(super) fn shown(name: &str, routine: &RoutineDescriptor) -> String {
+    let types = routine.inputs().map(|input| input.ty.name()).collect::<Vec<_>>();
+    format!("{name}({})", types.join(","))
 }

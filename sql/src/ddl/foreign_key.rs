@@ -14,7 +14,7 @@ use sql_parse::{ConstraintSpec, DeferrableInitial, ForeignKeySpec, Name};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::index::MAX_KEY;
+use super::key::MAX_KEY;
 use super::{Table, about, column, column_name, duplicate_constraint, quote, quoted};
 use crate::catalog::jobs::Task;
 use crate::work::Work;

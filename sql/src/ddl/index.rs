@@ -12,51 +12,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::depend::{Part, Thing};
-use super::partition::check_covers;
+use super::key::{MAX_KEY, check_covers, check_ordered};
 use super::{Done, Run, Table, about, column, not_supported_for, taken, undefined_object};
 use crate::catalog::jobs::Task;
 use crate::work::Work;
-
-/// Key columns of an index.
-pub(super) const MAX_KEY: usize = 32;
-
-/// 42704 for a type whose values have no order: no index can have them.
-pub(super) fn check_ordered(ty: SqlType) -> SqlResult<()> {
-    if ty.is_ordered() {
-        return Ok(());
-    }
-    let ty = ty.name();
-    let text = format!("data type {ty} has no default operator class for access method \"btree\"");
-    Err(undefined_object(text).hint(
-        "You must specify an operator class for the index or define a default operator class for the data type.",
-    ))
-}
-
-/// The ids behind an index's column names.
-pub(super) fn key_columns<'n>(
-    table: &TableDescriptor,
-    columns: impl Iterator<Item = (&'n str, bool)>,
-) -> SqlResult<Vec<(ColumnId, bool)>> {
-    let mut key: Vec<(ColumnId, bool)> = Vec::new();
-    for (name, descending) in columns {
-        let visible = |column: &&ColumnDescriptor| column.name == name && !column.hidden;
-        let column = table.columns.iter().find(visible).ok_or_else(|| {
-            let text = format!("column \"{name}\" named in key does not exist");
-            SqlError::new(SqlState::UNDEFINED_COLUMN, text)
-        })?;
-        check_ordered(column.ty)?;
-        if key.iter().any(|(id, _)| *id == column.id) {
-            let text = format!("column \"{name}\" appears twice in a key");
-            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
-        }
-        key.push((column.id, descending));
-    }
-    if key.len() > MAX_KEY {
-        let text = format!("cannot use more than {MAX_KEY} columns in an index");
-        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
-    }
-    Ok(key)
-}
 
 /// Adds a hidden column with the values of an expression.
 fn hidden_column(table: &mut TableDescriptor, expr: &str, ty: SqlType) -> ColumnId {

@@ -11,8 +11,7 @@ use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateT
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::partition::wrong_type;
-use super::{Table, column, notice};
+use super::{Table, column, notice, wrong_type};
 use crate::work::Work;
 
 /// What a new table has, some of it of others.

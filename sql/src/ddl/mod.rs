@@ -34,6 +34,7 @@ mod grant;
 mod index;
 mod inherit;
 mod job;
+mod key;
 mod like;
 mod next_form;
 mod owner;
@@ -273,6 +274,10 @@ fn no_constraint(table: &TableDescriptor, name: &str) -> SqlError {
 
 fn undefined_object(text: String) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
+}
+
+fn wrong_type(text: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
 }
 
 /// No table has a column of it.

@@ -16,9 +16,9 @@ use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
-use super::create::columns_in;
-use super::index::{MAX_KEY, check_ordered};
-use super::{Table, column_name, quoted, undefined_object};
+use super::depend::columns_in;
+use super::key::{MAX_KEY, check_ordered};
+use super::{Table, column_name, quoted, undefined_object, wrong_type};
 use crate::work::Work;
 
 fn invalid(text: impl Into<String>) -> SqlError {
@@ -27,10 +27,6 @@ fn invalid(text: impl Into<String>) -> SqlError {
 
 fn invalid_object(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
-}
-
-pub(super) fn wrong_type(text: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
 }
 
 /// 42P17 for a bound that another partition stands in the way of.
@@ -509,34 +505,4 @@ impl Work<'_> {
         self.part_triggers(child.id).await?;
         self.part_keys(child.id).await
     }
-}
-
-/// 0A000 for a unique key that does not tell partitions apart: each has its own index.
-pub(super) fn check_covers(
-    table: &TableDescriptor,
-    key: &[(ColumnId, bool)],
-    what: &str,
-) -> SqlResult<()> {
-    for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
-        let unsupported = |text: &str| SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
-        match &part.of {
-            KeyOf::Expression(_) => {
-                let text = format!("unsupported {what} constraint with partition key definition");
-                return Err(unsupported(&text).detail(format!(
-                    "{what} constraints cannot be used when partition keys include expressions."
-                )));
-            }
-            KeyOf::Column(id) if key.iter().any(|(column, _)| column == id) => {}
-            KeyOf::Column(id) => {
-                let text =
-                    "unique constraint on partitioned table must include all partitioning columns";
-                return Err(unsupported(text).detail(format!(
-                    "{what} constraint on table \"{}\" lacks column \"{}\" which is part of the partition key.",
-                    table.name,
-                    column_name(table, *id)
-                )));
-            }
-        }
-    }
-    Ok(())
 }

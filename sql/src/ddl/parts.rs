@@ -12,8 +12,9 @@ use sql_parse::{ConstraintKind, Name};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::like::key_of;
-use super::partition::wrong_type;
-use super::{Table, about, column_name, inherit, notice, quote, quoted, undefined_object};
+use super::{
+    Table, about, column_name, inherit, notice, quote, quoted, undefined_object, wrong_type,
+};
 use crate::work::Work;
 
 /// Columns of one table as they are in another.

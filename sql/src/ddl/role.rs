@@ -6,7 +6,7 @@ use sql_catalog::descriptor::{TableDescriptor, TableKind};
 use sql_parse::{AlterRole, AlterRoleAction, CreateRole, DropRole, RoleSpec};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::routine::shown;
+use super::depend::shown;
 use super::{Done, Run, notice};
 use crate::work::Work;
 use crate::work::authority::{denied, noun};

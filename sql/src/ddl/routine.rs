@@ -22,7 +22,7 @@ use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
-use super::depend::{Part, Thing};
+use super::depend::{Part, Thing, shown};
 use super::{Done, Run, Table, notice};
 use crate::work::Work;
 use crate::work::routines::{arguments_of, is_row, query_of, statements_of};
@@ -67,12 +67,6 @@ fn word(kind: RoutineKind) -> &'static str {
 /// 42P13.
 pub(super) fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, text)
-}
-
-/// `f(integer,text)`.
-pub(super) fn shown(name: &str, routine: &RoutineDescriptor) -> String {
-    let types = routine.inputs().map(|input| input.ty.name()).collect::<Vec<_>>();
-    format!("{name}({})", types.join(","))
 }
 
 fn mode(way: Way) -> ParameterMode {

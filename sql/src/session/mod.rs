@@ -31,6 +31,7 @@ mod past;
 mod portal;
 mod positioned;
 mod repeat;
+mod reply;
 mod shown;
 mod statement;
 
@@ -39,35 +40,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::function::Generator;
-pub use sql_exec::sink::{Notice, ResultSink};
 use sql_parse::{Parsed, Script};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::types::Datum;
 use txn::Mutant;
 
-pub use crate::activity::{Addresses, Remote};
 use crate::activity::{Doing, Seat};
 use crate::catalog::store::Gates;
 use crate::catalog::temporary::TemporarySchema;
 use crate::notify::Listening;
-pub use crate::notify::Notification;
 use crate::settings::Settings;
 use crate::work::advisory::SessionAdvisory;
 use crate::work::authority::Connected;
-pub use crate::work::authority::{Login, login};
-pub use crate::work::engine::SqlEngine;
 use crate::work::engine::Surroundings;
 use crate::work::sequences::SessionSequences;
 use crate::work::transaction::State;
-pub use copy_in::CopyFormat;
 use copy_in::CopyIn;
+use portal::{Portal, Prepared};
+use repeat::{MAX_REPEATS, Stretch};
+use reply::tell;
+use statement::Mode;
+
+pub use sql_exec::sink::{Notice, ResultSink};
+
+pub use crate::activity::{Addresses, Remote};
+pub use crate::notify::Notification;
+pub use crate::work::authority::{Login, login};
+pub use crate::work::engine::SqlEngine;
+pub use copy_in::CopyFormat;
 pub use extended::Value;
 pub use job::resume_jobs;
 pub use portal::Description;
-use portal::{Portal, Prepared};
-use repeat::{MAX_REPEATS, Stretch};
-use statement::{Mode, tell};
 
 /// How much longer it takes to parse and bind a text than to go through it.
 const TEXT_WORK: usize = 64;

@@ -7,18 +7,15 @@ use sql_exec::{Execution, Row};
 use sql_parse::{
     Change, CreateTableAs, DeclareCursor, Expression, Parsed, Query, QueryKind, Statement,
 };
-use sql_plan::{OutputColumn, Plan};
+use sql_plan::{Node, OutputColumn, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 
 use super::kept::{KEPT_BYTES_MAX, Kept, Scroll};
-use super::positioned::table_of;
-use super::statement::{
-    columns_of_control, gives_rows, stands_for, unknown_cursor, unknown_statement,
-};
-use super::{ResultSink, Session};
+use super::reply::{text_column, unknown_cursor, unknown_statement};
+use super::{ResultSink, Session, control};
 use crate::settings::Present;
 use crate::work::Work;
 use crate::work::engine::Shape;
@@ -565,5 +562,51 @@ fn literal(value: &Datum, ty: SqlType) -> String {
             let text = value.to_text(ty, &TextFormat::UTC).replace('\'', "''");
             format!("CAST('{text}' AS {name})")
         }
+    }
+}
+
+/// True iff clients are told columns.
+pub(super) fn gives_rows(query: &Query, columns: &[OutputColumn]) -> bool {
+    query.kind == QueryKind::Select || !columns.is_empty()
+}
+
+/// What a statement's results look like without running it.
+pub(super) fn columns_of_control(statement: &Statement) -> Option<Vec<OutputColumn>> {
+    match statement {
+        Statement::Control(control) => control::columns(control),
+        Statement::Explain { .. } => Some(vec![text_column("QUERY PLAN")]),
+        _ => None,
+    }
+}
+
+/// Whose columns another statement has.
+pub(super) fn stands_for<'a>(
+    session: &'a Session,
+    statement: &Statement,
+) -> Option<&'a Arc<Prepared>> {
+    match statement {
+        Statement::Execute { name, .. } => session.statements.get(name),
+        Statement::Fetch { name, only_move: false, .. } => {
+            session.portals.get(name).map(|portal| &portal.prepared)
+        }
+        _ => None,
+    }
+}
+
+/// The table whose rows a plan gives, with their keys behind its columns.
+fn table_of(plan: &Plan) -> Option<Arc<TableDescriptor>> {
+    let mut node = &plan.root;
+    if node.types().len() <= plan.columns.len() {
+        return None;
+    }
+    loop {
+        node = match node {
+            Node::Scan(node::Scan { table, .. }) => return Some(table.clone()),
+            Node::Project(node::Project { input, .. })
+            | Node::Filter(node::Filter { input, .. })
+            | Node::Sort(node::Sort { input, .. })
+            | Node::Limit(node::Limit { input, .. }) => input,
+            _ => return None,
+        };
     }
 }

@@ -1,8 +1,5 @@
 //! WHERE CURRENT OF: which row a cursor is on.
 
-use std::sync::Arc;
-
-use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::Row;
 use sql_parse::{Query, Statement};
 use sql_plan::{Node, Plan, node};
@@ -12,28 +9,10 @@ use sql_values::types::Datum;
 
 use super::Session;
 use super::portal::Portal;
-use super::statement::unknown_cursor;
+use super::reply::unknown_cursor;
 
 fn invalid(text: String) -> SqlError {
     SqlError::new(SqlState::INVALID_CURSOR_STATE, text)
-}
-
-/// The table whose rows a plan gives, with their keys behind its columns.
-pub(super) fn table_of(plan: &Plan) -> Option<Arc<TableDescriptor>> {
-    let mut node = &plan.root;
-    if node.types().len() <= plan.columns.len() {
-        return None;
-    }
-    loop {
-        node = match node {
-            Node::Scan(node::Scan { table, .. }) => return Some(table.clone()),
-            Node::Project(node::Project { input, .. })
-            | Node::Filter(node::Filter { input, .. })
-            | Node::Sort(node::Sort { input, .. })
-            | Node::Limit(node::Limit { input, .. }) => input,
-            _ => return None,
-        };
-    }
 }
 
 impl Portal {

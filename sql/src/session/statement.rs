@@ -1,19 +1,18 @@
 //! One statement, whatever it is: run, and run again if it may be; what it says is done by `control`, `copy_in`,
 //! `copy_out`, `ddl` and [`Work`].
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_exec::sink::ResultSink;
 use sql_exec::{OrSql, from_txn};
 use sql_parse::{Change, IsolationLevel, Parsed, Query, QueryKind, Statement};
-use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use txn::db::TxnError;
 
-use super::portal::{Prepared, check_same};
+use super::portal::{check_same, gives_rows};
+use super::reply::text_rows;
 use super::{Session, Step, control};
 use crate::catalog::store::schema_exists;
 use crate::ddl;
@@ -480,55 +479,4 @@ impl Session {
 /// True iff a transaction that only ran this may begin anew.
 fn leaves_no_trace(statement: &Statement) -> bool {
     matches!(statement, Statement::Control(control) if control::leaves_no_trace(control))
-}
-
-/// True iff clients are told columns.
-pub(super) fn gives_rows(query: &Query, columns: &[OutputColumn]) -> bool {
-    query.kind == QueryKind::Select || !columns.is_empty()
-}
-
-pub(super) fn unknown_statement(name: &str) -> SqlError {
-    let text = format!("prepared statement \"{name}\" does not exist");
-    SqlError::new(SqlState::INVALID_SQL_STATEMENT_NAME, text)
-}
-
-pub(super) fn unknown_cursor(name: &str) -> SqlError {
-    SqlError::new(SqlState::INVALID_CURSOR_NAME, format!("cursor \"{name}\" does not exist"))
-}
-
-pub(super) fn text_column(name: &str) -> OutputColumn {
-    OutputColumn::new(name, SqlType::Text)
-}
-
-/// Rows of one text column.
-pub(super) fn text_rows(sink: &mut dyn ResultSink, name: &str, rows: &[String]) -> SqlResult<()> {
-    sink.columns(&[text_column(name)])?;
-    rows.iter().try_for_each(|row| sink.row(&[Datum::text(row.as_str())]))
-}
-
-pub(super) fn tell(sink: &mut dyn ResultSink, changes: &[(String, String)]) -> SqlResult<()> {
-    changes.iter().try_for_each(|(name, value)| sink.parameter(name, value))
-}
-
-/// What a statement's results look like without running it.
-pub(super) fn columns_of_control(statement: &Statement) -> Option<Vec<OutputColumn>> {
-    match statement {
-        Statement::Control(control) => control::columns(control),
-        Statement::Explain { .. } => Some(vec![text_column("QUERY PLAN")]),
-        _ => None,
-    }
-}
-
-/// Whose columns another statement has.
-pub(super) fn stands_for<'a>(
-    session: &'a Session,
-    statement: &Statement,
-) -> Option<&'a Arc<Prepared>> {
-    match statement {
-        Statement::Execute { name, .. } => session.statements.get(name),
-        Statement::Fetch { name, only_move: false, .. } => {
-            session.portals.get(name).map(|portal| &portal.prepared)
-        }
-        _ => None,
-    }
 }

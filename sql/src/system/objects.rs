@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
-use sql_catalog::function::{
-    AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function, Volatility,
-};
+use sql_catalog::function::{AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function};
 use sql_catalog::system::{EXTENSIONS, is_view, row_type};
 use sql_functions::{io, registry};
 use sql_values::error::SqlResult;
@@ -14,16 +12,14 @@ use sql_values::types::datetime::{SECOND, abbreviations};
 use sql_values::types::{
     CollationDef, DEFAULT_COLLATION, Datum, Form, Interval, SqlType, UserType, Zone,
 };
-
 use txn::db::{LockStrength, ShownLock};
 
+use super::routines::{self, volatility};
+use super::{
+    Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations, text,
+};
 use crate::catalog::comments::PG_DATABASE;
 use crate::catalog::keys;
-
-use super::{
-    Builder, SystemTables, all_tables, all_types, letter, oids, operator_classes, relations,
-    routines, text,
-};
 
 fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for name in Zone::names() {
@@ -428,14 +424,6 @@ fn function(rows: &mut Builder<'_>, function: &Function) {
         ("proargtypes", Datum::Array(args.into())),
         ("prosrc", text(function.name)),
     ]);
-}
-
-pub(super) fn volatility(volatility: Volatility) -> char {
-    match volatility {
-        Volatility::Immutable => 'i',
-        Volatility::Stable => 's',
-        Volatility::Volatile => 'v',
-    }
 }
 
 /// A function of a type, which only its name is needed of.

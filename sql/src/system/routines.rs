@@ -6,12 +6,11 @@ use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor,
 };
-use sql_catalog::function::{EvalContext, ParamType};
+use sql_catalog::function::{EvalContext, ParamType, Volatility};
 use sql_catalog::system::is_virtual_schema;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::objects::volatility;
 use super::{Builder, letter, oids, text};
 
 /// Shows each of them with the descriptor that has it.
@@ -142,4 +141,12 @@ pub(super) fn written(
         ),
         ("proconfig", array(settings.collect(), !routine.settings.is_empty())),
     ]);
+}
+
+pub(super) fn volatility(volatility: Volatility) -> char {
+    match volatility {
+        Volatility::Immutable => 'i',
+        Volatility::Stable => 's',
+        Volatility::Volatile => 'v',
+    }
 }

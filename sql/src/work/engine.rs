@@ -17,9 +17,9 @@ use txn::Env;
 use txn::db::{Db, TxnOptions};
 
 use crate::activity::Activities;
-use crate::catalog::databases;
 use crate::catalog::lease::Leases;
 use crate::catalog::presence::{Presence, Presences};
+use crate::catalog::{self, databases};
 use crate::notify::Hub;
 
 /// Plans that a node keeps.
@@ -168,7 +168,7 @@ impl Plans {
 impl SqlEngine {
     /// An engine over a gateway, with the node's time and randomness, and the memory of its statements.
     pub fn new(db: Db, env: Env, memory: Memory) -> Arc<Self> {
-        let leases = Leases::new(db.clone(), env.clone());
+        let leases = Leases::new(db.clone(), env.clone(), catalog::sweep);
         let hub = Hub::new(db.clone(), env.clone());
         let (activities, plans) = (Arc::default(), Arc::default());
         let presences = Presences::new(leases.clone(), Arc::clone(&activities));

@@ -6,12 +6,10 @@ use sql_catalog::descriptor::{IndexDescriptor, IndexId, TableDescriptor, TableKi
 use sql_plan::{Leaf, Leaves, OnConflict, Rules};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
+use super::shown;
 use crate::context::Run;
 use crate::row::Row;
-use crate::store;
-use crate::store::Entry;
-
-use super::leaves::shown;
+use crate::store::{self, Entry};
 
 /// What to do about a conflict, and in which of several tables.
 pub(super) struct Conflict<'c> {

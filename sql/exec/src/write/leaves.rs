@@ -13,18 +13,10 @@ use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
 
 use super::insert::Conflict;
+use super::shown;
 use crate::context::Run;
 use crate::eval::output;
 use crate::row::Row;
-
-/// A row of a leaf as one of the table that the statement names, with the slots behind that one's columns.
-pub(super) fn shown(leaf: &Leaf, row: &[Datum]) -> Row {
-    let value = |place: &Option<usize>| place.and_then(|at| row.get(at)).cloned();
-    let mut shown: Row =
-        leaf.places.iter().map(|place| value(place).unwrap_or(Datum::Null)).collect();
-    shown.extend([Datum::Oid(leaf.table.id.0), Datum::Null]);
-    shown
-}
 
 /// The leaf that an input row lies in, and what it is there.
 fn lies_in<'l>(

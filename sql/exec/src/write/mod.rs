@@ -185,3 +185,12 @@ async fn assign(
     }
     Ok(())
 }
+
+/// A row of a leaf as one of the table that the statement names, with the slots behind that one's columns.
+fn shown(leaf: &Leaf, row: &[Datum]) -> Row {
+    let value = |place: &Option<usize>| place.and_then(|at| row.get(at)).cloned();
+    let mut shown: Row =
+        leaf.places.iter().map(|place| value(place).unwrap_or(Datum::Null)).collect();
+    shown.extend([Datum::Oid(leaf.table.id.0), Datum::Null]);
+    shown
+}

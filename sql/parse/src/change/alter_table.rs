@@ -1,22 +1,16 @@
 //! ALTER TABLE.
 
 use sql_values::error::SqlResult;
-use sql_values::types::SqlType;
-use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation, DeferrableInitial};
+use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::action;
-use super::column::{ColumnSpec, ConstraintSpec, column_spec, constraint_spec};
-use super::identity::{self, IdentityChange, Said};
-use super::partition::PartitionBound;
-use super::role::RoleSpec;
-use super::sequence::SequenceOption;
-use super::trigger::Triggers;
-use crate::Name;
+use super::action::{self, AlterAction};
+use super::column::{column_spec, constraint_spec};
+use super::identity::{self, Said};
 use crate::cursor::Cursor;
 use crate::name::{fold, object};
 use crate::place::Places;
-use crate::types::{self, NamedType};
+use crate::{Name, types};
 
 /// ALTER TABLE.
 #[derive(Clone, Debug)]
@@ -29,171 +23,6 @@ pub struct AlterTable {
     pub only: bool,
     /// What is done, in order.
     pub actions: Vec<AlterAction>,
-}
-
-/// A part of ALTER TABLE.
-#[derive(Clone, Debug)]
-pub enum AlterAction {
-    /// SET LOGGED, or SET UNLOGGED.
-    SetLogged(bool),
-    /// ADD [CONSTRAINT name] PRIMARY KEY, UNIQUE, CHECK, FOREIGN KEY.
-    AddConstraint(ConstraintSpec),
-    /// ADD [CONSTRAINT name] PRIMARY KEY or UNIQUE USING INDEX.
-    AdoptIndex {
-        /// The constraint's name, if written.
-        name: Option<String>,
-        /// The index.
-        index: String,
-        /// PRIMARY KEY.
-        primary: bool,
-    },
-    /// ADD COLUMN.
-    AddColumn {
-        /// The column.
-        column: ColumnSpec,
-        /// Constraints written with it.
-        constraints: Vec<ConstraintSpec>,
-        /// IF NOT EXISTS.
-        if_not_exists: bool,
-    },
-    /// DROP COLUMN.
-    DropColumn {
-        /// Its name.
-        name: String,
-        /// IF EXISTS.
-        if_exists: bool,
-        /// CASCADE.
-        cascade: bool,
-    },
-    /// DROP CONSTRAINT.
-    DropConstraint {
-        /// Its name.
-        name: String,
-        /// IF EXISTS.
-        if_exists: bool,
-        /// CASCADE.
-        cascade: bool,
-    },
-    /// VALIDATE CONSTRAINT.
-    ValidateConstraint(String),
-    /// RENAME CONSTRAINT.
-    RenameConstraint {
-        /// From.
-        from: String,
-        /// To.
-        to: String,
-    },
-    /// RENAME TO.
-    Rename(String),
-    /// RENAME COLUMN.
-    RenameColumn {
-        /// From.
-        from: String,
-        /// To.
-        to: String,
-    },
-    /// ALTER COLUMN … SET or DROP DEFAULT.
-    SetDefault {
-        /// The column.
-        column: String,
-        /// The default as text that parses again.
-        default: Option<String>,
-    },
-    /// ALTER COLUMN … SET or DROP NOT NULL.
-    SetNotNull {
-        /// The column.
-        column: String,
-        /// SET.
-        not_null: bool,
-    },
-    /// ALTER COLUMN … TYPE.
-    SetType {
-        /// The column.
-        column: String,
-        /// Its new type.
-        ty: SqlType,
-        /// What is to be its type, if that is none of PostgreSQL's.
-        named: Option<NamedType>,
-        /// COLLATE.
-        collation: Option<Name>,
-        /// USING's expression as text that parses again.
-        using: Option<String>,
-    },
-    /// ALTER COLUMN … DROP EXPRESSION.
-    DropExpression {
-        /// The column.
-        column: String,
-        /// IF EXISTS.
-        if_exists: bool,
-    },
-    /// ALTER CONSTRAINT: when it is checked.
-    AlterConstraint {
-        /// Its name.
-        name: String,
-        /// DEFERRABLE, and what it is at first.
-        deferrable: Option<DeferrableInitial>,
-    },
-    /// ATTACH PARTITION.
-    Attach {
-        /// The table that becomes one.
-        partition: Name,
-        /// What it holds.
-        bound: PartitionBound,
-    },
-    /// DETACH PARTITION.
-    Detach(Name),
-    /// ATTACH PARTITION, of an index: another index becomes a part of it.
-    AttachIndex(Name),
-    /// INHERIT and NO INHERIT.
-    Inherit {
-        /// The table that is inherited from.
-        parent: Name,
-        /// INHERIT.
-        is: bool,
-    },
-    /// SET SCHEMA.
-    SetSchema(String),
-    /// ENABLE and DISABLE TRIGGER.
-    EnableTriggers {
-        /// Which.
-        triggers: Triggers,
-        /// How, as `tgenabled` has it.
-        enabled: char,
-    },
-    /// OWNER TO.
-    Owner(RoleSpec),
-    /// SET (…) and RESET (…), which mean something only of a view.
-    Options {
-        /// Names and values.
-        said: Vec<(String, String)>,
-        /// RESET.
-        is_reset: bool,
-    },
-    /// What means nothing here: SET TABLESPACE.
-    Nothing,
-    /// ALTER COLUMN … ADD GENERATED … AS IDENTITY.
-    AddIdentity {
-        /// The column.
-        column: String,
-        /// ALWAYS instead of BY DEFAULT.
-        always: bool,
-        /// What is said of its sequence.
-        options: Vec<SequenceOption>,
-    },
-    /// ALTER COLUMN … SET GENERATED, SET with an option of its sequence, RESTART.
-    AlterIdentity {
-        /// The column.
-        column: String,
-        /// What is changed.
-        changes: Vec<IdentityChange>,
-    },
-    /// ALTER COLUMN … DROP IDENTITY.
-    DropIdentity {
-        /// The column.
-        column: String,
-        /// IF EXISTS.
-        if_exists: bool,
-    },
 }
 
 impl AlterTable {

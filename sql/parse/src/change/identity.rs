@@ -3,13 +3,12 @@
 
 use std::collections::VecDeque;
 
-use super::buckets;
 use sql_values::error::SqlResult;
 use sql_values::stack::Tree;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::alter_table::AlterAction;
+use super::buckets;
 use super::sequence::{SequenceOption, option, options};
 use crate::cursor::Cursor;
 
@@ -93,7 +92,7 @@ pub(super) fn tree(
     Ok((tree, said))
 }
 
-fn in_parentheses(cursor: &mut Cursor<'_>) -> SqlResult<Vec<SequenceOption>> {
+pub(super) fn in_parentheses(cursor: &mut Cursor<'_>) -> SqlResult<Vec<SequenceOption>> {
     if !cursor.eat_token(&Token::LParen) {
         return Ok(Vec::new());
     }
@@ -106,38 +105,14 @@ fn in_parentheses(cursor: &mut Cursor<'_>) -> SqlResult<Vec<SequenceOption>> {
 }
 
 /// ALWAYS or BY DEFAULT.
-fn always(cursor: &mut Cursor<'_>) -> SqlResult<bool> {
+pub(super) fn always(cursor: &mut Cursor<'_>) -> SqlResult<bool> {
     if cursor.eat("always") {
         return Ok(true);
     }
     cursor.expect("by default").map(|()| false)
 }
 
-/// An action of ALTER TABLE about a column's identity; none if it is another.
-pub(super) fn action(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
-    if !cursor.eat("alter") {
-        return Ok(None);
-    }
-    cursor.eat("column");
-    let Ok(column) = cursor.ident() else { return Ok(None) };
-    let action = if cursor.eat("add generated") {
-        let always = always(cursor)?;
-        cursor.expect("as identity")?;
-        AlterAction::AddIdentity { column, always, options: in_parentheses(cursor)? }
-    } else if cursor.eat("drop identity") {
-        AlterAction::DropIdentity { column, if_exists: cursor.eat("if exists") }
-    } else {
-        let changes = changes(cursor)?;
-        if changes.is_empty() {
-            return Ok(None);
-        }
-        AlterAction::AlterIdentity { column, changes }
-    };
-    cursor.finish()?;
-    Ok(Some(action))
-}
-
-fn changes(cursor: &mut Cursor<'_>) -> SqlResult<Vec<IdentityChange>> {
+pub(super) fn changes(cursor: &mut Cursor<'_>) -> SqlResult<Vec<IdentityChange>> {
     let mut changes = Vec::new();
     loop {
         let start = cursor.index;

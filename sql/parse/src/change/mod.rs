@@ -38,8 +38,9 @@ use sql_values::stack::Tree;
 use sqlparser::ast;
 use sqlparser::tokenizer::TokenWithSpan;
 
+pub use action::AlterAction;
 pub use aggregate::CreateAggregate;
-pub use alter_table::{AlterAction, AlterTable};
+pub use alter_table::AlterTable;
 pub use collation::{AlterCollation, CreateCollation, DropCollation, no_collation, not_collatable};
 pub use column::{
     ColumnSpec, ConstraintKind, ConstraintSpec, DeferrableInitial, ForeignKeySpec,

@@ -6,7 +6,6 @@ use sql_values::types::CollationDef;
 use sqlparser::ast;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-use super::alter_table::AlterAction;
 use super::like::CONSTRAINTS;
 use crate::Name;
 use crate::cursor::Cursor;
@@ -303,31 +302,4 @@ pub(super) fn taken(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Taken
         kept = typed(cursor, kept);
     }
     Ok((kept, taken))
-}
-
-/// What ALTER TABLE says of a table's place among others; none if it is something else.
-pub(super) fn action(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
-    let action = if cursor.eat("attach partition") {
-        let partition = cursor.name()?;
-        match cursor.at_end() {
-            // Of an index.
-            true => AlterAction::AttachIndex(partition),
-            false => AlterAction::Attach { partition, bound: bound(cursor)? },
-        }
-    } else if cursor.eat("detach partition") {
-        let partition = cursor.name()?;
-        // Nobody reads by a plan of before, so there is nothing to wait for.
-        if !cursor.eat("concurrently") {
-            cursor.eat("finalize");
-        }
-        AlterAction::Detach(partition)
-    } else if cursor.eat("inherit") {
-        AlterAction::Inherit { parent: cursor.name()?, is: true }
-    } else if cursor.eat("no inherit") {
-        AlterAction::Inherit { parent: cursor.name()?, is: false }
-    } else {
-        return Ok(None);
-    };
-    cursor.finish()?;
-    Ok(Some(action))
 }

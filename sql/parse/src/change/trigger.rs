@@ -4,7 +4,6 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::DeferrableInitial;
 use sqlparser::tokenizer::Token;
 
-use super::action::deferrable;
 use crate::Name;
 use crate::cursor::Cursor;
 use crate::relation::plainly;
@@ -231,4 +230,16 @@ impl AlterTrigger {
         cursor.ident()?;
         Ok(Some(AlterTrigger { name, table, to: None }))
     }
+}
+
+pub(super) fn deferrable(cursor: &mut Cursor<'_>) -> Option<DeferrableInitial> {
+    if cursor.eat("not deferrable") {
+        return None;
+    }
+    let is_deferrable = cursor.eat("deferrable");
+    if cursor.eat("initially deferred") {
+        return Some(DeferrableInitial::Deferred);
+    }
+    cursor.eat("initially immediate");
+    is_deferrable.then_some(DeferrableInitial::Immediate)
 }

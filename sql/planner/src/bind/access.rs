@@ -9,10 +9,8 @@ use sqlparser::ast::{self, AccessExpr, Subscript};
 
 use super::Binder;
 use super::compare::Placed;
-use super::scope::{SETS, WINDOWS};
-
-/// A field of a row: its name and its type.
-pub(crate) type Field = (String, SqlType);
+use super::level::{SETS, WINDOWS};
+use super::scope::Field;
 
 impl Binder<'_> {
     /// `value[place].field…`

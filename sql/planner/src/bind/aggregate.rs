@@ -4,7 +4,8 @@ use sql_plan::Expr;
 use sql_plan::walk::own_slot;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-use super::scope::{AGGREGATES, SETS, Scope};
+use super::level::{AGGREGATES, SETS};
+use super::scope::Scope;
 
 /// Keys as they look from rows further in, where the left side of `x < ANY (SELECT …)` is compared: it belongs outside nevertheless.
 struct SeenFromInside {

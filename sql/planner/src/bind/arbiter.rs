@@ -11,7 +11,9 @@ use sql_plan::{Expr, conjuncts};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, ConflictTarget};
 
-use super::scope::{Clause, Item, Level};
+use super::family::none_matches;
+use super::level::{Clause, Level};
+use super::scope::Item;
 use super::target::Target;
 use super::{Binder, Environment};
 
@@ -156,12 +158,6 @@ fn one_of<'i>(fitting: impl Iterator<Item = &'i IndexDescriptor> + Clone) -> Sql
         None if fitting.clone().next().is_some() => Err(no_arbiter()),
         None => Err(none_matches()),
     }
-}
-
-/// 42P10.
-pub(super) fn none_matches() -> SqlError {
-    let text = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-    SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text)
 }
 
 /// 55000: what may be there twice for a while tells nothing about conflicts.

@@ -16,7 +16,7 @@ use super::Binder;
 use super::candidates::Given;
 use super::collate::{agreed, derivation_of, with_collation};
 use super::compare::Placed;
-use super::scope::{AGGREGATES, SETS};
+use super::level::{AGGREGATES, SETS};
 use super::written::Callee;
 
 impl Binder<'_> {

@@ -9,7 +9,7 @@ use sql_values::error::{SqlError, SqlResult};
 use sqlparser::ast::{self, FromTable};
 
 use super::Binder;
-use super::scope::{Clause, Level};
+use super::level::{Clause, Level};
 use super::target::Write;
 use super::trigger::Deeds;
 

@@ -9,7 +9,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Datum, DomainType, SqlType};
 
 use super::Binder;
-use super::scope::{Clause, Item, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::{Item, Scope};
 
 impl Binder<'_> {
     /// A value as one of a type that it has the form of, if it satisfies what the type demands.

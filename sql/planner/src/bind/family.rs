@@ -10,12 +10,13 @@ use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnDescriptor, IndexId, TableDescriptor};
 use sql_catalog::partition;
 use sql_parse as parse;
-use sql_plan::node::Choice;
-use sql_plan::{Division, Expr, Leaf, Leaves, Node, Part, RowLock, node};
-use sql_values::error::{SqlError, SqlResult};
+use sql_plan::node::{self, Choice};
+use sql_plan::{Division, Expr, Leaf, Leaves, Node, Part, RowLock};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::scope::{Clause, Item, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::{Item, Scope};
 use super::trigger::Deeds;
 use super::{Binder, table};
 
@@ -234,7 +235,7 @@ impl Binder<'_> {
             found = table.indexes.iter().find(|index| index.parent == Some(oid));
             oid = found.map_or(0, |index| index.oid);
         }
-        found.map(|index| index.id).ok_or_else(super::arbiter::none_matches)
+        found.map(|index| index.id).ok_or_else(none_matches)
     }
 
     fn division(
@@ -315,4 +316,10 @@ impl Binder<'_> {
         }
         Ok(false)
     }
+}
+
+/// 42P10.
+pub(super) fn none_matches() -> SqlError {
+    let text = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+    SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text)
 }

@@ -2,16 +2,17 @@
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_parse::name;
-use sql_plan::node::SetCall;
+use sql_plan::node::{self, SetCall};
 use sql_plan::walk::own_slot;
-use sql_plan::{Expr, JoinKind, Node, RowLock, node};
+use sql_plan::{Expr, JoinKind, Node, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, TableFactor, TableSampleKind, TableWithJoins,
 };
 
-use super::scope::{Clause, Item, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::{Item, Scope};
 use super::with::Named;
 use super::written::Callee;
 use super::{Binder, call};

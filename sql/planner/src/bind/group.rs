@@ -11,11 +11,11 @@ use sqlparser::ast;
 
 use super::Binder;
 use super::call::query_of;
+use super::level::{AGGREGATES, GROUPINGS, Level, SETS, WINDOWS};
 use super::list::check_targets;
 use super::output::check_ordered;
+use super::parts::Parts;
 use super::query::ordinal;
-use super::scope::{AGGREGATES, GROUPINGS, Level, SETS, WINDOWS};
-use super::select::Parts;
 
 impl Binder<'_> {
     /// What ORDER BY or DISTINCT ON means: an output by its name or number, or else an expression.

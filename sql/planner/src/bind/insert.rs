@@ -12,8 +12,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, OnConflictAction, OnInsert, SetExpr, TableObject};
 
+use super::level::{Clause, Level};
 use super::returning::is_default;
-use super::scope::{Clause, Item, Level, Scope};
+use super::scope::{Item, Scope};
 use super::target::{Target, Write};
 use super::trigger::Deeds;
 use super::{Binder, sets};

@@ -9,7 +9,8 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator};
 
 use super::Binder;
 use super::from::{Source, pair};
-use super::scope::{Clause, Entry, Level, Scope, Witnesses};
+use super::level::{Clause, Level};
+use super::scope::{Entry, Scope, Witnesses};
 
 /// A join as written.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, SelectItem};
 
-use super::access::Field;
+use super::scope::Field;
 use super::{Binder, Scope, output};
 
 /// How many columns a query may compute, those that it only sorts or groups by included.

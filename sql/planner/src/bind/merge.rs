@@ -6,15 +6,16 @@ use sql_catalog::descriptor::TableKind;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_parse::name;
-use sql_plan::node::{MergeAction, MergeClause};
-use sql_plan::{Expr, JoinKind, Node, OutputColumn, node};
+use sql_plan::node::{self, MergeAction, MergeClause};
+use sql_plan::{Expr, JoinKind, Node, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind};
 
 use super::Binder;
 use super::from::pair;
 use super::join::right_join;
-use super::scope::{Clause, Item, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::{Item, Scope};
 use super::target::{Target, Write};
 use super::trigger::Deeds;
 

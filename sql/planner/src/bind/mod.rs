@@ -1,6 +1,6 @@
 //! From syntax trees to plans: names, types, overloads and casts, by PostgreSQL's rules.
 //!
-//! A query under way is a [`scope::Level`]. The row of the innermost is [`Expr::Slot`], those further out are
+//! A query under way is a [`Level`]. The row of the innermost is [`Expr::Slot`], those further out are
 //! [`Expr::Outer`]: exactly the rows that an executor holds when it evaluates the expression.
 
 mod access;
@@ -24,6 +24,7 @@ mod inline;
 mod insert;
 mod join;
 mod letter;
+mod level;
 mod list;
 mod lock;
 mod made_aggregate;
@@ -31,11 +32,14 @@ mod merge;
 mod need;
 mod ordered_set;
 mod output;
+mod parts;
 mod positioned;
 mod query;
 mod recursion;
+mod reference;
 mod resolve;
 mod returning;
+mod rules;
 mod scope;
 mod select;
 mod setop;
@@ -55,26 +59,9 @@ mod written;
 
 use std::sync::Arc;
 
-pub(crate) use arbiter::indexed;
-pub(crate) use collate::KEY;
-pub(crate) use fold::fold_call;
-pub use inline::statements_of;
-pub use lock::first_lock;
-pub(crate) use shown::{shown_expression, shown_view};
-pub(crate) use spell::spelled_out;
-pub use table::as_generated;
-pub use target::Writable;
-pub(crate) use target::writable;
-pub use trigger::{bind_trigger_condition, columns_of_condition};
-pub use view::Described;
-pub(crate) use view::{bind_view, names_used};
-pub use written::{Arguments, bind_cast, bind_free};
-pub(crate) use written::{bind_as, bind_typed};
-
-use sql_catalog::CatalogView;
-use sql_catalog::LooksUp;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::CastContext;
+use sql_catalog::{CatalogView, LooksUp};
 use sql_parse::place::Places;
 use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_complex};
 use sql_plan::{Expr, Need, Node, OutputColumn, Plan, node};
@@ -83,7 +70,24 @@ use sql_values::stack::roomy;
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
-use scope::{Clause, Item, Level, Scope};
+use level::{Clause, Level};
+use scope::{Item, Scope};
+
+pub(crate) use arbiter::indexed;
+pub(crate) use collate::KEY;
+pub(crate) use fold::fold_call;
+pub use inline::statements_of;
+pub use lock::first_lock;
+pub use rules::as_generated;
+pub(crate) use shown::{shown_expression, shown_view};
+pub(crate) use spell::spelled_out;
+pub use target::Writable;
+pub(crate) use target::writable;
+pub use trigger::{bind_trigger_condition, columns_of_condition};
+pub use view::Described;
+pub(crate) use view::{bind_view, names_used};
+pub use written::{Arguments, bind_cast, bind_free};
+pub(crate) use written::{bind_as, bind_typed};
 
 /// The tables of functions, operators and casts.
 pub type Functions = sql_catalog::function::Registry;

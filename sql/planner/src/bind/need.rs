@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor, TableId};
 use sql_plan::Need;
 
 use super::Binder;
-use super::scope::Clause;
+use super::level::Clause;
 use super::target::Target;
 
 /// Where a column stands.

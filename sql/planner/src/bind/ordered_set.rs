@@ -8,7 +8,7 @@ use sqlparser::ast;
 
 use super::call::nested_aggregate;
 use super::compare::Placed;
-use super::scope::AGGREGATES;
+use super::level::AGGREGATES;
 use super::{Binder, output};
 
 /// A column of WITHIN GROUP, and what stands for it in the row that is compared.

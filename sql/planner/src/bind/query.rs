@@ -7,7 +7,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 use sqlparser::ast::{self, LimitClause, OrderByKind, SetExpr};
 
-use super::scope::{Clause, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::Scope;
 use super::{Binder, output};
 
 /// What surrounds a query's body.

@@ -7,8 +7,8 @@ use sql_plan::{Expr, OutputColumn};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, AssignmentTarget, SelectItem};
 
+use super::level::{Clause, Level};
 use super::list::Output;
-use super::scope::{Clause, Level};
 use super::target::{Target, Write};
 use super::{Binder, Scope};
 

@@ -6,8 +6,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 
+use super::level::{Clause, Level};
 use super::list::check_targets;
-use super::scope::{Clause, Level, Scope};
+use super::scope::Scope;
 use super::{Binder, query};
 
 impl Binder<'_> {

@@ -4,24 +4,14 @@
 use std::collections::BTreeSet;
 
 use sql_catalog::function::Function;
-use sql_plan::node::SetCall;
-use sql_plan::{Expr, JoinKind, Node, node};
+use sql_plan::node::{self, SetCall};
+use sql_plan::{Expr, JoinKind, Node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::Binder;
-use super::scope::{Clause, Level, SETS, WINDOWS};
-use super::select::Parts;
-
-/// A call of such a function, with the type of its rows.
-#[derive(Clone, Debug)]
-pub(crate) struct SetOf {
-    pub(crate) function: &'static Function,
-    pub(crate) args: Vec<Expr>,
-    pub(crate) ty: SqlType,
-    /// Its slot, once it has one.
-    place: Option<usize>,
-}
+use super::level::{Clause, Level, SETS, SetOf, WINDOWS};
+use super::parts::Parts;
 
 /// The number of the set whose slot it is.
 fn set_of(slot: usize) -> Option<usize> {

@@ -12,7 +12,8 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
-use super::scope::{Clause, Item, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::{Item, Scope};
 use super::{Binder, Environment, table};
 
 /// What a statement does to a table.

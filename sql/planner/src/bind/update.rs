@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use sql_parse::name;
-use sql_plan::{LockStrength, RowLock, node};
-use sql_plan::{Node, OutputColumn};
+use sql_plan::{LockStrength, Node, OutputColumn, RowLock, node};
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::ast::{self, TableFactor, UpdateTableFromKind};
 
 use super::Binder;
 use super::from::Source;
-use super::scope::{Clause, Level};
+use super::level::{Clause, Level};
 use super::target::{Target, Write};
 use super::trigger::Deeds;
 

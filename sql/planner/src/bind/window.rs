@@ -10,42 +10,10 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::{self, DuplicateTreatment, WindowFrameBound, WindowFrameUnits, WindowType};
 
-use super::scope::{Clause, Level, WINDOWS};
-use super::select::Parts;
+use super::level::{Clause, Level, NamedWindow, WINDOWS, Window};
+use super::parts::Parts;
 use super::written::Callee;
 use super::{Binder, output};
-
-/// What OVER or WINDOW says.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Window {
-    partition: Vec<Expr>,
-    order: Vec<SortKey>,
-    frame: Frame,
-}
-
-/// A window of the WINDOW clause.
-#[derive(Clone, Debug)]
-pub(crate) struct NamedWindow {
-    name: String,
-    window: Window,
-    /// Its frame is written.
-    has_frame: bool,
-}
-
-impl Window {
-    /// Its expressions, to change them.
-    pub(crate) fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
-        let order = self.order.iter_mut().map(|key| &mut key.expr);
-        self.partition.iter_mut().chain(order).chain(self.frame.offsets_mut())
-    }
-
-    /// In which order it takes its rows: those of a partition one after the other.
-    fn sort_keys(&self) -> Vec<SortKey> {
-        let key =
-            |expr: &Expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false };
-        self.partition.iter().map(key).chain(self.order.iter().cloned()).collect()
-    }
-}
 
 fn wrong(text: impl Into<String>, position: Option<u32>) -> SqlError {
     SqlError::new(SqlState::WINDOWING_ERROR, text).at_if(position)

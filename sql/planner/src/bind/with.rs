@@ -3,17 +3,18 @@
 //! A WITH query that can refer to no outer row is run once and read by name. One that may, also to the rows of a recursion, is
 //! bound anew wherever it is used, with the names that stood where it was written. A recursive one is [`super::recursion`]'s.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use sql_parse::name;
+use sql_parse::place::Places;
 use sql_plan::{Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::Tree;
+use sql_values::stack::{Tree, roomy};
 use sqlparser::ast::{self, CteAsMaterialized};
 
 use super::Binder;
-use super::recursion::{order, refers};
 
 /// A WITH query in view.
 #[derive(Clone)]
@@ -179,4 +180,72 @@ pub(super) fn rename(outputs: &mut [OutputColumn], cte: &ast::Cte, with: &str) -
         output.name = name::fold(&column.name);
     }
     Ok(())
+}
+
+/// A name without a schema.
+pub(super) fn unqualified(name: &ast::ObjectName) -> Option<String> {
+    match name.0.as_slice() {
+        [ast::ObjectNamePart::Identifier(ident)] => Some(name::fold(ident)),
+        _ => None,
+    }
+}
+
+/// True iff a query reads a table of this name, whichever that is.
+pub(super) fn refers(query: &ast::Query, name: &str) -> bool {
+    names_table(query, name)
+}
+
+fn names_table<V: ast::Visit>(tree: &V, name: &str) -> bool {
+    let is_it = |relation: &ast::ObjectName| match unqualified(relation) {
+        Some(found) if found == name => ControlFlow::Break(()),
+        _ => ControlFlow::Continue(()),
+    };
+    roomy(|| ast::visit_relations(tree, is_it).is_break())
+}
+
+/// The queries of a WITH, each after those that it reads: with RECURSIVE they may stand behind it.
+pub(super) fn order<'w>(with: &'w ast::With, places: &Places) -> SqlResult<Vec<&'w ast::Cte>> {
+    let all = &with.cte_tables;
+    if !with.recursive {
+        return Ok(all.iter().collect());
+    }
+    let names: BTreeMap<String, usize> =
+        all.iter().enumerate().map(|(at, cte)| (name::fold(&cte.alias.name), at)).collect();
+    let read_by = |at: usize| {
+        let mut read = BTreeSet::new();
+        let _: ControlFlow<()> = roomy(|| {
+            ast::visit_relations(&all[at].query, |relation| {
+                read.extend(unqualified(relation).and_then(|name| names.get(&name)).copied());
+                ControlFlow::Continue(())
+            })
+        });
+        read.remove(&at);
+        read
+    };
+    let mut ordered = Vec::with_capacity(all.len());
+    let mut begun = vec![false; all.len()];
+    let mut done = vec![false; all.len()];
+    for at in 0..all.len() {
+        // Queries whose own ones are being looked at, with those that are left.
+        let mut under_way = vec![(at, BTreeSet::from([at]))];
+        while let Some((_, rest)) = under_way.last_mut() {
+            let Some(next) = rest.pop_first() else {
+                let Some((whose, _)) = under_way.pop() else { break };
+                if !under_way.is_empty() && !std::mem::replace(&mut done[whose], true) {
+                    ordered.push(&all[whose]);
+                }
+                continue;
+            };
+            if done[next] {
+                continue;
+            }
+            if std::mem::replace(&mut begun[next], true) {
+                let text = "mutual recursion between WITH items is not implemented";
+                let position = places.of_ident(&all[next].alias.name);
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(position));
+            }
+            under_way.push((next, read_by(next)));
+        }
+    }
+    Ok(ordered)
 }

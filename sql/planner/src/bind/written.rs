@@ -10,15 +10,15 @@ use std::sync::Arc;
 use sql_catalog::function::{Body, CastContext, Function, ParamType, Written};
 use sql_catalog::system;
 use sql_parse as parse;
-use sql_parse::name;
 use sql_parse::place::Places;
-use sql_parse::{Expression, Query};
+use sql_parse::{Expression, Query, name};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Field, SqlType, UserType, kept};
 use sqlparser::ast;
 
-use super::scope::{Clause, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::Scope;
 use super::{Binder, Environment};
 
 /// What is called, as it is written.

@@ -4,11 +4,11 @@
 
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
-use sql_values::types::SqlType;
 
 use super::facts::{
     Comparison, Facts, Side, conjunction, conjuncts, filtered, side, to_inner, to_right,
 };
+use super::span::rank;
 
 /// Pushes conditions over a node's rows into it.
 pub(crate) fn push(node: Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
@@ -231,16 +231,6 @@ pub(super) fn equality(part: &Expr, width: usize, facts: &Facts<'_>) -> Option<(
         _ => to,
     };
     Some((facts.cast(left, wide)?, facts.cast(right, wide)?))
-}
-
-/// Integers by width.
-pub(crate) fn rank(ty: SqlType) -> Option<u8> {
-    match ty {
-        SqlType::Int2 => Some(2),
-        SqlType::Int4 => Some(4),
-        SqlType::Int8 => Some(8),
-        _ => None,
-    }
 }
 
 fn apply(

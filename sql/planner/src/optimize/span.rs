@@ -5,7 +5,6 @@ use sql_values::stack::roomy;
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::facts::{Comparison, Facts};
-use super::pushdown::rank;
 use crate::bind::KEY;
 
 /// The most spans that a scan has.
@@ -229,4 +228,14 @@ fn disjoint(values: Vec<Expr>, ty: SqlType, facts: &Facts<'_>) -> Option<Vec<Exp
         };
     }
     Some(values)
+}
+
+/// Integers by width.
+pub(crate) fn rank(ty: SqlType) -> Option<u8> {
+    match ty {
+        SqlType::Int2 => Some(2),
+        SqlType::Int4 => Some(4),
+        SqlType::Int8 => Some(8),
+        _ => None,
+    }
 }

@@ -6,7 +6,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Run, Tag};
 use crate::session::Session;
-use crate::session::statement::{tell, unknown_cursor, unknown_statement};
+use crate::session::reply::{tell, unknown_cursor, unknown_statement};
 
 impl Run for Prepare {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {

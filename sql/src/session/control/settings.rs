@@ -8,7 +8,7 @@ use sql_values::types::Datum;
 
 use super::{Run, Tag};
 use crate::session::Session;
-use crate::session::statement::{tell, text_column, text_rows};
+use crate::session::reply::{tell, text_column, text_rows};
 use crate::settings::{Settings, level_named};
 use crate::work::transaction::State;
 

@@ -1,6 +1,7 @@
 //! `information_schema`: the standard's views. A role sees in them what it has something to do with.
 
 mod constraints;
+mod data_type;
 mod privileges;
 mod routines;
 mod tables;

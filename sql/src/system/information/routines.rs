@@ -6,7 +6,7 @@ use sql_catalog::function::{Body, EvalContext, ParamType, Volatility};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
-use super::types::described_param;
+use super::data_type::described_param;
 use super::{Values, concerns, named, yes};
 use crate::system::objects::schema_of_built_in;
 use crate::system::{Builder, routines, text};

@@ -11,7 +11,7 @@ use sql_functions::trigger_parts;
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 
-use super::types::{collation_of, described, sizes_of};
+use super::data_type::{collation_of, described, sizes_of};
 use super::{Values, named, named_relations, relations, yes};
 use crate::system::relations::{query_of, visible};
 use crate::system::sequences::{identity, show_defaults};

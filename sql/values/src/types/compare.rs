@@ -5,7 +5,7 @@
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-use super::datetime::DAY;
+use super::datetime::interval_span;
 use super::json::Json;
 use super::{Datum, Form, Numeric, SqlType, TypeId};
 
@@ -73,11 +73,6 @@ impl SqlType {
 /// NaN is equal to itself and greatest; the zeros are equal.
 pub(crate) fn compare_floats(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
-}
-
-/// What intervals are compared by: 30 days make a month, 24 hours a day.
-pub(crate) fn interval_span(months: i32, days: i32, micros: i64) -> i128 {
-    (i128::from(months) * 30 + i128::from(days)) * i128::from(DAY) + i128::from(micros)
 }
 
 impl Datum {

@@ -104,5 +104,10 @@ pub fn interval_out_of_range() -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")
 }
 
+/// What intervals are compared by: 30 days make a month, 24 hours a day.
+pub(crate) fn interval_span(months: i32, days: i32, micros: i64) -> i128 {
+    (i128::from(months) * 30 + i128::from(days)) * i128::from(DAY) + i128::from(micros)
+}
+
 #[cfg(test)]
 mod tests;

@@ -3,7 +3,7 @@
 
 use bytes::BytesMut;
 
-use super::compare::interval_span;
+use super::datetime::interval_span;
 use super::{Datum, Form, SqlType};
 
 const SEED: u64 = 0x7a5b_2236_7996_dcfd;

@@ -8,7 +8,8 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableAlias, TableFactor
 
 use super::{CLAUSE, ITEM, JOIN, LINE, Printer, unknown};
 use crate::bind::join::common_names;
-use crate::bind::scope::{Clause, Level, Scope};
+use crate::bind::level::{Clause, Level};
+use crate::bind::scope::Scope;
 
 impl Printer<'_, '_> {
     pub(super) fn from(&mut self, from: &[TableWithJoins], text: &mut String) -> SqlResult<()> {

@@ -23,7 +23,8 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast;
 
-use super::scope::{Clause, Item, Level, Scope};
+use super::level::{Clause, Level};
+use super::scope::{Item, Scope};
 use super::{Binder, Environment, table};
 
 /// Where a line begins, until all is put together: blanks before it go then.

@@ -6,8 +6,9 @@ use sql_values::identifier::quoted_identifier;
 use sqlparser::ast::{self, Distinct, GroupByExpr, LimitClause, OrderByKind, SetExpr, SetOperator};
 
 use super::{CLAUSE, ITEM, Piece, Printer, Shape, own_name, unknown};
+use crate::bind::level::{Clause, Level};
 use crate::bind::output;
-use crate::bind::scope::{Clause, Level, Scope};
+use crate::bind::scope::Scope;
 
 /// What stands behind a query's body.
 struct Tail<'q> {

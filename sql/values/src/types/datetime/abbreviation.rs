@@ -3,11 +3,10 @@
 //! Some mean what their zone had them mean at the time in question: MSK was four hours from UTC for three years.
 
 use super::SECOND;
-use super::zone::Zone;
 
 /// Abbreviations in order, with minutes east of UTC and whether it is summer time.
 #[rustfmt::skip]
-static ABBREVIATIONS: [(&str, i32, bool); 195] = [
+pub(super) static ABBREVIATIONS: [(&str, i32, bool); 195] = [
     ("ACDT", 630, true),
     ("ACSST", 630, true),
     ("ACST", 570, false),
@@ -207,7 +206,7 @@ static ABBREVIATIONS: [(&str, i32, bool); 195] = [
 
 /// Abbreviations that mean what their zone had them mean at the time in question, in order.
 #[rustfmt::skip]
-static OF_ZONES: [(&str, &str); 50] = [
+pub(super) static OF_ZONES: [(&str, &str); 50] = [
     ("AMST", "Asia/Yerevan"),
     ("ANAST", "Asia/Anadyr"),
     ("ANAT", "Asia/Anadyr"),
@@ -260,20 +259,6 @@ static OF_ZONES: [(&str, &str); 50] = [
     ("YEKT", "Asia/Yekaterinburg"),
 ];
 
-/// The zone that an abbreviation means, however it is written, and whether that is summer time.
-pub(super) fn zone_of(name: &str) -> Option<(Zone, bool)> {
-    let upper = name.to_ascii_uppercase();
-    let at = ABBREVIATIONS.binary_search_by_key(&upper.as_str(), |(name, ..)| *name).ok()?;
-    let (_, minutes, is_summer) = ABBREVIATIONS[at];
-    let of_zone = OF_ZONES.binary_search_by_key(&upper.as_str(), |(name, _)| *name);
-    if let Ok(at) = of_zone
-        && let Some(zone) = Zone::abbreviated(OF_ZONES[at].0, OF_ZONES[at].1)
-    {
-        return Some((zone, false));
-    }
-    Some((Zone::Fixed(minutes * 60), is_summer))
-}
-
 /// All of them: their name, microseconds east of UTC, whether it is summer time.
 pub fn abbreviations() -> impl Iterator<Item = (&'static str, i64, bool)> {
     ABBREVIATIONS
@@ -284,6 +269,7 @@ pub fn abbreviations() -> impl Iterator<Item = (&'static str, i64, bool)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::types::datetime::zone::{Zone, zone_of};
 
     #[test]
     fn they_are_in_order_and_found_in_any_case() {

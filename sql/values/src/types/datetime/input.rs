@@ -2,11 +2,10 @@
 //! what was found before it, and by the order of the session's DateStyle where that leaves a choice: a year of more than two
 //! digits comes first in any order, and nothing else is guessed.
 
-use super::abbreviation::zone_of;
 use super::calendar::{Civil, days_from_civil, month_days};
 use super::pieces::{Kind, Piece, pieces};
 use super::words::{Label, Special, Word, word};
-use super::zone::{Zone, parse_offset};
+use super::zone::{Zone, parse_offset, zone_of};
 use super::{DAY, HOUR, MINUTE, SECOND, TimeTz, check_date, check_timestamp};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::{DateOrder, TextFormat};

@@ -2,7 +2,7 @@
 
 use super::{DAY, SECOND};
 use crate::types::Datum;
-use crate::types::compare::interval_span;
+use crate::types::datetime::interval_span;
 
 /// Seconds in a day of 24 hours.
 const DAY_SECONDS: f64 = 86_400.0;

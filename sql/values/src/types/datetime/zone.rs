@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, Dst, Offset, TimeZone, TimeZoneDatabase};
 
-use super::abbreviation::zone_of;
+use super::abbreviation::{ABBREVIATIONS, OF_ZONES};
 use super::calendar::Civil;
 use super::{DAY, SECOND, UNIX_EPOCH_DAYS};
 
@@ -255,4 +255,18 @@ pub(super) fn parse_offset(text: &str) -> Option<i32> {
     };
     let total = hours * 3600 + minutes * 60 + seconds;
     (minutes < 60 && seconds < 60 && total <= OFFSET_MAX).then_some(sign * total)
+}
+
+/// The zone that an abbreviation means, however it is written, and whether that is summer time.
+pub(super) fn zone_of(name: &str) -> Option<(Zone, bool)> {
+    let upper = name.to_ascii_uppercase();
+    let at = ABBREVIATIONS.binary_search_by_key(&upper.as_str(), |(name, ..)| *name).ok()?;
+    let (_, minutes, is_summer) = ABBREVIATIONS[at];
+    let of_zone = OF_ZONES.binary_search_by_key(&upper.as_str(), |(name, _)| *name);
+    if let Ok(at) = of_zone
+        && let Some(zone) = Zone::abbreviated(OF_ZONES[at].0, OF_ZONES[at].1)
+    {
+        return Some((zone, false));
+    }
+    Some((Zone::Fixed(minutes * 60), is_summer))
 }

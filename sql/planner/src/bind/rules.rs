@@ -1,0 +1,67 @@
+//! What a table asks of the rows that are written to it: generated columns, checks, triggers.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::TableDescriptor;
+use sql_parse as parse;
+use sql_plan::{Expr, Rules};
+use sql_values::error::SqlResult;
+use sql_values::types::SqlType;
+
+use super::Binder;
+use super::target::Target;
+use super::trigger::Deeds;
+
+/// What the generated column at a place gets when a row is written, by the value of its expression.
+pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
+    let column = &table.columns[at];
+    match table.is_generated_once(column) {
+        true => Expr::Coalesce(vec![Expr::Slot(at, column.ty), value], column.ty),
+        false => value,
+    }
+}
+
+impl Binder<'_> {
+    /// What a target's new rows are made to be.
+    pub(crate) fn rules_of(&mut self, target: &Target, deeds: &Deeds) -> SqlResult<Rules> {
+        let table: &Arc<TableDescriptor> = target;
+        let mut own = match target.family() {
+            // Those that have the rows have rules of their own.
+            Some(_) => Rules::default(),
+            None => self.own_rules(table, table, deeds)?,
+        };
+        own.fires.append(&mut self.fires(table, deeds, false)?);
+        let partition = self.partition_condition(table)?;
+        Ok(Rules { partition, demands: target.demands(), ..own })
+    }
+
+    /// What a table's new rows are made to be, whatever they are written through; and what happens when a statement does its
+    /// deeds to them, which names the table or one above it.
+    pub(crate) fn own_rules(
+        &mut self,
+        table: &Arc<TableDescriptor>,
+        named: &TableDescriptor,
+        deeds: &Deeds,
+    ) -> SqlResult<Rules> {
+        let mut generated = Vec::new();
+        for (at, column) in table.columns.iter().enumerate() {
+            if let Some(text) = &column.generated {
+                let expression = parse::parse_expression(text)?;
+                let value = self.value_over(&expression, table, &column.name, column.ty)?;
+                generated.push((at, as_generated(table, at, value)));
+            }
+        }
+        let mut checks = Vec::new();
+        let next = table.layout.transition.iter().flat_map(|transition| &transition.checks);
+        let next = next.map(|(name, text)| (name, text));
+        for (name, text) in table.checks.iter().map(|check| (&check.name, &check.expr)).chain(next)
+        {
+            let expression = parse::parse_expression(text)?;
+            let expr = self.stored_expression(&expression, Some(table), SqlType::Bool)?;
+            checks.push((name.clone(), expr));
+        }
+        let fires = self.fires(table, deeds, true)?;
+        let shows = self.shows(named, table, deeds);
+        Ok(Rules { generated, checks, fires, shows, ..Rules::default() })
+    }
+}
