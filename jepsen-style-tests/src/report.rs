@@ -219,6 +219,11 @@ impl fmt::Display for Grouped {
     }
 }
 
+/// Text as HTML takes it.
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

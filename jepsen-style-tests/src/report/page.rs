@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::{Grouped, Outcomes, cycle, plot, timeline};
+use super::{Grouped, Outcomes, cycle, escape, plot, timeline};
 use crate::checker::Verdict;
 use crate::checker::linearizable::{self, Stuck};
 use crate::checker::transactions::{self, Analysis, Model};
@@ -170,11 +170,6 @@ impl Page<'_> {
              <style>{STYLE}</style><body>{body}</body></html>\n"
         )
     }
-}
-
-/// Text as HTML takes it.
-pub(super) fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 fn headline(verdict: &Verdict) -> String {

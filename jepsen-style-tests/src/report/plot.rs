@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use super::page::escape;
+use super::escape;
 use crate::history::{History, Kind, Process};
 
 const WIDTH: f64 = 960.0;

@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use super::{linger, reshaped, settings};
 use crate::rng::SeedRng;
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::NODES;
 use crate::sql_client::{Servers, SqlClient, Trouble, read_every_way};
 
 /// Every one may be repeated, whatever became of it before.

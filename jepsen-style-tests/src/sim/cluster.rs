@@ -6,8 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, LocalBoxFuture};
-use kv::clock::Clock;
-use kv::clock::TimeSource;
+use kv::clock::{Clock, TimeSource};
 use kv::engine::Engine;
 use kv::env::{Env, TaskScope, Transport};
 use kv::ids::NodeId;
@@ -21,7 +20,7 @@ use kv::sim::log::SimLog;
 use node::node::{Node, NodeConfig};
 use node::pg::{Limits, Server};
 use node::sessions::{DEFAULT_NODE_BYTES, Sessions};
-use node::sim::{LinkProfile, SimNetwork, SimScope, SimTime, TraceSink};
+use node::sim::{LinkProfile, SimNetwork, SimScope, SimTime, SimTransport, TraceSink};
 use tokio::io::DuplexStream;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -29,15 +28,10 @@ use txn::db::Db;
 
 use crate::level::Level;
 use crate::rng::SeedRng;
-use crate::sim::growth::Growth;
-use crate::sim::settings::{self, Distances};
+use crate::sim::settings::{self, ALL, Distances, Growth, NODES};
 use crate::sim::sought;
 use crate::sql_client::{Pipe, Servers};
 
-/// The nodes to which faults happen, and to which most clients speak. At the beginning every range has a replica on each.
-pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
-/// With the spare ones: replicas go there, and come back.
-pub(super) const ALL: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 /// Largest difference between two clocks.
 pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// When the simulated world begins, in Unix milliseconds: 2026-01-01.
@@ -457,7 +451,7 @@ fn live(
     let rng = SeedRng::stream(seed, &format!("preemptions {}", seat.id), seat.lives);
     let scope = SimScope::new().preempted(Arc::new(rng), settings::preemptions_per_mille(seed));
     let clock = Clock::new(Arc::new(seat.time.clone()), MAX_OFFSET);
-    let transport = network.connect(seat.id, clock.clone(), Arc::new(scope.clone()));
+    let transport = SimTransport::connect(network, seat.id, clock.clone(), Arc::new(scope.clone()));
     let env = Env {
         node_id: seat.id,
         clock: clock.clone(),

@@ -23,7 +23,8 @@ use txn::db::{Db, TxnOptions};
 use txn::feed::{FeedOptions, Portion};
 
 use crate::rng::SeedRng;
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::NODES;
 
 const WRITERS: u64 = 2;
 /// Keys of the feed.

@@ -3,58 +3,20 @@
 //! happen. At the end the spare nodes are told to leave, and everything has to find its way home by itself.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use kv::env::{Rng, TaskScope};
 use kv::ids::NodeId;
-use kv::placement::Policy;
 use kv::range::nodes::Standing;
 use kv::rpc::{NodeStanding, NodeWish, NodesRequest};
 
 use crate::nemesis::FaultKind;
-use crate::rng::SeedRng;
-use crate::sim::cluster::{ALL, Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::{ALL, NODES};
 
 /// The node that is lost for good, if one is.
 const LOST: NodeId = ALL[4];
 /// Of so many looks one changes whether somebody is to leave.
 const LOOKS: u64 = 20;
-
-/// How a seed's cluster grows.
-#[derive(Clone, Debug)]
-pub(super) struct Growth {
-    /// How replicas are placed.
-    pub(super) policy: Policy,
-    /// The nodes are in three zones, and have as many replicas in each as that allows.
-    has_zones: bool,
-    /// The nodes that found the cluster.
-    pub(super) founders: &'static [NodeId],
-    /// When a node is lost for good, from the beginning on.
-    lost_at: Option<Duration>,
-    /// Snapshots are sent at a thousand bytes a second.
-    pub(super) has_slow_snapshots: bool,
-}
-
-/// What a seed's lots say of it.
-pub(super) fn growth_of(seed: u64) -> Growth {
-    let rng = SeedRng::stream(seed, "growth", 0);
-    let policy = Policy {
-        replicas: NODES.len(),
-        dead_after: rng.duration_between(Duration::from_secs(5), Duration::from_secs(20)),
-        moves_max: 3 + rng.below(8) as usize,
-    };
-    let founders = if rng.below(2) == 0 { &NODES[..1] } else { &NODES[..] };
-    let lost_at = rng.duration_between(Duration::from_secs(15), Duration::from_secs(40));
-    let lost_at = (rng.below(2) == 0).then_some(lost_at);
-    Growth { policy, has_zones: rng.below(2) == 0, founders, lost_at, has_slow_snapshots: false }
-}
-
-impl Growth {
-    /// Where a node says that it is.
-    pub(super) fn locality(&self, node: NodeId) -> String {
-        if self.has_zones { format!("region=r,zone=z{}", node.0 % 3) } else { String::new() }
-    }
-}
 
 /// Faults of these seeds. A clock beyond the offset is noticed by those with whom ranges are shared: not by a node that has none
 /// yet, or none any more.

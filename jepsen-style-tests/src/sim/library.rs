@@ -13,7 +13,8 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, NODES};
+use super::cluster::Cluster;
+use super::settings::NODES;
 use crate::rng::SeedRng;
 use crate::sql_client::{Enough, Link, Param, SqlClient, Trouble};
 use crate::worker::{Failure, OP_TIMEOUT};

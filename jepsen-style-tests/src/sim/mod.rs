@@ -48,6 +48,7 @@ mod talk;
 #[cfg(test)]
 mod tests;
 
-pub use cluster::{Cluster, NODES};
+pub use cluster::Cluster;
 pub use mutants::Hunts;
 pub use seed::{SeedOptions, SeedOutcome, run_seed};
+pub use settings::NODES;

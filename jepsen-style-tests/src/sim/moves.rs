@@ -11,8 +11,8 @@ use kv::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use kv::range::members::Place;
 use tokio::time::Instant;
 
-use crate::sim::cluster::{ALL, Cluster, NODES};
-use crate::sim::settings;
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::{self, ALL, NODES};
 
 /// Between two looks whether all replicas are where they were at the beginning.
 const PAUSE: Duration = Duration::from_millis(50);

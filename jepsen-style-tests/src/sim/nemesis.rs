@@ -9,7 +9,8 @@ use node::sim::{LinkProfile, RATE_TRUE_PPM};
 use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault, FaultPlan};
-use crate::sim::cluster::{ALL, Cluster};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::ALL;
 
 /// How often somebody looks whether a node has stopped itself: as often as a real process does.
 const FAILURE_POLL: Duration = Duration::from_millis(100);

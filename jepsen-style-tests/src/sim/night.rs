@@ -22,7 +22,8 @@ use kv::seam::{Ranges, Size};
 use txn::garbage::GarbageConfig;
 
 use crate::rng::SeedRng;
-use crate::sim::cluster::{ALL, Cluster, MAX_OFFSET};
+use crate::sim::cluster::{Cluster, MAX_OFFSET};
+use crate::sim::settings::ALL;
 use crate::worker::{Loads, drain};
 
 /// At least so long: old versions are due after four hours and a half, and then every half hour.

@@ -20,7 +20,8 @@ use kv::env::Rng;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, MAX_OFFSET, NODES};
+use super::cluster::{Cluster, MAX_OFFSET};
+use super::settings::NODES;
 use super::talk::{Heard, Talk};
 use crate::rng::SeedRng;
 use crate::sql_client::{Servers, bears};

@@ -23,7 +23,8 @@ use txn::coordinator::TxnError;
 use txn::db::{Db, TxnOptions};
 
 use crate::rng::SeedRng;
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::NODES;
 
 /// On ranges of their own, once these are cut.
 const KEYS: [&[u8]; 3] = [b"1-past", b"7-past", b"d-past"];

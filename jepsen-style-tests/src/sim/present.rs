@@ -26,7 +26,8 @@ use txn::coordinator::TxnError;
 use txn::db::{Db, TxnOptions};
 
 use crate::rng::SeedRng;
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::NODES;
 
 /// Behind the keys of all workloads: where the range of the fast numbers begins.
 const FAST: &str = "g-fast/";

@@ -10,7 +10,8 @@ use kv::keys::{self, Space};
 use kv::range::size::{Measure, Size};
 use kv::range::state::RangeState;
 
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::NODES;
 
 /// What has been compared so far.
 #[derive(Default)]

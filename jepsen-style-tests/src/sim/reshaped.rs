@@ -15,8 +15,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::rng::SeedRng;
-use crate::sim::cluster::{Cluster, NODES};
-use crate::sim::settings;
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::{self, NODES};
 use crate::sql_client::{Link, Param, SqlClient, Trouble};
 use crate::worker::OP_TIMEOUT;
 

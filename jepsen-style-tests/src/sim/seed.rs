@@ -24,7 +24,7 @@ use crate::level::Level;
 use crate::nemesis::{Action, FaultKind, FaultPlan, Limits};
 use crate::report::{OPERATIONS_MIN, SeedReport};
 use crate::rng::SeedRng;
-use crate::sim::cluster::{ALL, Cluster, MAX_OFFSET, NODES};
+use crate::sim::cluster::{Cluster, MAX_OFFSET};
 use crate::sim::feed::Follower;
 use crate::sim::kv_client::{self, KvClient};
 use crate::sim::library::Library;
@@ -32,8 +32,9 @@ use crate::sim::parcels::Parcels;
 use crate::sim::past::Historian;
 use crate::sim::present::Watch;
 use crate::sim::replicas::ReplicaCheck;
+use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::sweep::Sweeps;
-use crate::sim::{changer, growth, nemesis, night, schema, settings, sought};
+use crate::sim::{changer, growth, nemesis, night, schema, sought};
 use crate::sql_client::SqlClient;
 use crate::worker::{Loads, Pace, Way, drain};
 
@@ -202,7 +203,7 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     // What an earlier world of this thread has left, if it came to no end.
     kv::mutant::take_reached();
     let start = Instant::now();
-    let growth = options.grows.then(|| growth::growth_of(seed));
+    let growth = options.grows.then(|| settings::growth_of(seed));
     let cluster = Cluster::start_with(seed, options.mutant, sink.clone(), growth).await;
     cluster.strict.set(options.strict);
     cluster.level.set(options.level);

@@ -5,14 +5,21 @@ use std::time::Duration;
 
 use kv::env::Rng;
 use kv::ids::NodeId;
+use kv::placement::Policy;
 use kv::store::StoreConfig;
 use txn::db::Config;
 use txn::garbage::GarbageConfig;
 
 use crate::generator::GeneratorConfig;
 use crate::rng::SeedRng;
-use crate::sim::cluster::{ALL, NODES};
-use crate::sim::sweep;
+
+/// The nodes to which faults happen, and to which most clients speak. At the beginning every range has a replica on each.
+pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+/// With the spare ones: replicas go there, and come back.
+pub(super) const ALL: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
+
+/// Rows of a deletion that is made as one of a span in every seed, if it can be ([`txn_config`]).
+pub(super) const MUCH: u64 = 5;
 
 /// The last two of so many seeds are long: one through keys, one through SQL.
 const LONG_AMONG: u64 = 32;
@@ -141,7 +148,7 @@ pub(super) fn txn_config(seed: u64) -> Config {
         config.heartbeat_interval = Duration::from_millis(times.between(100, 2_000));
     }
     // Few rows are much, and mostly a table's are.
-    config.erase_from = 1 + rng.below(sweep::MUCH) as usize;
+    config.erase_from = 1 + rng.below(MUCH) as usize;
     config
 }
 
@@ -220,4 +227,40 @@ pub(super) fn keeps_erasures(seed: u64) -> bool {
 /// True iff a seed's batches have three keys at most.
 pub(super) fn has_tiny_batches(seed: u64) -> bool {
     txn_config(seed).batch_requests <= 3
+}
+
+/// How a seed's cluster grows.
+#[derive(Clone, Debug)]
+pub(super) struct Growth {
+    /// How replicas are placed.
+    pub(super) policy: Policy,
+    /// The nodes are in three zones, and have as many replicas in each as that allows.
+    has_zones: bool,
+    /// The nodes that found the cluster.
+    pub(super) founders: &'static [NodeId],
+    /// When a node is lost for good, from the beginning on.
+    pub(super) lost_at: Option<Duration>,
+    /// Snapshots are sent at a thousand bytes a second.
+    pub(super) has_slow_snapshots: bool,
+}
+
+/// What a seed's lots say of it.
+pub(super) fn growth_of(seed: u64) -> Growth {
+    let rng = SeedRng::stream(seed, "growth", 0);
+    let policy = Policy {
+        replicas: NODES.len(),
+        dead_after: rng.duration_between(Duration::from_secs(5), Duration::from_secs(20)),
+        moves_max: 3 + rng.below(8) as usize,
+    };
+    let founders = if rng.below(2) == 0 { &NODES[..1] } else { &NODES[..] };
+    let lost_at = rng.duration_between(Duration::from_secs(15), Duration::from_secs(40));
+    let lost_at = (rng.below(2) == 0).then_some(lost_at);
+    Growth { policy, has_zones: rng.below(2) == 0, founders, lost_at, has_slow_snapshots: false }
+}
+
+impl Growth {
+    /// Where a node says that it is.
+    pub(super) fn locality(&self, node: NodeId) -> String {
+        if self.has_zones { format!("region=r,zone=z{}", node.0 % 3) } else { String::new() }
+    }
 }

@@ -22,7 +22,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::rng::SeedRng;
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::{MUCH, NODES};
 use crate::sql_client::{Link, Param, Reply, SqlClient, Trouble};
 use crate::worker::{Failure, OP_TIMEOUT};
 
@@ -38,8 +39,6 @@ const THINK: Duration = Duration::from_millis(150);
 /// With all healed, the last look must succeed by then.
 const LAST_LOOK: Duration = Duration::from_secs(60);
 
-/// Rows of a deletion that is made as one of a span in every seed, if it can be (`sim::settings::txn_config`).
-pub(super) const MUCH: u64 = 5;
 /// Of so many of them one could be.
 const ENOUGH: usize = 20;
 

@@ -26,9 +26,11 @@ use crate::generator::{Generator, GeneratorConfig};
 use crate::history::{Call, Recorder};
 use crate::nemesis::{Action, Fault, FaultPlan, Step};
 use crate::rng::SeedRng;
-use crate::sim::cluster::{ALL, Cluster, NODES};
+use crate::sim::cluster::Cluster;
 use crate::sim::kv_client::KvClient;
-use crate::sim::{growth, nemesis, schema, settings};
+use crate::sim::nemesis;
+use crate::sim::schema;
+use crate::sim::settings::{self, ALL, NODES};
 use crate::sql_client::SqlClient;
 use crate::worker::{Loads, OP_TIMEOUT, Pace, Way, Worker, drain};
 
@@ -274,7 +276,7 @@ async fn without_faults_nobody_waits_for_a_transaction_to_be_taken_for_dead() {
 async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
     in_the_world(async {
         // Nodes say how they are where the cluster places replicas itself; none is to move.
-        let mut growth = growth::growth_of(1);
+        let mut growth = settings::growth_of(1);
         (growth.founders, growth.policy.moves_max) = (&NODES, 0);
         let cluster = Cluster::start_with(1, None, None, Some(growth)).await;
         let holder = holder(&cluster).await;
@@ -318,7 +320,7 @@ async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
 async fn slow_move_ends(mutant: Option<Mutant>) -> bool {
     // One whose ranges do not split.
     let seed = (1..).find(|seed| settings::keeps_erasures(*seed)).unwrap();
-    let mut growth = growth::growth_of(seed);
+    let mut growth = settings::growth_of(seed);
     (growth.founders, growth.has_slow_snapshots) = (&NODES, true);
     let cluster = Cluster::start_with(seed, mutant, None, Some(growth)).await;
     let spare = &ALL[NODES.len()..];

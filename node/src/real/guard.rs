@@ -38,7 +38,7 @@ pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
 }
 
 /// The connections of a listener.
-pub(in crate::real) fn incoming(
+pub(super) fn incoming(
     listener: TcpListener,
     scope: ScopeHandle,
 ) -> impl Stream<Item = io::Result<Guarded>> {
@@ -49,7 +49,7 @@ pub(in crate::real) fn incoming(
 }
 
 /// A socket that breaks when the scope stops.
-pub(in crate::real) struct Guarded {
+pub(super) struct Guarded {
     io: TcpStream,
     /// What was read of it already.
     first: Bytes,

@@ -28,7 +28,6 @@ use tokio::time::Instant;
 
 use super::link::{Fate, Lane, Link, LinkProfile, chance};
 use super::parcel::{Body, CallResult, Parcel};
-use super::transport::SimTransport;
 use crate::inbound::{ClockGate, InboundSlot};
 use crate::liveness::{KEEPALIVE, RETRY_MAX};
 
@@ -123,13 +122,13 @@ impl SimNetwork {
         self.state().keeps_clocks_apart = true;
     }
 
-    /// Connects a new life of `node`. It receives nothing before it registers on the transport.
-    pub fn connect(
+    /// Ends the life that `node` has, and begins another.
+    pub(super) fn begin_life(
         self: &Arc<Self>,
         node: NodeId,
         clock: Clock,
         scope: Arc<dyn TaskScope>,
-    ) -> Arc<SimTransport> {
+    ) -> Arc<Endpoint> {
         self.crash(node);
         let mut state = self.state();
         state.next_number += 1;
@@ -147,7 +146,7 @@ impl SimNetwork {
         drop(state);
         let keep = keep_streams(Arc::downgrade(self), node, endpoint.life, clock);
         endpoint.scope.spawn("rpc.keepalive", Box::pin(keep));
-        Arc::new(SimTransport::new(self.clone(), node, endpoint))
+        endpoint
     }
 
     /// Ends the life of `node` on the network: what is under way to it is lost. Crash its scope, too. At the end

@@ -53,7 +53,7 @@ impl Inbound for Ear {
 fn start(network: &Arc<SimNetwork>, id: u64) -> Node {
     let (id, time, scope) = (NodeId(id), SimTime::new(BASE), SimScope::new());
     let clock = Clock::new(Arc::new(time.clone()), Duration::from_millis(500));
-    let transport = network.connect(id, clock.clone(), Arc::new(scope.clone()));
+    let transport = SimTransport::connect(network, id, clock.clone(), Arc::new(scope.clone()));
     let (raft, served) = (Arc::default(), Arc::default());
     let ear = Ear { clock: clock.clone(), raft: Arc::clone(&raft), served: Arc::clone(&served) };
     transport.register(Arc::new(ear));

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, select};
-use kv::env::{RpcError, Transport};
+use kv::clock::Clock;
+use kv::env::{RpcError, TaskScope, Transport};
 use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use tokio::sync::oneshot;
@@ -26,8 +27,15 @@ pub struct SimTransport {
 }
 
 impl SimTransport {
-    pub(super) fn new(network: Arc<SimNetwork>, node: NodeId, endpoint: Arc<Endpoint>) -> Self {
-        SimTransport { network, node, endpoint }
+    /// Connects a new life of `node`. It receives nothing before it [registers](Self::register).
+    pub fn connect(
+        network: &Arc<SimNetwork>,
+        node: NodeId,
+        clock: Clock,
+        scope: Arc<dyn TaskScope>,
+    ) -> Arc<Self> {
+        let endpoint = network.begin_life(node, clock, scope);
+        Arc::new(SimTransport { network: network.clone(), node, endpoint })
     }
 
     /// From now on messages to the node go to `inbound`.

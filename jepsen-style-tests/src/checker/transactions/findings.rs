@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::cycles::Cycle;
 use super::graph::{PROCESS, REALTIME, RW, RW_REALTIME, WR, WW, WW_REALTIME};
-use super::lists::show;
 use super::model::Phenomenon;
 use super::txn::{Act, Objects, Txns};
 use crate::history::Kind;
@@ -134,4 +133,12 @@ impl<'a> Findings<'a> {
         };
         format!("[{}..{end}] {}: {}", txn.invoked, txn.process, accesses.join(", "))
     }
+}
+
+/// A list, or its end if it is long.
+pub(super) fn show(list: &[i64]) -> String {
+    let shown = &list[list.len().saturating_sub(8)..];
+    let dots = if shown.len() < list.len() { "… " } else { "" };
+    let items: Vec<String> = shown.iter().map(i64::to_string).collect();
+    format!("[{dots}{}]", items.join(" "))
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::findings::Findings;
+use super::findings::{Findings, show};
 use super::graph::{Kinds, RW, WR, WW};
 use super::model::Phenomenon;
 use super::txn::{Act, Txns};
@@ -328,12 +328,4 @@ fn lost_updates(txns: &Txns, key: usize, reads: &[Read<'_>], findings: &mut Find
             });
         }
     }
-}
-
-/// A list, or its end if it is long.
-pub(super) fn show(list: &[i64]) -> String {
-    let shown = &list[list.len().saturating_sub(8)..];
-    let dots = if shown.len() < list.len() { "… " } else { "" };
-    let items: Vec<String> = shown.iter().map(i64::to_string).collect();
-    format!("[{dots}{}]", items.join(" "))
 }

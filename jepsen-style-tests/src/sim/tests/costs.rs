@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use txn::db::TxnOptions;
 
 use super::{KEY, holder, in_the_world, lists_without_pauses};
-use crate::sim::cluster::{Cluster, NODES};
-use crate::sim::settings;
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::{self, NODES};
 use crate::sim::talk::Talk;
 use crate::worker::drain;
 

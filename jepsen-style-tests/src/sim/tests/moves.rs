@@ -11,7 +11,8 @@ use kv::store::StoreConfig;
 use tokio::time::{Instant, sleep};
 
 use super::{holder, in_the_world};
-use crate::sim::cluster::{Cluster, NODES};
+use crate::sim::cluster::Cluster;
+use crate::sim::settings::NODES;
 
 const KEY: Bytes = Bytes::from_static(&[DATA_PREFIX, b'm']);
 /// Until the directory has heard.

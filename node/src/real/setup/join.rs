@@ -12,8 +12,7 @@ use tonic::Code;
 use super::client::{nodes, probe};
 use super::proto::ProbeReply;
 use super::{BUILD, MAX_OFFSET, Member, Membership, SetupError};
-use crate::real::RealTime;
-use crate::real::transport::PROTOCOL;
+use crate::real::{PROTOCOL, RealTime};
 
 /// How often a store asks again that was not let in yet.
 const ASK_PAUSE: Duration = Duration::from_millis(200);

@@ -20,8 +20,7 @@ use super::join::enter;
 use super::proto::setup_server::{Setup, SetupServer};
 use super::proto::{InitReply, InitRequest, ProbeReply, ProbeRequest};
 use super::{Membership, SetupError};
-use crate::real::RealScope;
-use crate::real::transport::guard;
+use crate::real::{RealScope, guard};
 
 /// How long those who talk to us may take to end, once the cluster exists.
 const FAREWELL: Duration = Duration::from_secs(1);

@@ -11,11 +11,11 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 
 use super::Shared;
-use super::frame::{HELLO_BYTES_MAX, Inlet, encode};
+use super::frame::{HELLO_BYTES_MAX, Inlet, LinkError, encode};
 use super::link::Link;
 use super::outlet::Outlet;
+use super::wire::GREETING;
 use super::wire::proto::{Frame, Opening, Purpose};
-use super::wire::{GREETING, LinkError};
 use crate::liveness::RETRY_MAX;
 
 /// The first pause between two attempts; it doubles up to [`RETRY_MAX`].

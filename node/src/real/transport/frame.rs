@@ -15,8 +15,6 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::TcpStream;
 
-use super::wire::LinkError;
-
 /// Bytes before a message.
 const PREFIX: usize = 12;
 /// Bytes of a message at most: one payload of the largest size, with room for everything around it.
@@ -146,6 +144,17 @@ impl From<io::Error> for LinkError {
     fn from(error: io::Error) -> Self {
         LinkError::Down(error.to_string())
     }
+}
+
+/// Why a link has ended, or does not begin.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum LinkError {
+    /// The two must not talk as they are.
+    #[error("{0}")]
+    Refused(String),
+    /// It may go better the next time.
+    #[error("{0}")]
+    Down(String),
 }
 
 #[cfg(test)]

@@ -13,9 +13,8 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::OwnedReadHalf;
 
 use super::Shared;
-use super::frame::{FRAME_BYTES_MAX, Inlet};
+use super::frame::{FRAME_BYTES_MAX, Inlet, LinkError};
 use super::outlet::Outlet;
-use super::wire::LinkError;
 use super::wire::proto::Frame;
 use crate::liveness::{KEEPALIVE, SILENCE_MAX};
 

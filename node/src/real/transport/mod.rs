@@ -36,7 +36,6 @@
 mod calls;
 mod dialer;
 mod frame;
-pub(super) mod guard;
 mod link;
 mod loopback;
 mod outlet;
@@ -63,8 +62,6 @@ use self::loopback::{Loopback, loopback};
 use crate::inbound::{ClockGate, Inbound, InboundSlot};
 use crate::real::setup::{Known, Membership};
 use crate::scope::ScopeHandle;
-
-pub(super) use wire::VERSION as PROTOCOL;
 
 /// The identity of a cluster; drawn when it is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,7 +24,7 @@ use bytes::{Buf, Bytes};
 use tokio::io::AsyncWrite;
 use tokio::sync::Notify;
 
-use super::wire::LinkError;
+use super::frame::LinkError;
 
 /// Frames in one system call.
 const FRAMES_AT_ONCE: usize = 64;

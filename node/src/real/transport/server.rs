@@ -15,13 +15,14 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
 
-use super::frame::{HELLO_BYTES_MAX, Inlet, encode};
-use super::guard::{self, Guarded};
+use super::Shared;
+use super::frame::{HELLO_BYTES_MAX, Inlet, LinkError, encode};
 use super::link::Link;
 use super::outlet::Outlet;
+use super::wire::GREETING;
 use super::wire::proto::{Call, Frame, Opened, Opening, Outcome, Purpose, Reply};
-use super::wire::{GREETING, LinkError};
-use super::{PROTOCOL, Shared};
+use crate::real::PROTOCOL;
+use crate::real::guard::{self, Guarded};
 use crate::real::setup::{MemberSetup, OneProtocol};
 
 /// Requests of all peers are served at once as far as they have room: each takes a place for every 16 KiB that it has begun. Further

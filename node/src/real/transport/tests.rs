@@ -6,15 +6,14 @@ use std::sync::Mutex;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use kv::clock::Clock;
-use kv::clock::TimeSource;
+use kv::clock::{Clock, TimeSource};
 use kv::rpc::{RangeRequest, RequestBody, ResponseBody};
 
-use super::wire::LinkError;
+use super::frame::LinkError;
 use super::wire::proto::{Opened, Opening, Purpose};
 use super::*;
 use crate::liveness::{HANDSHAKE_MAX, SILENCE_MAX};
-use crate::real::{RealScope, RealTime, os_rng};
+use crate::real::{PROTOCOL, RealScope, RealTime, os_rng};
 
 const CLUSTER: ClusterId = ClusterId(7);
 const MAX_OFFSET: Duration = Duration::from_millis(500);
@@ -532,7 +531,7 @@ async fn a_node_of_an_earlier_protocol_is_told_so_in_its_own() {
     let request = tonic::Request::new(wire::proto::Hello::default());
     let why = client.unary(request, path, codec).await.map(drop).unwrap_err();
     assert_eq!(why.code(), tonic::Code::FailedPrecondition);
-    assert!(why.message().starts_with(&format!("protocol version {}", wire::VERSION)), "{why}");
+    assert!(why.message().starts_with(&format!("protocol version {}", PROTOCOL)), "{why}");
 }
 
 #[tokio::test]

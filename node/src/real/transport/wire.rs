@@ -5,9 +5,12 @@ use kv::clock::{ClockReading, Timestamp};
 use kv::ids::NodeId;
 use kv::rpc::RaftMessage;
 use prost::Message;
+use proto::{Frame, Header, Hello, Opened};
 
-use super::{ClusterId, Shared, frame};
+use super::frame::{self, LinkError};
+use super::{ClusterId, Shared};
 use crate::liveness::HANDSHAKE_MAX;
+use crate::real::PROTOCOL;
 
 /// The generated protocol.
 #[allow(missing_docs, unreachable_pub, unused_qualifications, clippy::all, reason = "generated")]
@@ -15,32 +18,10 @@ pub(super) mod proto {
     include!(concat!(env!("OUT_DIR"), "/meridian.node.v1.rs"));
 }
 
-use proto::{Frame, Header, Hello, Opened};
-
-/// Version of the protocol. A node refuses links of any other until there is a second one to understand.
-/// Four since a log may say what is closed, and hand leases over: a build of store format 3 would apply what others reject. Five
-/// since Raft messages say from which node to which they go. Six since members change and
-/// ranges count their sizes. Seven since the meta range has the nodes written down. Eight since links are plain connections.
-/// Nine since nodes say where they are and how their ranges are, and ranges sleep and are compared. Ten since ranges merge.
-/// Eleven since replicas may follow for good: others would refuse such members, and their ranges' merges. Twelve since nodes are written
-/// down with the room on their disks: replicas of the meta range would differ. Thirteen since leases of ranges in use rest on pledges,
-/// and a former leader says until when it has relied on them.
-pub(in crate::real) const VERSION: u32 = 13;
 /// Whoever dials a link begins with this. HTTP/2 begins otherwise, and so does TLS.
 pub(super) const GREETING: [u8; 8] = *b"meridian";
 /// Bytes in a frame of more than one message.
 const FRAME_BYTES_SOFT_MAX: usize = 1 << 20;
-
-/// Why a link has ended, or does not begin.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum LinkError {
-    /// The two must not talk as they are.
-    #[error("{0}")]
-    Refused(String),
-    /// It may go better the next time.
-    #[error("{0}")]
-    Down(String),
-}
 
 impl Shared {
     /// The header of a message that is sent to `peer` now.
@@ -48,7 +29,7 @@ impl Shared {
         let clock = self.clock().now().raw();
         let ClockReading { steady_ms, jump_ms, lead_ms, course, lead_course } =
             self.clock().reading_for(peer);
-        let (version, from) = (VERSION, self.node_id.0);
+        let (version, from) = (PROTOCOL, self.node_id.0);
         Some(Header { version, from, clock, steady_ms, jump_ms, lead_ms, course, lead_course })
     }
 
@@ -102,8 +83,8 @@ impl Shared {
         let (Some(header), Some(hello)) = (header, hello) else {
             return refuse("the first message has no hello".to_owned());
         };
-        if header.version != VERSION {
-            return refuse(format!("protocol version {}, not {VERSION}", header.version));
+        if header.version != PROTOCOL {
+            return refuse(format!("protocol version {}, not {PROTOCOL}", header.version));
         }
         let own = self.cluster_id;
         if hello.cluster_id != own.0.to_be_bytes()[..] {
@@ -162,7 +143,7 @@ impl Shared {
         header: Option<Header>,
     ) -> Result<bool, LinkError> {
         match header {
-            Some(header) if header.version == VERSION && header.from == peer.0 => {
+            Some(header) if header.version == PROTOCOL && header.from == peer.0 => {
                 Ok(self.gate.admit(peer, Timestamp::from_raw(header.clock), reading(&header)))
             }
             _ => Err(LinkError::Refused("a message that does not continue its link".into())),
