@@ -1,7 +1,8 @@
-//! tidy: what the sources promise about themselves, as tests. It reads the files of the workspace as text ([`source`]). The
-//! modules are listed in reading order.
+//! tidy: what the sources promise about themselves, as tests. It reads the files of the workspace as text ([`source`]), and
+//! finds what they name of each other ([`uses`]). The modules are listed in reading order.
 //!
 //! - [`order`]: a module uses only modules that its crate's `lib.rs` lists before it.
+//! - [`cycles`]: nor do the modules within those use one another in a circle.
 //! - [`labels`]: a rule's label stands for one rule of its file, and every label that is cited exists.
 //! - [`lengths`]: no file and no function grows beyond what a reader holds.
 //!
@@ -10,6 +11,11 @@
 #[cfg(test)]
 mod source;
 
+#[cfg(test)]
+mod uses;
+
+#[cfg(test)]
+mod cycles;
 #[cfg(test)]
 mod labels;
 #[cfg(test)]

@@ -1,0 +1,80 @@
+//! No modules use one another in a circle, at any depth.
+//!
+//! Of the modules with one parent, one uses another if anything within it names anything within that. Parents and their children may know
+//! each other: a parent has what its children share, and lists them.
+//!
+//! Not seen: a method that is called without naming the module of its `impl`, and a name that is taken by way of a parent's `use`.
+
+use std::collections::BTreeMap;
+
+use crate::source::{Source, sources};
+use crate::uses::{module_of, paths};
+
+/// Whom each module uses of those with the same parent, and a line where it does.
+type Uses = BTreeMap<String, BTreeMap<String, String>>;
+
+fn uses_of(files: &[Source]) -> Uses {
+    let mut uses = Uses::new();
+    for file in files {
+        let Some((root, module)) = module_of(&file.path) else { continue };
+        let code = file.shipped();
+        for (at, path) in paths(&code, &module) {
+            let Some(depth) = module.iter().zip(&path).position(|(own, used)| own != used) else {
+                continue;
+            };
+            let name = |path: &[&str]| format!("{root}::{}", path[..=depth].join("::"));
+            let line = || format!("{}:{}", file.path, file.line(at));
+            uses.entry(name(&module)).or_default().entry(name(&path)).or_insert_with(line);
+        }
+    }
+    uses
+}
+
+/// The shortest way from a module back to itself through modules that sort after it, so that a circle is told once: a line for each step.
+fn circle(uses: &Uses, start: &String) -> Option<String> {
+    let mut ways = vec![(start, String::new())];
+    let mut next = 0;
+    while let Some((module, way)) = ways.get(next).cloned() {
+        for (used, line) in uses.get(module).into_iter().flatten() {
+            let way = format!("{way}\n  {line}: {module} uses {used}");
+            if used == start {
+                return Some(way);
+            }
+            if used > start && ways.iter().all(|(seen, _)| *seen != used) {
+                ways.push((used, way));
+            }
+        }
+        next += 1;
+    }
+    None
+}
+
+fn circles(uses: &Uses) -> Vec<String> {
+    uses.keys().filter_map(|module| circle(uses, module)).collect()
+}
+
+#[test]
+fn no_modules_use_one_another_in_a_circle() {
+    let uses = uses_of(sources());
+    assert!(uses.len() > 500, "too few to be true");
+    let circles = circles(&uses);
+    assert!(circles.is_empty(), "move what both need below both:{}", circles.join("\n"));
+}
+
+#[test]
+fn a_circle_is_found_however_deep_it_lies() {
+    let circles_with = |last: &str| {
+        circles(&uses_of(&[
+            Source::rust("k/src/m/mod.rs", "use self::a::A; use crate::m::c::C;"),
+            Source::rust("k/src/m/a/deep.rs", "use super::super::b::B; use super::A;"),
+            Source::rust("k/src/m/b.rs", "fn f() { crate::m::c::g() }"),
+            Source::rust("k/src/m/c.rs", last),
+        ]))
+    };
+    assert_eq!(circles_with("use super::Shared;"), [""; 0]);
+    assert_eq!(circles_with("#[cfg(test)]\nmod tests { use crate::m::a::A; }"), [""; 0]);
+    let circle = "\n  k/src/m/a/deep.rs:1: k::m::a uses k::m::b\
+                  \n  k/src/m/b.rs:1: k::m::b uses k::m::c\
+                  \n  k/src/m/c.rs:1: k::m::c uses k::m::a";
+    assert_eq!(circles_with("use super::{Shared, a::A};"), [circle]);
+}
