@@ -16,8 +16,9 @@
 //! A write, from its gateway to its end: `router` sends it to the lease holder's `service`, which gives it to the
 //! transaction server above kv. That begins an evaluation in the `store` (a lease that is good, a snapshot of the
 //! `engine`) and proposes a batch. The store's consensus loop gives it to the group (`raft`), which appends it to the `log`
-//! here and elsewhere; a majority has it: it is committed. The apply loop puts it through the `range`'s state machine
-//! into the engine, and only then the answer goes back the same way.
+//! here and elsewhere; a majority has it: it is committed. The answer goes back the same way as soon as nothing that
+//! stands before it in the log can make it fail (I5 of `store::core`). The apply loop puts it through the `range`'s state
+//! machine into the engine; until then its latches keep readers of its keys waiting.
 
 pub mod ids;
 pub mod keys;

@@ -15,7 +15,7 @@ pub use kv::shown::NodeInfo;
 
 use crate::api::{AtHand, Batches, Span, TxnRecord};
 pub use crate::api::{LockStrength, ShownLock, TxnMeta, WaitPolicy};
-use crate::coordinator::cleanup::Remains;
+use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
 use crate::coordinator::shown_locks;
@@ -190,7 +190,7 @@ impl Db {
     /// Finishes what a transaction has left that has ended, as its record says, and whose gateway is gone.
     pub(crate) async fn clean_up(&self, anchor: Bytes, id: Bytes, record: TxnRecord) {
         // Dropped with the node: others find it again.
-        let _ = Remains::of_record(anchor, id, record).spawn(&self.sender).await;
+        let _ = Unresolved::of_record(anchor, id, record).spawn(&self.sender).await;
     }
 
     fn is_past(&self, deadline: Option<Duration>) -> bool {

@@ -37,7 +37,7 @@ pub use crate::api::Change;
 use crate::api::{
     BatchRequest, BatchResponse, Changes as Asked, ErrorKind, RequestKind, Span, TxnMeta,
 };
-use crate::coordinator::sender::{Patience, Sender, request};
+use crate::coordinator::sender::{FanOutDeadline, Sender, request};
 use crate::coordinator::{TxnError, new_id};
 
 /// Changes of a portion, about: with their values they are in memory.
@@ -291,12 +291,12 @@ impl Feed {
     /// What was committed in spans up to a time, as far as one answer of each range goes; and what is left of them. None: a key
     /// was changed too often.
     async fn ask(&self, spans: Vec<Span>, to: Timestamp) -> Result<Option<Changed>, TxnError> {
-        let patience = Patience { each: self.sender.config.op_timeout, end: Duration::MAX };
+        let bound = FanOutDeadline { each: self.sender.config.op_timeout, end: Duration::MAX };
         let batch_of = |spans: &[Span]| {
             let asked = spans.iter().map(|span| self.asked(span, Duration::ZERO));
             self.batch(asked.collect(), to)
         };
-        let answers = self.sender.fan_out(spans, patience, batch_of).await;
+        let answers = self.sender.fan_out(spans, bound, batch_of).await;
         let (mut changes, mut rest) = (Vec::new(), Vec::new());
         for (spans, answer) in answers.map_err(TxnError::from_send)? {
             let is_too_much =

@@ -104,7 +104,7 @@ pub fn run(run: &Run, watch: &Watch, tell: &mut dyn FnMut(u64, &str)) -> Outcome
     let mut outcome = Outcome::default();
     let mut number = run.first / WORLD * WORLD;
     while outcome.messages < run.messages && outcome.complaints.len() < COMPLAINTS_MAX {
-        sql::stack::roomy(|| {
+        sql::stack::grow_stack(|| {
             let runtime = tokio::runtime::Builder::new_current_thread()
                 .enable_time()
                 .start_paused(true)

@@ -85,7 +85,7 @@ pub(super) fn split_keys() -> Vec<Bytes> {
     SPLITS.into_iter().map(|at| Bytes::from([&[DATA_PREFIX], at].concat())).collect()
 }
 
-/// A byte that is the transaction's own: what it does by lot, it does by that.
+/// A byte that is the transaction's own: what it does at random, it does by that.
 fn lot(txn: &Txn, at: usize) -> u8 {
     txn.id().get(at).copied().unwrap_or_default()
 }

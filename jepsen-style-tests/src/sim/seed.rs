@@ -84,7 +84,7 @@ pub struct SeedOptions {
     pub log: Option<tracing::Level>,
     /// Simulated time of faults and load. A shorter seed than the default's does not count as one.
     pub duration: Duration,
-    /// What the clients do; if not told, three workloads that every seed has, and one by lot.
+    /// What the clients do; if not told, three workloads that every seed has, and one at random.
     pub workloads: Option<Vec<Workload>>,
     /// What may break; if not told, everything.
     pub faults: Option<Vec<FaultKind>>,
@@ -166,7 +166,7 @@ const OBSERVERS: [Workload; 2] = [Workload::LongFork, Workload::ListAppend];
 /// measures.
 pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
     // Once for the whole world: otherwise each poll and each tree of a statement gets, and gives back, a piece of stack.
-    sql::stack::roomy(|| {
+    sql::stack::grow_stack(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
             .start_paused(true)

@@ -1,4 +1,4 @@
-//! What a seed's world is like, by lot: bounds that are reached, times that are short, and how far apart the nodes are.
+//! What a seed's world is like, as drawn from its number: bounds that are reached, times that are short, and how far apart the nodes are.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -244,7 +244,7 @@ pub(super) struct Growth {
     pub(super) has_slow_snapshots: bool,
 }
 
-/// What a seed's lots say of it.
+/// How the cluster of this seed grows.
 pub(super) fn growth_of(seed: u64) -> Growth {
     let rng = SeedRng::stream(seed, "growth", 0);
     let policy = Policy {

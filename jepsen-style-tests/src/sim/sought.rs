@@ -1,5 +1,5 @@
 //! Where deliberate bugs are looked for: what only some situations bring out, where these are frequent. A seed without one has all of them,
-//! by lot.
+//! at random.
 
 use kv::mutant::Mutant;
 

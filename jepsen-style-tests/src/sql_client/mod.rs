@@ -60,7 +60,7 @@ const CLOSE_PERCENT: u64 = 2;
 pub struct SqlClient {
     name: String,
     servers: Rc<dyn Servers>,
-    /// What it does by lot.
+    /// What it does at random.
     pub rng: Rc<SeedRng>,
     links: RefCell<BTreeMap<NodeId, Link>>,
 }

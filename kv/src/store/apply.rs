@@ -27,7 +27,7 @@ use crate::rpc::SnapshotHead;
 use crate::seam::{RangeEvent, RangeObserver};
 use crate::store::gone;
 use crate::store::install_note::parts_span;
-use crate::store::proposal::{Fate, Waiter};
+use crate::store::proposal::{ProposalResult, Waiter};
 use crate::store::removal::Remains;
 use crate::store::shared::{Answer, Installed, SharedRef, Staged, StopOnPanic};
 use crate::store::snapshot::install::{self, Install};
@@ -115,7 +115,7 @@ struct Done {
     created: Vec<RangeId>,
     reports: Vec<RangeId>,
     truncate: Option<u64>,
-    answers: Vec<(Waiter, Fate)>,
+    answers: Vec<(Waiter, ProposalResult)>,
     /// Ranges that are no more.
     ended: Vec<taken::Ended>,
     /// It has a new leader's first entry.
@@ -386,16 +386,16 @@ impl Applier {
             let outcome = state.apply(&entry, &mut pass.batch, &|bug| self.env.mutation(bug))?;
             let gone = before.saturating_sub(state.applied.size.total());
             if let Some(waiter) = waiter {
-                let fate = match &outcome {
-                    Ok(effects) => Fate::Applied(effects.value),
+                let result = match &outcome {
+                    Ok(effects) => ProposalResult::Applied(effects.value),
                     Err(rejection) if waiter.was_told() => {
                         // By I5 of `store::core` this cannot be. The others have it in their logs.
                         let what = format!("{range} rejects what was acknowledged: {rejection:?}");
                         return Err(EngineError::Corrupt(what));
                     }
-                    Err(rejection) => Fate::Rejected(*rejection),
+                    Err(rejection) => ProposalResult::Rejected(*rejection),
                 };
-                done.answers.push((waiter, fate));
+                done.answers.push((waiter, result));
             }
             let Ok(effects) = outcome else { continue };
             if effects.is_compared {
@@ -490,8 +490,8 @@ impl Applier {
             self.shared.merge_due.notify_one();
         }
         // Somebody waits for the answers, and hardly ever anybody for the core.
-        for (waiter, fate) in done.answers {
-            waiter.settle(fate);
+        for (waiter, result) in done.answers {
+            waiter.settle(result);
         }
         match is_awaited {
             true => self.shared.wake.notify_one(),

@@ -57,7 +57,7 @@ use crate::rpc::RaftMessage;
 use crate::store::StoreConfig;
 use crate::store::apply::{ApplyTask, Work};
 use crate::store::credit::{Applying, Taken};
-use crate::store::proposal::{Fate, Proposal, Waiter};
+use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Place, Published, SharedRef};
 use crate::store::truncation::{self, Bounds, Length};
 
@@ -130,9 +130,9 @@ struct Replica {
     /// In the log of the leader's term, all entries behind this index are batches: they change keys, and not what commands are
     /// checked against.
     last_rule: (u64, u64),
-    lease_in_flight: Option<oneshot::Receiver<Fate>>,
-    truncation_in_flight: Option<oneshot::Receiver<Fate>>,
-    members_in_flight: Option<oneshot::Receiver<Fate>>,
+    lease_in_flight: Option<oneshot::Receiver<ProposalResult>>,
+    truncation_in_flight: Option<oneshot::Receiver<ProposalResult>>,
+    members_in_flight: Option<oneshot::Receiver<ProposalResult>>,
     /// A truncation that was applied, and how far the engine is durable.
     truncate_to: u64,
     durable: u64,
@@ -472,7 +472,7 @@ impl Core {
         let is_lease = command.kind.as_ref().is_some_and(CommandKind::replaces_lease);
         let needs_plain_lease = command.kind.iter().any(|kind| self.needs_plain_lease(kind));
         let Some(replica) = self.replicas.get_mut(&range) else {
-            waiter.settle(Fate::Superseded);
+            waiter.settle(ProposalResult::Superseded);
             return;
         };
         let is_batch = matches!(command.kind, Some(CommandKind::Batch(_)));
@@ -480,11 +480,11 @@ impl Core {
         let is_full = replica.group.pending_len() >= PENDING_PROPOSALS_MAX
             || replica.pending_bytes() + command.encoded_len() > PENDING_BYTES_MAX;
         if !is_lease && is_full {
-            waiter.settle(Fate::Overloaded);
+            waiter.settle(ProposalResult::Overloaded);
             return;
         }
         let Some(state) = replica.state.as_ref().filter(|_| !replica.is_installing) else {
-            waiter.settle(Fate::Superseded);
+            waiter.settle(ProposalResult::Superseded);
             return;
         };
         if !is_lease {
@@ -493,12 +493,12 @@ impl Core {
                 command.lease_sequence = current;
             }
             if current != command.lease_sequence {
-                waiter.settle(Fate::Rejected(Rejection::Lease));
+                waiter.settle(ProposalResult::Rejected(Rejection::Lease));
                 return;
             }
             if needs_plain_lease && !state.is_plain() && replica.lease_in_flight.is_none() {
                 // By Q4 of `store::support`.
-                waiter.settle(Fate::Overloaded);
+                waiter.settle(ProposalResult::Overloaded);
                 return;
             }
             // Under a new sequence everything earlier is applied, so its indexes are known.
@@ -542,7 +542,7 @@ impl Core {
         match proposed {
             Ok(index) if !is_batch => replica.last_rule.1 = index,
             Ok(_) => {}
-            Err(waiter) => waiter.settle(Fate::Superseded),
+            Err(waiter) => waiter.settle(ProposalResult::Superseded),
         }
         self.active.insert(range);
     }
@@ -640,8 +640,8 @@ impl Core {
             kind: Some(CommandKind::Truncate(Truncate { index })),
             ..Command::default()
         };
-        let (waiter, fate) = Waiter::new(None);
-        replica.truncation_in_flight = Some(fate);
+        let (waiter, result) = Waiter::new(None);
+        replica.truncation_in_flight = Some(result);
         self.propose(now, Proposal::of_store(range, command, waiter));
     }
 
@@ -764,7 +764,7 @@ impl Core {
                     turn.messages.append(&mut turn.after_sync);
                 }
                 for waiter in turn.superseded {
-                    waiter.settle(Fate::Superseded);
+                    waiter.settle(ProposalResult::Superseded);
                 }
                 for (messages, by_node) in [
                     (turn.messages, &mut effects.messages),
@@ -806,7 +806,7 @@ impl Core {
                 let mut superseded = Vec::new();
                 let entries = replica.group.take_withheld(room, &mut superseded)?;
                 for waiter in superseded {
-                    waiter.settle(Fate::Superseded);
+                    waiter.settle(ProposalResult::Superseded);
                 }
                 effects.apply.extend(apply_task(range, entries, replica, &mut self.applying));
                 if replica.group.has_withheld() {
@@ -897,9 +897,9 @@ fn apply_task(
 }
 
 /// True while a proposal of this store's own is undecided; forgets it otherwise.
-fn still_waiting(in_flight: &mut Option<oneshot::Receiver<Fate>>) -> bool {
+fn still_waiting(in_flight: &mut Option<oneshot::Receiver<ProposalResult>>) -> bool {
     match in_flight {
-        Some(fate) => match fate.try_recv() {
+        Some(result) => match result.try_recv() {
             Err(oneshot::error::TryRecvError::Empty) => true,
             _ => {
                 *in_flight = None;

@@ -32,7 +32,7 @@ use crate::range::tracker::Tracker;
 use crate::rpc::{LeaseTaker, Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest};
 use crate::store::core::Input;
 use crate::store::handle::StoreHandle;
-use crate::store::proposal::{Fate, Proposal, Waiter};
+use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::Published;
 
 /// How long others are asked whether they would take a lease.
@@ -176,18 +176,18 @@ impl StoreHandle {
                 summary: summary.0.clone(),
             };
             let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
-            let (waiter, fate) = Waiter::new(None);
+            let (waiter, result) = Waiter::new(None);
             let proposal = Proposal::of_store(range, command, waiter);
             if self.inputs.try_send(Input::Propose(Box::new(proposal))).is_err() {
                 return Err(Kept::Refused);
             }
             self.take_turn();
             revoked.restores = false;
-            match self.env.clock.timeout(STEP_TIMEOUT, fate).await {
-                Some(Ok(Fate::Applied(_))) => return Ok(()),
+            match self.env.clock.timeout(STEP_TIMEOUT, result).await {
+                Some(Ok(ProposalResult::Applied(_))) => return Ok(()),
                 // It has been extended meanwhile, or is another's.
-                Some(Ok(Fate::Rejected(_))) => revoked.restores = true,
-                Some(Ok(Fate::Superseded | Fate::Overloaded)) => {
+                Some(Ok(ProposalResult::Rejected(_))) => revoked.restores = true,
+                Some(Ok(ProposalResult::Superseded | ProposalResult::Overloaded)) => {
                     revoked.restores = true;
                     return Err(Kept::Refused);
                 }

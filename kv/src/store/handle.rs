@@ -35,7 +35,7 @@ use crate::seam::{
 use crate::store::core::Input;
 use crate::store::credit::QueuedBytes;
 use crate::store::driver::{CROWD, Seat};
-use crate::store::proposal::{Fate, Proposal, Waiter};
+use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, SharedRef};
 use crate::store::snapshot::Stage;
 
@@ -557,7 +557,7 @@ impl StoreHandle {
         let Ok(place) = self.inputs.try_reserve() else {
             return Err(rejected(RefusalReason::Unavailable));
         };
-        let (waiter, fate) = Waiter::new(consequences);
+        let (waiter, result) = Waiter::new(consequences);
         let proposal = Proposal { range, command, span: span.clone(), waiter, slot, queued };
         place.send(Input::Propose(Box::new(proposal)));
         let proposers = self.proposers.clone();
@@ -568,27 +568,29 @@ impl StoreHandle {
         } else {
             self.take_turn();
         }
-        match fate.await {
-            Ok(Fate::Applied(value)) => Ok(value),
-            Ok(Fate::Rejected(Rejection::Bounds)) => {
+        match result.await {
+            Ok(ProposalResult::Applied(value)) => Ok(value),
+            Ok(ProposalResult::Rejected(Rejection::Bounds)) => {
                 let published = self.shared.published(range);
                 let (start, last) = span.unwrap_or_default();
                 let span = (&start[..], &keys::successor(&last)[..]);
                 Err(ProposeError::Rejected(self.refuse_span(range, published.as_deref(), span)))
             }
-            Ok(Fate::Rejected(Rejection::Floor)) => Err(rejected(RefusalReason::Invalid)),
-            Ok(Fate::Rejected(Rejection::Closed)) => {
+            Ok(ProposalResult::Rejected(Rejection::Floor)) => Err(rejected(RefusalReason::Invalid)),
+            Ok(ProposalResult::Rejected(Rejection::Closed)) => {
                 // By I6 of `range::machine`. What this store has promised to others is not to be relied on.
                 let what = format!("a write to {range} at a timestamp that was closed");
                 self.shared.fail(Failure::new(FailureKind::Bug, what));
                 Err(rejected(RefusalReason::Unavailable))
             }
-            Ok(Fate::Rejected(Rejection::Lease | Rejection::Members) | Fate::Superseded) => {
-                Err(rejected(RefusalReason::NotLeaseHolder))
-            }
-            Ok(Fate::Rejected(Rejection::LeaseIndex | Rejection::Merging) | Fate::Overloaded) => {
-                Err(rejected(RefusalReason::Unavailable))
-            }
+            Ok(
+                ProposalResult::Rejected(Rejection::Lease | Rejection::Members)
+                | ProposalResult::Superseded,
+            ) => Err(rejected(RefusalReason::NotLeaseHolder)),
+            Ok(
+                ProposalResult::Rejected(Rejection::LeaseIndex | Rejection::Merging)
+                | ProposalResult::Overloaded,
+            ) => Err(rejected(RefusalReason::Unavailable)),
             Err(_) if self.env.mutation(Mutant::UnknownTakenForRefused) => {
                 Err(rejected(RefusalReason::NotLeaseHolder))
             }

@@ -32,7 +32,7 @@ use crate::rpc::{Refusal, RefusalReason, RequestBody, ResponseBody, RpcRequest};
 use crate::store::core::Input;
 use crate::store::hand_over::{Revoked, STEP_TIMEOUT};
 use crate::store::handle::StoreHandle;
-use crate::store::proposal::{Fate, Proposal, Waiter};
+use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, Shared, SharedRef};
 
 /// How long one call goes on. What it leaves behind is found by the next one.
@@ -301,16 +301,20 @@ impl StoreHandle {
         let frozen = Frozen { into: into.0, lease_index: now.lease_index };
         let kind = CommandKind::Freeze(Freeze { frozen, generation: takes.right.generation });
         let command = Command { lease_sequence: sequence, kind: Some(kind), ..Command::default() };
-        let (waiter, fate) = Waiter::new(None);
+        let (waiter, result) = Waiter::new(None);
         let proposal = Proposal::of_store(range, command, waiter);
         if self.inputs.try_send(Input::Propose(Box::new(proposal))).is_err() {
             return Err(Thawed::Never("too much is under way"));
         }
         self.take_turn();
         revoked.restores = false;
-        match self.env.clock.timeout(STEP_TIMEOUT, fate).await {
-            Some(Ok(Fate::Applied(_))) => Ok(served.held),
-            Some(Ok(Fate::Rejected(_) | Fate::Superseded | Fate::Overloaded)) => {
+        match self.env.clock.timeout(STEP_TIMEOUT, result).await {
+            Some(Ok(ProposalResult::Applied(_))) => Ok(served.held),
+            Some(Ok(
+                ProposalResult::Rejected(_)
+                | ProposalResult::Superseded
+                | ProposalResult::Overloaded,
+            )) => {
                 revoked.restores = true;
                 Err(Thawed::Never("its neighbour is in use"))
             }

@@ -12,7 +12,7 @@ use crate::store::credit::Taken;
 
 /// What became of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum ProposalResult {
     /// Applied. For an allocation, the first id.
     Applied(u64),
     /// The checks at apply time failed.
@@ -25,7 +25,7 @@ pub(crate) enum Fate {
 
 /// Who waits for a proposal, and what hangs on it. Dropped without a word: nobody knows what became of it.
 pub(crate) struct Waiter {
-    answer: Option<oneshot::Sender<Fate>>,
+    answer: Option<oneshot::Sender<ProposalResult>>,
     consequences: Option<Box<dyn Consequences>>,
     /// Nothing that comes before it in the log can make it fail: committed, it is as good as applied.
     pub(crate) is_certain: bool,
@@ -35,9 +35,9 @@ impl Waiter {
     /// For a proposal on which these hang, if any do.
     pub(crate) fn new(
         consequences: Option<Box<dyn Consequences>>,
-    ) -> (Waiter, oneshot::Receiver<Fate>) {
-        let (answer, fate) = oneshot::channel();
-        (Waiter { answer: Some(answer), consequences, is_certain: false }, fate)
+    ) -> (Waiter, oneshot::Receiver<ProposalResult>) {
+        let (answer, result) = oneshot::channel();
+        (Waiter { answer: Some(answer), consequences, is_certain: false }, result)
     }
 
     /// The proposal is committed. If that makes it certain, whoever waits hears of it now and not when it is applied.
@@ -49,7 +49,7 @@ impl Waiter {
                 consequences.certain();
             }
             // Nobody waiting any more is no reason to stop.
-            let _ = answer.send(Fate::Applied(0));
+            let _ = answer.send(ProposalResult::Applied(0));
         }
     }
 
@@ -59,15 +59,17 @@ impl Waiter {
     }
 
     /// The proposal has come to its end.
-    pub(crate) fn settle(mut self, fate: Fate) {
+    pub(crate) fn settle(mut self, result: ProposalResult) {
         if let Some(consequences) = self.consequences.take() {
-            consequences.settled(match fate {
-                Fate::Applied(_) => Settled::Applied,
-                Fate::Rejected(_) | Fate::Superseded | Fate::Overloaded => Settled::Never,
+            consequences.settled(match result {
+                ProposalResult::Applied(_) => Settled::Applied,
+                ProposalResult::Rejected(_)
+                | ProposalResult::Superseded
+                | ProposalResult::Overloaded => Settled::Never,
             });
         }
         if let Some(answer) = self.answer.take() {
-            let _ = answer.send(fate);
+            let _ = answer.send(result);
         }
     }
 }

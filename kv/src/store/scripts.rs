@@ -49,7 +49,7 @@ use crate::store::apply::{Applier, Work};
 use crate::store::closing::Teller;
 use crate::store::core::{Core, Effects, Input};
 use crate::store::handle::StoreHandle;
-use crate::store::proposal::{Fate, Proposal, Waiter};
+use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::Order;
 use crate::store::snapshot::{Sending, Stage};
 use crate::store::sync::tell;
@@ -223,7 +223,7 @@ struct Node {
     /// The consensus loop would go on: something has come.
     is_woken: bool,
     /// Proposals without an answer, by what they write.
-    waiting: Vec<(String, oneshot::Receiver<Fate>)>,
+    waiting: Vec<(String, oneshot::Receiver<ProposalResult>)>,
 }
 
 /// What becomes of a snapshot whose last part was taken.
@@ -414,13 +414,13 @@ impl World {
                     node.applier.portion()?;
                 }
                 let told = &self.told;
-                node.waiting.retain_mut(|(what, fate)| {
-                    let fate = match fate.try_recv() {
+                node.waiting.retain_mut(|(what, result)| {
+                    let result = match result.try_recv() {
                         Err(oneshot::error::TryRecvError::Empty) => return true,
                         Err(oneshot::error::TryRecvError::Closed) => "unknown".into(),
-                        Ok(fate) => format!("{fate:?}"),
+                        Ok(result) => format!("{result:?}"),
                     };
-                    told.tell(format!("{from}: {what}: {fate}"));
+                    told.tell(format!("{from}: {what}: {result}"));
                     false
                 });
             }
@@ -454,10 +454,10 @@ impl World {
     /// Snapshots that were ordered are sent, and what became of the others is told. False: there was nothing to do.
     fn snapshots(&mut self) -> Answer<bool> {
         let mut has_news = false;
-        for (from, order, mut fate) in std::mem::take(&mut self.sending) {
-            let what = match fate.try_recv() {
+        for (from, order, mut result) in std::mem::take(&mut self.sending) {
+            let what = match result.try_recv() {
                 Err(oneshot::error::TryRecvError::Empty) => {
-                    self.sending.push((from, order, fate));
+                    self.sending.push((from, order, result));
                     continue;
                 }
                 Ok(Ok(())) => Ok(()),
@@ -492,19 +492,19 @@ impl World {
                 self.snapshot_ended(id, &order, Err("no answer".into()));
                 return Ok(());
             };
-            let (answer, mut fate) = oneshot::channel();
+            let (answer, mut result) = oneshot::channel();
             node.applier.stage(Stage { part: part.clone(), answer })?;
             if is_last {
                 self.told.tell(format!("{id}: {range} in {} parts for {to}", number + 1));
-                self.sending.push((id, order, fate));
+                self.sending.push((id, order, result));
                 return Ok(());
             }
-            let mut taken = fate.try_recv().unwrap_or(Err("no answer".into()));
+            let mut taken = result.try_recv().unwrap_or(Err("no answer".into()));
             if taken.is_ok() && number > 0 {
                 // Its answer is lost, and it comes again.
-                let (answer, mut fate) = oneshot::channel();
+                let (answer, mut result) = oneshot::channel();
                 node.applier.stage(Stage { part, answer })?;
-                taken = fate.try_recv().unwrap_or(Err("no answer".into()));
+                taken = result.try_recv().unwrap_or(Err("no answer".into()));
             }
             if let Err(why) = taken {
                 self.snapshot_ended(id, &order, Err(why));
@@ -556,12 +556,12 @@ impl World {
         let now = node.handle.now();
         let write_ts = if key.is_some() { now.raw() } else { 0 };
         let command = Command { lease_sequence, write_ts, kind: Some(kind), ..Command::default() };
-        let (waiter, fate) = Waiter::new(None);
+        let (waiter, result) = Waiter::new(None);
         let mut proposal = Box::new(Proposal::of_store(range, command, waiter));
         proposal.span = key.map(|key| (key.clone(), key));
         node.core.notices().expect("nothing comes into being");
         node.core.step(now, Input::Propose(proposal)).expect("a proposal reads no log");
-        node.waiting.push((what, fate));
+        node.waiting.push((what, result));
     }
 
     /// All nodes start anew, with a deliberate bug.

@@ -39,7 +39,7 @@ use crate::store::apply::{ApplyTask, Work};
 use crate::store::core::Input;
 use crate::store::driver::{Seat, check_size};
 use crate::store::install_note::InstallNote;
-use crate::store::proposal::{Fate, Proposal, Waiter};
+use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::Staged;
 use crate::store::writer::writer;
 use crate::store::{QueuedBytes, Store, StoreConfig, gone};
@@ -138,12 +138,12 @@ fn applied(store: &mut Store, task: &ApplyTask) {
     store.core.notices().unwrap();
 }
 
-fn propose(store: &mut Store, kind: CommandKind) -> oneshot::Receiver<Fate> {
-    let (waiter, fate) = Waiter::new(None);
+fn propose(store: &mut Store, kind: CommandKind) -> oneshot::Receiver<ProposalResult> {
+    let (waiter, result) = Waiter::new(None);
     let command = Command { kind: Some(kind), ..Command::default() };
     let proposal = Proposal::of_store(FIRST_DATA_RANGE, command, waiter);
     store.core.step(Timestamp::ZERO, Input::Propose(Box::new(proposal))).unwrap();
-    fate
+    result
 }
 
 /// Caught by a seed: a range was split while its lease could not be used for a moment. The directory was never told, and a gateway without
@@ -169,12 +169,12 @@ fn a_lease_passes_when_others_have_to_wait_for_what_is_not_committed() {
     let (mut store, log, _) = store();
     elect(&mut store, &log);
     let large = || CommandKind::Batch(batch(MAX_BATCH_BYTES - 100).into());
-    let mut fates: Vec<_> = (0..4).map(|_| propose(&mut store, large())).collect();
+    let mut results: Vec<_> = (0..4).map(|_| propose(&mut store, large())).collect();
     let lease = CommandKind::Lease(LeaseChange::default());
     let mut lease = propose(&mut store, lease);
-    let fate = |fate: &mut oneshot::Receiver<Fate>| fate.try_recv().ok();
-    let refused = fates.iter_mut().map(fate).collect::<Vec<_>>();
-    let expected = [None, None, Some(Fate::Overloaded), Some(Fate::Overloaded)];
+    let result = |result: &mut oneshot::Receiver<ProposalResult>| result.try_recv().ok();
+    let refused = results.iter_mut().map(result).collect::<Vec<_>>();
+    let expected = [None, None, Some(ProposalResult::Overloaded), Some(ProposalResult::Overloaded)];
     assert_eq!(refused[..2], expected[..2]);
     assert_eq!(refused[2..], expected[2..], "32 MiB are on their way");
     assert_eq!(lease.try_recv(), Err(oneshot::error::TryRecvError::Empty), "it is in the log");
@@ -184,7 +184,7 @@ fn a_lease_passes_when_others_have_to_wait_for_what_is_not_committed() {
         applied(&mut store, &task);
         waiting.extend(turn(&mut store, &log));
     }
-    assert_eq!(fate(&mut propose(&mut store, large())), None);
+    assert_eq!(result(&mut propose(&mut store, large())), None);
 }
 
 /// An engine that takes nothing: the consensus loop goes on, and what is committed stays in the log.
@@ -199,14 +199,15 @@ fn what_the_engine_has_no_room_for_waits_in_the_log_and_comes_in_order() {
         }
     }
     let mebibyte = || CommandKind::Batch(batch(1 << 20).into());
-    let mut fates = Vec::new();
+    let mut results = Vec::new();
     for _ in 0..100 {
-        fates.push(propose(&mut store, mebibyte()));
+        results.push(propose(&mut store, mebibyte()));
         waiting.extend(turn(&mut store, &log));
     }
-    let refused = fates.iter_mut().filter_map(|fate| fate.try_recv().ok()).collect::<Vec<_>>();
+    let refused =
+        results.iter_mut().filter_map(|result| result.try_recv().ok()).collect::<Vec<_>>();
     let taken = 100 - refused.len();
-    assert!(refused.iter().all(|fate| *fate == Fate::Overloaded));
+    assert!(refused.iter().all(|result| *result == ProposalResult::Overloaded));
     assert!((25..=32).contains(&taken), "{taken} of a mebibyte, 32 MiB in all");
     let bytes: usize = waiting.iter().map(|task| task.bytes).sum();
     assert!((7 << 20..=8 << 20).contains(&bytes), "8 MiB of one group are on the way: {bytes}");
@@ -231,9 +232,9 @@ fn what_the_engine_has_no_room_for_waits_in_the_log_and_comes_in_order() {
     assert!(indexes.iter().all(|(_, is_awaited)| *is_awaited), "whoever waits hears of it");
     assert_eq!(store.handle().queued_bytes().applying, 0);
     // There is room again.
-    let mut fate = propose(&mut store, mebibyte());
+    let mut result = propose(&mut store, mebibyte());
     let tasks = turn(&mut store, &log);
-    assert_eq!((tasks.len(), fate.try_recv()), (1, Err(oneshot::error::TryRecvError::Empty)));
+    assert_eq!((tasks.len(), result.try_recv()), (1, Err(oneshot::error::TryRecvError::Empty)));
 }
 
 /// Writes down what hangs on a proposal.
@@ -262,16 +263,16 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
     let write = |store: &mut Store, lease_sequence, key: &'static [u8]| {
         let kind = Some(CommandKind::Batch(batch(1).into()));
         let command = Command { lease_sequence, write_ts: 9, kind, ..Command::default() };
-        let (waiter, fate) = Waiter::new(Some(Box::new(heard.clone())));
+        let (waiter, result) = Waiter::new(Some(Box::new(heard.clone())));
         let key = Bytes::from_static(key);
         let proposal = Proposal {
             span: Some((key.clone(), key)),
             ..Proposal::of_store(FIRST_DATA_RANGE, command, waiter)
         };
         store.core.step(Timestamp::ZERO, Input::Propose(Box::new(proposal))).unwrap();
-        fate
+        result
     };
-    let told = |fate: &mut oneshot::Receiver<Fate>| fate.try_recv().ok();
+    let told = |result: &mut oneshot::Receiver<ProposalResult>| result.try_recv().ok();
     // Nobody has a lease: the checks will say so, and not the core.
     let mut early = write(&mut store, 0, b"k");
     let tasks = turn(&mut store, &log);
@@ -289,12 +290,18 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
     let mut certain = [write(&mut store, 7, b"k"), write(&mut store, 7, b"k")];
     let mut outside = write(&mut store, 7, b"\xff\xff");
     let mut tasks = turn(&mut store, &log);
-    assert_eq!(certain.each_mut().map(told), [Some(Fate::Applied(0)), Some(Fate::Applied(0))]);
+    assert_eq!(
+        certain.each_mut().map(told),
+        [Some(ProposalResult::Applied(0)), Some(ProposalResult::Applied(0))]
+    );
     assert_eq!(told(&mut outside), None);
     assert_eq!(heard.0.lock().unwrap()[1..], ["certain", "certain"], "the latches stay");
     // What stands behind another kind of command waits for that.
     let mut cut = propose(&mut store, CommandKind::Truncate(Truncate { index: 1 }));
-    assert_eq!(told(&mut cut), Some(Fate::Rejected(crate::range::rejection::Rejection::Lease)));
+    assert_eq!(
+        told(&mut cut),
+        Some(ProposalResult::Rejected(crate::range::rejection::Rejection::Lease))
+    );
     let mut lease = propose(&mut store, CommandKind::Lease(LeaseChange::default()));
     let mut behind = write(&mut store, 7, b"k");
     tasks.extend(turn(&mut store, &log));

@@ -10,7 +10,7 @@ use sql_catalog::function::{AdvisoryRequest, EvalContext, SequenceRequest, Writt
 use sql_plan::Node;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
-use sql_values::stack::Roomy;
+use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
 use txn::db::Txn;
 
@@ -176,7 +176,7 @@ pub(crate) trait Subplan: Send {
         &'f mut self,
         plan: &'f Node,
         run: &'f mut Run<'_>,
-    ) -> Roomy<'f, SqlResult<Option<Batch>>>;
+    ) -> GrowStack<'f, SqlResult<Option<Batch>>>;
 }
 
 /// Begins to run a plan.

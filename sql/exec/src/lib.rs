@@ -56,7 +56,7 @@ mod tests;
 use sql_plan::{Node, Plan};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
-use sql_values::stack::Roomy;
+use sql_values::stack::GrowStack;
 use txn::db::Txn;
 
 use crate::sink::ResultSink;
@@ -265,8 +265,8 @@ impl Execution {
         plan: &'f Plan,
         txn: &'f mut Txn,
         ctx: &'f ExecContext<'_>,
-    ) -> Roomy<'f, SqlResult<Vec<Row>>> {
-        Roomy::new(self.advance_here(plan, txn, ctx))
+    ) -> GrowStack<'f, SqlResult<Vec<Row>>> {
+        GrowStack::new(self.advance_here(plan, txn, ctx))
     }
 
     async fn advance_here(

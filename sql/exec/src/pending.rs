@@ -153,7 +153,7 @@ impl Pending {
         txn.write_through([]).await.or_sql()
     }
 
-    /// True iff the statement has written this key: of those that were written through, as far as was foreseen.
+    /// True iff the statement has written this key: of those that were written through, as far as they were prefetched.
     pub(crate) fn contains(&self, key: &Bytes) -> bool {
         let is_own = self.own.as_ref().is_some_and(|own| own.contains(key));
         self.entries.contains_key(key) || self.written.contains(key) || is_own

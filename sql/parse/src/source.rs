@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation};
-use sql_values::stack::{PIECE, RED, Tree, roomy};
+use sql_values::stack::{PIECE, RED, Tree, grow_stack};
 use sqlparser::ast;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -182,7 +182,7 @@ impl<'a> Source<'a> {
             .with_recursion_limit(MAX_RECURSION)
             .with_tokens_with_locations(tokens.into());
         instruct_parser();
-        let result = roomy(|| run(&mut parser).map(Tree::new));
+        let result = grow_stack(|| run(&mut parser).map(Tree::new));
         let result = result.map_err(|error| self.error(error, end, &parser))?;
         let next = parser.peek_token();
         if next.token != Token::EOF {

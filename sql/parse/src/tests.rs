@@ -1,5 +1,5 @@
 use sql_values::error::SqlState;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 
 use super::*;
 
@@ -197,7 +197,7 @@ fn cramped(run: impl FnOnce() + Send) {
     });
 }
 
-/// S3 of `sql_values::stack`: sqlparser's deepest trees are cloned, compared, shown and dropped with what `roomy` gives,
+/// S3 of `sql_values::stack`: sqlparser's deepest trees are cloned, compared, shown and dropped with what `grow_stack` gives,
 /// its spans and texts of them too.
 #[test]
 fn the_deepest_syntax_trees_have_room() {
@@ -205,7 +205,7 @@ fn the_deepest_syntax_trees_have_room() {
     cramped(|| {
         let parsed = parse_expression(&text).unwrap();
         let other = parsed.clone();
-        roomy(|| {
+        grow_stack(|| {
             use sqlparser::ast::Spanned;
             assert_eq!(*parsed.ast, *other.ast);
             assert_eq!(parsed.ast.to_string(), text);

@@ -2,7 +2,7 @@
 //! rows `^level#n`.
 
 use sql_catalog::function::Registry;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 
 use super::show::Show;
 use super::{Expr, Node, Plan};
@@ -34,7 +34,7 @@ impl Printer {
     }
 
     fn node(&mut self, node: &Node, depth: usize) {
-        roomy(|| {
+        grow_stack(|| {
             let text = node.head(&self.show);
             self.line(depth, &text);
             for plan in node.subplans() {

@@ -66,7 +66,7 @@ impl Drop for Plan {
     fn drop(&mut self) {
         let nothing = Node::Values(node::Values { rows: Vec::new(), types: Vec::new() });
         let trees = (std::mem::replace(&mut self.root, nothing), std::mem::take(&mut self.ctes));
-        sql_values::stack::roomy(|| drop(trees));
+        sql_values::stack::grow_stack(|| drop(trees));
     }
 }
 

@@ -2,7 +2,7 @@
 //! [`super::walk`], which changes them.
 
 use sql_catalog::function::{Body, Volatility};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::walk::own_slot;
@@ -21,7 +21,7 @@ impl Expr {
         if !look(self, depth) || self.is_leaf() {
             return;
         }
-        roomy(|| {
+        grow_stack(|| {
             self.parts(&mut |part| part.walk(depth, look));
             if let Expr::Subquery { plan, .. } = self {
                 plan.walk(depth + 1, look);
@@ -148,7 +148,7 @@ impl Node {
             if expr.is_leaf() {
                 return;
             }
-            roomy(|| {
+            grow_stack(|| {
                 if let Expr::Subquery { plan, .. } = expr {
                     plans.push(plan);
                 }
@@ -161,7 +161,7 @@ impl Node {
     }
 
     fn walk(&self, depth: usize, look: &mut Look<'_>) {
-        roomy(|| {
+        grow_stack(|| {
             self.exprs(&mut |expr| expr.walk(depth, look));
             self.inputs(&mut |input, further| input.walk(depth + further, look));
         });
@@ -171,7 +171,7 @@ impl Node {
     pub fn is_volatile(&self) -> bool {
         let mut found = matches!(self, Node::TableFunction(node)
             if node.calls.iter().any(|call| call.function.volatility == Volatility::Volatile));
-        roomy(|| {
+        grow_stack(|| {
             self.exprs(&mut |expr| found = found || expr.is_volatile());
             self.inputs(&mut |input, _| found = found || input.is_volatile());
             found || self.subplans().into_iter().any(Node::is_volatile)
@@ -190,7 +190,7 @@ impl Node {
 
     /// Of how many nodes and expressions it consists.
     pub fn size(&self) -> usize {
-        roomy(|| {
+        grow_stack(|| {
             let mut size = 1;
             self.exprs(&mut |expr| size += expr.size());
             self.inputs(&mut |input, _| size += input.size());
@@ -202,7 +202,7 @@ impl Node {
 /// The conditions that must all hold.
 pub fn conjuncts(expr: Expr) -> Vec<Expr> {
     match expr {
-        Expr::And(parts) => roomy(|| parts.into_iter().flat_map(conjuncts).collect()),
+        Expr::And(parts) => grow_stack(|| parts.into_iter().flat_map(conjuncts).collect()),
         Expr::Const(Datum::Bool(true), _) => Vec::new(),
         expr => vec![expr],
     }

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_catalog::function::{Body, Registry};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::{
@@ -149,7 +149,7 @@ impl Show {
     }
 
     pub(crate) fn expr(&self, expr: &Expr) -> String {
-        roomy(|| self.expr_here(expr))
+        grow_stack(|| self.expr_here(expr))
     }
 
     fn expr_here(&self, expr: &Expr) -> String {

@@ -1,7 +1,7 @@
 //! Plans as deep as they come.
 
 use sql_catalog::function::{Body, Function, ParamType, Volatility};
-use sql_values::stack::{Tree, roomy};
+use sql_values::stack::{Tree, grow_stack};
 use sql_values::types::{Datum, SqlType};
 
 use crate::{Expr, Node, node};
@@ -32,7 +32,7 @@ static SUM: Function = Function {
     kernel: None,
 };
 
-/// S3 of `sql_values::stack`: the deepest trees are cloned, compared, shown and dropped with what `roomy` gives.
+/// S3 of `sql_values::stack`: the deepest trees are cloned, compared, shown and dropped with what `grow_stack` gives.
 #[test]
 fn the_deepest_plans_have_room() {
     let one = || Expr::Const(Datum::Int4(1), SqlType::Int4);
@@ -45,7 +45,7 @@ fn the_deepest_plans_have_room() {
         });
         let sum = Tree::new(sum);
         let other = sum.clone();
-        roomy(|| assert_eq!(*sum, *other));
+        grow_stack(|| assert_eq!(*sum, *other));
     });
     cramped(|| {
         let stack = (0..DEEPEST / 2).fold(nothing(), |node, _| {
@@ -58,6 +58,6 @@ fn the_deepest_plans_have_room() {
         });
         let stack = Tree::new(stack);
         let other = stack.clone();
-        roomy(|| assert_eq!(*stack, *other));
+        grow_stack(|| assert_eq!(*stack, *other));
     });
 }

@@ -1,7 +1,7 @@
 //! Walking through plans and expressions, with the number of rows that lie between an expression and the walk's
 //! beginning: at depth 0 the row in question is [`Expr::Slot`], at depth d it is [`Expr::Outer`] of level d - 1.
 
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use super::{Expr, Node};
@@ -15,7 +15,7 @@ impl Expr {
         if !change(self, depth) {
             return;
         }
-        roomy(|| {
+        grow_stack(|| {
             for part in self.parts_mut() {
                 part.change(depth, change);
             }
@@ -99,7 +99,7 @@ pub fn own_slot(expr: &Expr, depth: usize) -> Option<(usize, SqlType)> {
 impl Node {
     /// Walks through all expressions of it and its inputs. Slots at depth 0 are its own rows', each node's.
     pub fn change(&mut self, depth: usize, change: &mut Change<'_>) {
-        roomy(|| {
+        grow_stack(|| {
             for expr in self.exprs_mut() {
                 expr.change(depth, change);
             }

@@ -20,7 +20,7 @@ use sql_plan::{Expr, Node};
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::UserType;
 
 use super::{Table, column_name, notice};
@@ -700,7 +700,7 @@ fn calls(expr: &Expr, oid: u32) -> bool {
 
 /// A plan calls a function somewhere.
 fn calls_in(node: &Node, oid: u32) -> bool {
-    roomy(|| {
+    grow_stack(|| {
         let mut found = false;
         if let Node::TableFunction(functions) = node {
             found = functions.calls.iter().any(|call| call.function.oid == oid);

@@ -5,7 +5,7 @@ use sql_exec::sink::{Notice, ResultSink};
 use sql_parse::{Copy, CopyHeader, CopySource, Query};
 use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::copy_in::quote_names;
@@ -69,7 +69,7 @@ impl Session {
 
 /// A key for the plan cache: the tree's text.
 fn copy_text(query: &Query) -> String {
-    roomy(|| format!("copy {}", *query.ast))
+    grow_stack(|| format!("copy {}", *query.ast))
 }
 
 /// Writes rows as lines to the sink behind it.

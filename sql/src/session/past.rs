@@ -12,7 +12,7 @@ use sql_values::types::{Datum, Interval, SqlType, TextFormat};
 use txn::Timestamp;
 
 use super::Session;
-use crate::work::transaction::{Open, Past, State};
+use crate::work::transaction::{OpenTxn, Past, State};
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 const EPOCH_MS: i64 = 946_684_800_000;
@@ -31,7 +31,7 @@ impl Session {
             }
             _ => parsed.as_of.clone(),
         };
-        let is_new = |open: &Open| !open.explicit && open.statements == 0;
+        let is_new = |open: &OpenTxn| !open.explicit && open.statements == 0;
         let Some(as_of) = as_of else {
             // Something else was prepared there, and has not run.
             if matches!(&self.state, State::Open(open) if is_new(open) && open.past().is_some()) {

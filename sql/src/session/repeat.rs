@@ -16,7 +16,7 @@ use sql_values::error::{SqlError, SqlResult};
 use txn::Mutant;
 
 use super::Session;
-use crate::work::transaction::{Open, State};
+use crate::work::transaction::{OpenTxn, State};
 
 /// Attempts of a stretch.
 pub(super) const MAX_REPEATS: u32 = 10;
@@ -121,7 +121,7 @@ impl Session {
         self.pause(attempt).await;
         let modes = self.settings.present().modes;
         let now = self.engine.now();
-        let open = Open::begin_again(&self.engine, false, modes, now, attempt);
+        let open = OpenTxn::begin_again(&self.engine, false, modes, now, attempt);
         self.state = State::Open(open);
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::settings::Assignment;
 use crate::work::Work;
 use crate::work::authority::{Acting, Who};
 use crate::work::routines::Depth;
-use crate::work::transaction::{Open, State};
+use crate::work::transaction::{OpenTxn, State};
 
 /// Attempts of a statement that cannot be serialized.
 const MAX_ATTEMPTS: u32 = 10;
@@ -87,7 +87,8 @@ impl Session {
         let step = self.run_attempts(parsed, mode, sink).await?;
         self.has_left_block = false;
         if let Some(modes) = block {
-            self.state = State::Open(Open::begin(&self.engine, true, modes, self.statement_time));
+            self.state =
+                State::Open(OpenTxn::begin(&self.engine, true, modes, self.statement_time));
         }
         Ok(step)
     }
@@ -227,7 +228,7 @@ impl Session {
             State::Idle if self.was_alone => {
                 let modes = self.settings.present().modes;
                 let time = self.statement_time;
-                let mut open = Open::begin_again(&self.engine, false, modes, time, attempt);
+                let mut open = OpenTxn::begin_again(&self.engine, false, modes, time, attempt);
                 open.begin_statement().await?;
                 self.state = State::Open(open);
             }
@@ -275,7 +276,7 @@ impl Session {
     pub(super) fn ensure_open(&mut self) {
         if matches!(self.state, State::Idle) {
             let modes = self.settings.present().modes;
-            let open = Open::begin(&self.engine, false, modes, self.statement_time);
+            let open = OpenTxn::begin(&self.engine, false, modes, self.statement_time);
             self.state = State::Open(open);
         }
     }

@@ -31,7 +31,7 @@ use txn::db::Isolation;
 
 use super::sinks::Collected;
 use super::triggers::Waiting;
-use super::{Job, Work, quote, quoted};
+use super::{RunMode, Work, quote, quoted};
 
 /// Keys that a question is about, at most.
 const PORTION: usize = 1_000;
@@ -682,7 +682,7 @@ impl Work<'_> {
         let query = super::own_query(text)?;
         let plan = self.plan(&query, text, types).await?;
         let mut rows = Collected::default();
-        self.execute_noting(values, &plan, Job::Run(&mut rows), true).await?;
+        self.execute_noting(values, &plan, RunMode::Run(&mut rows), true).await?;
         Ok(rows.0)
     }
 }

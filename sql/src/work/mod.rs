@@ -40,7 +40,7 @@ use sql_planner::bind::{Arguments, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::Pool;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use txn::Mutant;
@@ -59,7 +59,7 @@ use engine::{PlanKey, Shape, SqlEngine};
 use routines::{Depth, StatementRoutines};
 use sequences::{SessionSequences, StatementSequences, all_states};
 use sinks::{Collected, Named, append_names};
-use transaction::{Open, Outer};
+use transaction::{OpenTxn, Outer};
 
 /// How often a statement is bound for want of a table's descriptor: more tables than any statement names.
 const MAX_BINDINGS: usize = 64;
@@ -67,7 +67,7 @@ const MAX_BINDINGS: usize = 64;
 pub(crate) const FIRST_USER_ID: u32 = 16_384;
 
 /// What is to be done with a plan.
-enum Job<'j> {
+enum RunMode<'j> {
     /// All of it, the rows to a sink.
     Run(&'j mut dyn ResultSink),
     /// The next rows of an execution, so many at most.
@@ -77,7 +77,7 @@ enum Job<'j> {
 }
 
 /// What came of it.
-enum Done {
+enum RunResult {
     Count(u64),
     Rows(Vec<Row>),
     /// The list of this number.
@@ -175,7 +175,7 @@ impl SessionState for Asked<'_> {
 pub(crate) struct Work<'a> {
     pub(crate) engine: &'a Arc<SqlEngine>,
     pub(crate) settings: &'a Settings,
-    pub(crate) open: &'a mut Open,
+    pub(crate) open: &'a mut OpenTxn,
     pub(crate) gates: &'a mut Gates,
     pub(crate) who: Who<'a>,
     /// Who changes the schema, while that is done.
@@ -406,7 +406,7 @@ impl Work<'_> {
 
     /// True iff it exists.
     async fn fetch(&mut self, what: &Missing) -> SqlResult<bool> {
-        let Open { txn, catalog, .. } = &mut *self.open;
+        let OpenTxn { txn, catalog, .. } = &mut *self.open;
         match what {
             Missing::Name((schema, name)) => Ok(catalog.table(txn, schema, name).await?.is_some()),
             Missing::Id(id) => Ok(catalog.table_by_id(txn, *id).await?.is_some()),
@@ -414,14 +414,19 @@ impl Work<'_> {
         }
     }
 
-    /// Does a job, and looks at the constraints that it concerns; of a COPY only when it ends, which has its own call.
-    async fn execute(&mut self, params: &[Datum], plan: &Plan, job: Job<'_>) -> SqlResult<Done> {
-        let is_all = !matches!(job, Job::Each(_));
+    /// Runs a plan, and looks at the constraints that it concerns; of a COPY only when it ends, which has its own call.
+    async fn execute(
+        &mut self,
+        params: &[Datum],
+        plan: &Plan,
+        mode: RunMode<'_>,
+    ) -> SqlResult<RunResult> {
+        let is_all = !matches!(mode, RunMode::Each(_));
         if plan.looks_up > LooksUp::Nothing {
             Box::pin(self.open.catalog.load(&mut self.open.txn, plan.looks_up)).await?;
         }
         self.check_leases().await?;
-        let mut done = match self.execute_noting(params, plan, job, false).await {
+        let mut done = match self.execute_noting(params, plan, mode, false).await {
             Err(error) => Err(Box::pin(self.discreet(error)).await),
             done => done,
         };
@@ -444,19 +449,19 @@ impl Work<'_> {
         }
     }
 
-    /// Does a job with what a statement is run with. Constraints that are checked when it is done are noted. What is ours needs
+    /// Runs a plan with what a statement is run with. Constraints that are checked when it is done are noted. What is ours needs
     /// no rights: whoever refers to a table need not be allowed to read it.
     async fn execute_noting(
         &mut self,
         params: &[Datum],
         plan: &Plan,
-        job: Job<'_>,
+        mode: RunMode<'_>,
         is_ours: bool,
-    ) -> SqlResult<Done> {
-        let bound = match &job {
+    ) -> SqlResult<RunResult> {
+        let bound = match &mode {
             _ if is_ours => self.acting().await?.bound,
             // Whoever has begun may go on.
-            Job::Fetch(execution, _) if execution.is_begun() => None,
+            RunMode::Fetch(execution, _) if execution.is_begun() => None,
             _ => self.check_needs(plan).await?,
         };
         self.check_writable(plan, verb(plan))?;
@@ -538,8 +543,8 @@ impl Work<'_> {
             tables: &plan.tables,
             inner: Mutex::default(),
         };
-        let memory = match &job {
-            Job::Fetch(execution, _) => execution.memory().clone(),
+        let memory = match &mode {
+            RunMode::Fetch(execution, _) => execution.memory().clone(),
             _ => engine.memory.statement(present.work_mem),
         };
         // It may outlive the statement, whose memory is its own.
@@ -582,13 +587,13 @@ impl Work<'_> {
             routines: &routines,
             changes: &changes,
             // The rows of a COPY are not sent twice.
-            may_repeat: open.alone && open.restarts == 0 && !matches!(job, Job::Each(_)),
+            may_repeat: open.alone && open.restarts == 0 && !matches!(mode, RunMode::Each(_)),
         };
         let txn = &mut open.txn;
         // What MERGE writes is made of rows that nothing locks when they are read; and whoever asks may rely on what it finds.
         let relied = txn.rely(true);
         txn.rely(relied || matches!(plan.root, Node::Merge(_)));
-        let done = run_job(job, plan, txn, &context).await;
+        let done = run_as(mode, plan, txn, &context).await;
         txn.rely(relied);
         sequences.give_back().await;
         if let Some(inner) = routines.end() {
@@ -631,9 +636,9 @@ impl Work<'_> {
         params: &[Datum],
         sink: &mut dyn ResultSink,
     ) -> SqlResult<u64> {
-        match self.execute(params, plan, Job::Run(sink)).await? {
-            Done::Count(count) => Ok(count),
-            Done::Rows(_) | Done::Failed(..) => {
+        match self.execute(params, plan, RunMode::Run(sink)).await? {
+            RunResult::Count(count) => Ok(count),
+            RunResult::Rows(_) | RunResult::Failed(..) => {
                 Err(SqlError::internal("something else than the number of rows"))
             }
         }
@@ -655,10 +660,10 @@ impl Work<'_> {
         plan: &Plan,
         params: &[Row],
     ) -> Result<u64, (usize, SqlError)> {
-        match self.execute(&[], plan, Job::Each(params)).await.map_err(|error| (0, error))? {
-            Done::Count(count) => Ok(count),
-            Done::Failed(number, error) => Err((number, Box::pin(self.discreet(error)).await)),
-            Done::Rows(_) => Err((0, SqlError::internal("rows instead of their number"))),
+        match self.execute(&[], plan, RunMode::Each(params)).await.map_err(|error| (0, error))? {
+            RunResult::Count(count) => Ok(count),
+            RunResult::Failed(number, error) => Err((number, Box::pin(self.discreet(error)).await)),
+            RunResult::Rows(_) => Err((0, SqlError::internal("rows instead of their number"))),
         }
     }
 
@@ -670,9 +675,9 @@ impl Work<'_> {
         params: &[Datum],
         max: usize,
     ) -> SqlResult<Vec<Row>> {
-        match self.execute(params, plan, Job::Fetch(execution, max)).await? {
-            Done::Rows(rows) => Ok(rows),
-            Done::Count(_) | Done::Failed(..) => {
+        match self.execute(params, plan, RunMode::Fetch(execution, max)).await? {
+            RunResult::Rows(rows) => Ok(rows),
+            RunResult::Count(_) | RunResult::Failed(..) => {
                 Err(SqlError::internal("something else than rows"))
             }
         }
@@ -767,7 +772,7 @@ impl Work<'_> {
                     return Ok(Some(table));
                 }
             } else {
-                let Open { txn, catalog, .. } = &mut *self.open;
+                let OpenTxn { txn, catalog, .. } = &mut *self.open;
                 let found = catalog.table(txn, &schema, &name.name).await?;
                 if let Some(table) = found.filter(|found| found.is_relation()) {
                     return Ok(Some(table));
@@ -781,7 +786,7 @@ impl Work<'_> {
     pub(crate) async fn find_object(&mut self, name: &Name) -> SqlResult<Option<Object>> {
         let schemas = self.settings.present().schemas_of(name);
         for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
-            let Open { txn, catalog, .. } = &mut *self.open;
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
             if let Some(object) = catalog.object(txn, schema, &name.name).await? {
                 return Ok(Some(object));
             }
@@ -828,7 +833,7 @@ impl Work<'_> {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, text));
         }
         self.open.note_used([id].into_iter());
-        let Open { txn, catalog, .. } = &mut *self.open;
+        let OpenTxn { txn, catalog, .. } = &mut *self.open;
         catalog.begin_change(txn, self.gates, id).await
     }
 }
@@ -864,30 +869,32 @@ pub(crate) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// Does a job.
-async fn run_job(
-    job: Job<'_>,
+/// Runs a plan in one of the modes.
+async fn run_as(
+    mode: RunMode<'_>,
     plan: &Plan,
     txn: &mut Txn,
     context: &ExecContext<'_>,
-) -> SqlResult<Done> {
-    match job {
-        Job::Run(sink) if plan.columns.iter().any(|column| column.ty.holds_names()) => {
+) -> SqlResult<RunResult> {
+    match mode {
+        RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.holds_names()) => {
             let mut named = Named { sink, plan, eval: &context.eval };
-            Ok(Done::Count(exec::run(plan, txn, context, &mut named).await?))
+            Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))
         }
-        Job::Run(sink) => Ok(Done::Count(exec::run(plan, txn, context, sink).await?)),
-        Job::Fetch(execution, max) => {
+        RunMode::Run(sink) => Ok(RunResult::Count(exec::run(plan, txn, context, sink).await?)),
+        RunMode::Fetch(execution, max) => {
             let mut rows = execution.next_portion(plan, txn, context, max).await?;
             for row in &mut rows {
                 append_names(row, &plan.columns, &context.eval)?;
             }
-            Ok(Done::Rows(rows))
+            Ok(RunResult::Rows(rows))
         }
-        Job::Each(params) => Ok(match Box::pin(exec::run_each(plan, txn, context, params)).await {
-            Ok(count) => Done::Count(count),
-            Err((number, error)) => Done::Failed(number, error),
-        }),
+        RunMode::Each(params) => {
+            Ok(match Box::pin(exec::run_each(plan, txn, context, params)).await {
+                Ok(count) => RunResult::Count(count),
+                Err((number, error)) => RunResult::Failed(number, error),
+            })
+        }
     }
 }
 
@@ -921,7 +928,7 @@ fn inserted(plan: &Plan) -> BTreeSet<TableId> {
 
 /// A plan has something that writes, apart from what functions do.
 fn writes_itself(node: &Node) -> bool {
-    roomy(|| {
+    grow_stack(|| {
         let mut writes =
             matches!(node, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
         node.inputs(&mut |input, _| writes = writes || writes_itself(input));

@@ -20,7 +20,7 @@ use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
-use sql_values::stack::Roomy;
+use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, Names, Record, SqlType};
 use txn::db::{Suspended, Txn};
 
@@ -29,7 +29,7 @@ use super::advisory::SessionAdvisory;
 use super::authority::{Acting, Who};
 use super::engine::{Shape, SqlEngine};
 use super::sequences::SessionSequences;
-use super::transaction::{Open, Outer};
+use super::transaction::{OpenTxn, Outer};
 use crate::catalog::store::Gates;
 use crate::catalog::temporary::TemporarySchema;
 use crate::notify::Listening;
@@ -117,7 +117,7 @@ pub(super) struct StatementRoutines<'a> {
     /// The tables that the statement is about.
     pub(super) tables: &'a [(TableId, u64)],
     /// What they have left behind, since there was one.
-    pub(super) inner: Mutex<Option<Box<Open>>>,
+    pub(super) inner: Mutex<Option<Box<OpenTxn>>>,
 }
 
 /// What is called.
@@ -130,12 +130,12 @@ enum Called<'c> {
 /// A transaction that is lent. Dropped, it goes back (F1).
 struct Lent<'t> {
     txn: &'t mut Txn,
-    open: &'t mut Open,
+    open: &'t mut OpenTxn,
     suspended: Suspended,
 }
 
 impl<'t> Lent<'t> {
-    fn new(txn: &'t mut Txn, open: &'t mut Open) -> Self {
+    fn new(txn: &'t mut Txn, open: &'t mut OpenTxn) -> Self {
         let suspended = txn.suspend();
         std::mem::swap(txn, &mut open.txn);
         Lent { txn, open, suspended }
@@ -151,14 +151,14 @@ impl Drop for Lent<'_> {
 
 impl StatementRoutines<'_> {
     /// What all calls have left behind, if there were any.
-    pub(super) fn end(self) -> Option<Box<Open>> {
+    pub(super) fn end(self) -> Option<Box<OpenTxn>> {
         self.inner.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn run(&self, txn: &mut Txn, called: Called<'_>) -> SqlResult<Vec<Datum>> {
         let calls = self.calls.deeper(matches!(called, Called::Trigger(..)))?;
         let known = self.inner.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let mut inner = known.unwrap_or_else(|| Open::within(self.engine, &self.outer));
+        let mut inner = known.unwrap_or_else(|| OpenTxn::within(self.engine, &self.outer));
         let mut gates = Gates::default();
         let (called, unwritten) = match called {
             Called::Written(call) => (Ok(call), None),
@@ -209,7 +209,7 @@ impl Routines for StatementRoutines<'_> {
         txn: &'f mut Txn,
         call: WrittenCall,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
-        Box::pin(Roomy::new(self.run(txn, Called::Written(call))))
+        Box::pin(GrowStack::new(self.run(txn, Called::Written(call))))
     }
 
     fn fire<'f>(
@@ -218,7 +218,7 @@ impl Routines for StatementRoutines<'_> {
         firing: Firing<'f>,
         unwritten: &'f mut Unwritten,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {
-        Box::pin(Roomy::new(async move {
+        Box::pin(GrowStack::new(async move {
             let given = self.run(txn, Called::Trigger(firing, unwritten)).await?.pop();
             Ok(match given {
                 Some(Datum::Record(values)) => Some(values.to_vec()),

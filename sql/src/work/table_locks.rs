@@ -28,7 +28,7 @@ use sql_values::types::Datum;
 
 use super::advisory::StatementAdvisory;
 use super::authority::denied_for;
-use super::transaction::Open;
+use super::transaction::OpenTxn;
 use super::{Work, undefined};
 
 /// See K3.
@@ -36,7 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// What NOWAIT waits at a gate: nodes that do not use a table any more need a moment to give back their leases.
 const MOMENT: Duration = Duration::from_secs(1);
 
-impl Open {
+impl OpenTxn {
     /// How long the transaction waits for others, if the client says this (K3).
     pub(crate) fn patience(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
         lock_timeout.into_iter().chain(self.has_locked_table.then_some(PATIENCE)).min()
@@ -74,7 +74,7 @@ impl Work<'_> {
             let Some(named) = self.find_lockable(name, lock.mode).await? else { continue };
             let mut left = vec![named];
             while let Some(id) = left.pop() {
-                let Open { txn, catalog, .. } = &mut *self.open;
+                let OpenTxn { txn, catalog, .. } = &mut *self.open;
                 let Some(table) = catalog.glance_at(txn, id).await? else { continue };
                 if id == named {
                     self.check_may_lock(&table, lock.mode)?;
@@ -118,7 +118,7 @@ impl Work<'_> {
                     None => continue,
                 }
             }
-            let Open { txn, catalog, .. } = &mut *self.open;
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
             let Some(object) = catalog.glance_at_name(txn, &schema, &name.name).await? else {
                 continue;
             };

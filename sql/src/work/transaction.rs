@@ -50,9 +50,9 @@ pub(crate) enum State {
     #[default]
     Idle,
     /// A transaction that may go on.
-    Open(Box<Open>),
+    Open(Box<OpenTxn>),
     /// A block that has failed; the transaction is kept for its savepoints, unless it is dead.
-    Failed(Option<Box<Open>>),
+    Failed(Option<Box<OpenTxn>>),
 }
 
 /// A time that a transaction reads instead of the present.
@@ -80,7 +80,7 @@ struct Mark {
 }
 
 /// An open transaction.
-pub(crate) struct Open {
+pub(crate) struct OpenTxn {
     pub(crate) txn: Txn,
     pub(crate) catalog: TxnCatalog,
     /// Opened by BEGIN.
@@ -140,14 +140,14 @@ pub(crate) struct Outer<'a> {
     pub(crate) shown: Option<Arc<SessionShown>>,
 }
 
-impl Open {
+impl OpenTxn {
     /// Begins. `time` is its own from then on, in microseconds since 2000: what `now()` says.
     pub(crate) fn begin(
         engine: &Arc<SqlEngine>,
         explicit: bool,
         modes: Modes,
         time: i64,
-    ) -> Box<Open> {
+    ) -> Box<OpenTxn> {
         Self::begin_again(engine, explicit, modes, time, 0)
     }
 
@@ -158,7 +158,7 @@ impl Open {
         modes: Modes,
         time: i64,
         restarts: u32,
-    ) -> Box<Open> {
+    ) -> Box<OpenTxn> {
         let Modes { read_only, isolation, deferrable } = modes;
         let options = TxnOptions {
             priority: restarts,
@@ -166,7 +166,7 @@ impl Open {
             ..TxnOptions::default()
         };
         let txn = engine.db.begin(options);
-        Box::new(Open {
+        Box::new(OpenTxn {
             txn,
             catalog: TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone()),
             explicit,
@@ -198,7 +198,7 @@ impl Open {
     }
 
     /// The same transaction from its beginning, with precedence over younger ones (T3).
-    pub(crate) fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<Open> {
+    pub(crate) fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<OpenTxn> {
         let (modes, time) = (self.modes(), self.started);
         let mut open = Self::begin_again(engine, self.explicit, modes, time, attempt);
         if let Some(past) = self.past.clone() {
@@ -209,7 +209,7 @@ impl Open {
     }
 
     /// For the statements that one of a transaction calls, which is lent to them: what it knows and demands of them.
-    pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<Open> {
+    pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
         let mut open = Self::begin(engine, true, outer.modes, outer.started);
         open.catalog = outer.catalog.fork();
         open.constraints = outer.constraints.fork();
@@ -241,7 +241,7 @@ impl Open {
     }
 
     /// What they leave behind.
-    pub(crate) fn join(&mut self, inner: Open, memory: &Memory) -> SqlResult<()> {
+    pub(crate) fn join(&mut self, inner: OpenTxn, memory: &Memory) -> SqlResult<()> {
         self.catalog.join(inner.catalog);
         self.constraints.join(inner.constraints);
         self.temporary.extend(inner.temporary);

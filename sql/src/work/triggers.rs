@@ -18,7 +18,7 @@ use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_exec::changes::{Calls, Fired, Firing, Shown};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
-use sql_values::stack::Roomy;
+use sql_values::stack::GrowStack;
 use sql_values::types::Datum;
 
 use super::Work;
@@ -102,7 +102,7 @@ impl Waiting {
 impl Work<'_> {
     /// Calls what was noted, unless it waits for the commit.
     pub(super) fn fire_noted(&mut self, fired: Arc<Fired>) -> BoxFuture<'_, SqlResult<()>> {
-        Box::pin(Roomy::new(async move {
+        Box::pin(GrowStack::new(async move {
             let table = self.open.catalog.table_by_id(&mut self.open.txn, fired.table).await?;
             let triggers = table.iter().flat_map(|table| &table.triggers);
             let found = triggers.clone().find(|trigger| trigger.oid == fired.trigger);

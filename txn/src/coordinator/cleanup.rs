@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::heartbeat::status;
-use super::sender::{Answer, Patience, Piece, Sender, request};
+use super::sender::{Answer, FanOutDeadline, Piece, Sender, request};
 use super::spans::{SpanSet, named_or_covered};
 use crate::api::{
     BatchRequest, CollectTxn, EndTxn, Recover, RequestKind, Resolve, Span, TxnMeta, TxnRecord,
@@ -46,8 +46,8 @@ pub(crate) enum Outcome {
     InDoubt,
 }
 
-/// A finished transaction's leavings.
-pub(crate) struct Remains {
+/// What a finished transaction has left to resolve and to collect.
+pub(crate) struct Unresolved {
     pub(crate) meta: TxnMeta,
     /// Ascending: every key written or locked that is not in `spans`.
     pub(crate) keys: Vec<Bytes>,
@@ -58,9 +58,9 @@ pub(crate) struct Remains {
     pub(crate) intents: bool,
 }
 
-impl Remains {
+impl Unresolved {
     /// Of a transaction that has ended as its record says.
-    pub(crate) fn of_record(anchor: Bytes, id: Bytes, record: TxnRecord) -> Remains {
+    pub(crate) fn of_record(anchor: Bytes, id: Bytes, record: TxnRecord) -> Unresolved {
         let mut spans = SpanSet::default();
         record.spans.into_iter().for_each(|span| spans.insert(span.start, span.end));
         let (min_ts, ignored) = (record.min_ts, record.ignored);
@@ -70,7 +70,7 @@ impl Remains {
             true => Outcome::Committed(Timestamp::from_raw(record.commit_ts)),
             false => Outcome::Aborted,
         };
-        Remains { meta, keys: record.keys, spans, outcome, intents: true }
+        Unresolved { meta, keys: record.keys, spans, outcome, intents: true }
     }
 
     /// Starts the work as a task of the node. What is received says that it is done.
@@ -224,10 +224,10 @@ async fn resolve_all<P: Piece>(
     pieces: Vec<P>,
     of: impl Fn(&[P]) -> Resolve,
 ) -> bool {
-    let patience = Patience { each: sender.config.cleanup_timeout, end: Duration::MAX };
+    let bound = FanOutDeadline { each: sender.config.cleanup_timeout, end: Duration::MAX };
     let mut pending = pieces;
     while !pending.is_empty() {
-        let sent = sender.fan_out(pending, patience, |pieces| {
+        let sent = sender.fan_out(pending, bound, |pieces| {
             untransacted(RequestKind::Resolve(Box::new(of(pieces))))
         });
         let Ok(answers) = sent.await else { return false };

@@ -35,11 +35,11 @@ use kv::mutant::Mutant;
 use kv::range::descriptor::RangeDescriptor;
 use kv::seam::SendError;
 
-use super::cleanup::{Outcome, Remains, commit_resolving};
+use super::cleanup::{Outcome, Unresolved, commit_resolving};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
-use super::heartbeat::{Pulse, aborted_error, status};
-use super::sender::{Answer, Backoff, Patience, request, writes};
+use super::heartbeat::{Heartbeater, aborted_error, status};
+use super::sender::{Answer, Backoff, FanOutDeadline, request, writes};
 use super::spans::named_or_covered;
 use super::wait::LockWait;
 use super::{Phase, Txn};
@@ -127,7 +127,7 @@ impl Txn {
                 return Ok(None);
             }
             let before = self.sender.env.clock.monotonic();
-            self.move_reads(self.state.write_ts(), deadline).await?;
+            self.refresh_reads(self.state.write_ts(), deadline).await?;
             if self.sender.env.clock.monotonic() > before + SLOW_REFRESH {
                 break;
             }
@@ -151,7 +151,7 @@ impl Txn {
                 }
                 Attempt::TooLarge => return Ok(None),
                 // With a record, that speaks for it.
-                Attempt::Unknown if self.pulse.is_some() => return Ok(None),
+                Attempt::Unknown if self.heartbeater.is_some() => return Ok(None),
                 Attempt::Unknown if is_renewed => return Err(aborted_error()),
                 Attempt::Unknown => {
                     is_renewed = true;
@@ -165,8 +165,10 @@ impl Txn {
 
     /// Is it certain that nobody has given the transaction up? It has a record, or nothing that anybody could have met.
     fn is_known(&self) -> bool {
-        let has_record = |pulse: &Pulse| pulse.lasts().get() > Timestamp::ZERO;
-        self.pulse.as_ref().is_none_or(|pulse| has_record(pulse) && !pulse.is_aborted())
+        let has_record = |heartbeater: &Heartbeater| heartbeater.lasts().get() > Timestamp::ZERO;
+        self.heartbeater
+            .as_ref()
+            .is_none_or(|heartbeater| has_record(heartbeater) && !heartbeater.is_aborted())
     }
 
     async fn one_phase(
@@ -182,7 +184,7 @@ impl Txn {
         requests.extend(puts.into_iter().map(|put| request(RequestKind::Put(put))));
         // What it writes, the server unlocks without being told.
         let locked = keys.iter().filter(|key| self.buffer.get(key).is_none()).cloned().collect();
-        let is_unrecorded = self.pulse.is_none();
+        let is_unrecorded = self.heartbeater.is_none();
         let end = EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
         requests.push(request(RequestKind::EndTxn(end)));
         let batch = wait.complete(self.state.batch(requests), self.wait_budget(wait)?);
@@ -257,11 +259,11 @@ impl Txn {
             },
         };
         // No beat may follow the collection of the record.
-        self.pulse = None;
+        self.heartbeater = None;
         let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
         let outcome = staged.map_or(Outcome::Committed(ts), Outcome::Staged);
-        let remains = Remains { meta, keys, spans, outcome, intents: true };
-        drop(remains.spawn(&self.sender));
+        let unresolved = Unresolved { meta, keys, spans, outcome, intents: true };
+        drop(unresolved.spawn(&self.sender));
         Ok(ts)
     }
 
@@ -270,7 +272,7 @@ impl Txn {
         for _ in 0..=self.sender.config.max_refreshes {
             let deadline = self.op_deadline();
             let ts = self.state.write_ts();
-            self.move_reads(ts, deadline).await?;
+            self.refresh_reads(ts, deadline).await?;
             self.check_commit_deadline(ts)?;
             match self.end(keys, deadline).await? {
                 Attempt::Committed(ts) => return Ok(ts),
@@ -297,8 +299,8 @@ impl Txn {
     }
 
     /// How long the batches of intents may take.
-    pub(super) fn patience(&self) -> Patience {
-        Patience {
+    pub(super) fn fan_out_deadline(&self) -> FanOutDeadline {
+        FanOutDeadline {
             each: self.sender.config.op_timeout,
             end: self.deadline.unwrap_or(Duration::MAX),
         }
@@ -306,7 +308,7 @@ impl Txn {
 
     /// Makes intents of writes that are ascending by key and number, whoever has to be waited for.
     pub(super) async fn lay(&mut self, puts: Vec<Put>) -> Result<(), TxnError> {
-        let patience = self.patience();
+        let bound = self.fan_out_deadline();
         // Sent part by part. A batch that makes a command of too many bytes is two parts.
         let mut parts = vec![puts];
         let mut wait = LockWait::default();
@@ -315,10 +317,10 @@ impl Txn {
             let budget = self.wait_budget(&wait)?;
             let (state, waits) = (&self.state, &wait);
             let batch = |puts: &[Put]| waits.complete(state.batch(writes(puts)), budget);
-            let sent = self.sender.fan_out(part, patience, batch);
+            let sent = self.sender.fan_out(part, bound, batch);
             let answers = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
             let mut again = Vec::new();
-            let mut move_to = Timestamp::ZERO;
+            let mut refresh_ts = Timestamp::ZERO;
             for (mut puts, answer) in answers {
                 self.state.learn(&answer);
                 if wait.note(&answer.response, self.sender.env.clock.monotonic()) {
@@ -328,7 +330,7 @@ impl Txn {
                 let Some(error) = &answer.response.error else { continue };
                 match ErrorKind::try_from(error.kind) {
                     Ok(ErrorKind::RetryAt) => {
-                        move_to = move_to.max(Timestamp::from_raw(error.retry_ts));
+                        refresh_ts = refresh_ts.max(Timestamp::from_raw(error.retry_ts));
                         again.extend(puts);
                     }
                     Ok(ErrorKind::TooLarge) if puts.len() > 1 => {
@@ -339,12 +341,12 @@ impl Txn {
                 }
             }
             wait.turn();
-            if move_to > Timestamp::ZERO {
+            if refresh_ts > Timestamp::ZERO {
                 if moves == self.sender.config.max_refreshes {
                     return Err(TxnError::retry("the writes were pushed again and again"));
                 }
                 moves += 1;
-                self.move_reads(move_to, self.op_deadline()).await?;
+                self.refresh_reads(refresh_ts, self.op_deadline()).await?;
             }
             if !again.is_empty() {
                 // Divided anew, and that goes by the keys.

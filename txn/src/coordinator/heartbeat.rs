@@ -16,34 +16,34 @@ use kv::seam::SendError;
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
 use super::sender::{Sender, request};
-use super::signs::{Due, Pulses, Signs};
+use super::signs::{Due, FirstBeats, Signs};
 use crate::api::{
     BatchRequest, BatchResponse, ErrorKind, Heartbeat, RequestKind, TxnMeta, TxnRecord, TxnStatus,
 };
 
 /// Keeps a transaction alive until it is dropped.
-pub(crate) struct Pulse {
-    pulses: Arc<Pulses>,
+pub(crate) struct Heartbeater {
+    first_beats: Arc<FirstBeats>,
     due: Due,
     signs: Arc<Signs>,
 }
 
-impl Pulse {
+impl Heartbeater {
     /// The first beat is due in an interval. The anchor must be set for good.
     pub(crate) fn start(sender: &Sender, meta: TxnMeta) -> Self {
         let signs = Arc::new(Signs::default());
         let due = sender.deadline_in(sender.config.heartbeat_interval);
         let (due, is_watched) = {
-            let mut queue = sender.pulses.queue();
+            let mut queue = sender.first_beats.queue();
             queue.next += 1;
             let due = (due, queue.next);
             queue.waiting.insert(due, (meta, signs.clone()));
             (due, std::mem::replace(&mut queue.is_watched, true))
         };
         if !is_watched {
-            sender.env.tasks.spawn("txn-pulses", watch(sender.clone()).boxed());
+            sender.env.tasks.spawn("txn-first-beats", watch(sender.clone()).boxed());
         }
-        Pulse { pulses: sender.pulses.clone(), due, signs }
+        Heartbeater { first_beats: sender.first_beats.clone(), due, signs }
     }
 
     /// Another transaction, or the anchor's lease holder, has aborted this one.
@@ -53,7 +53,7 @@ impl Pulse {
 
     /// True iff the first beat is still to come.
     pub(crate) fn is_silent(&self) -> bool {
-        self.pulses.queue().waiting.contains_key(&self.due)
+        self.first_beats.queue().waiting.contains_key(&self.due)
     }
 
     /// Until when nobody ends the transaction, whatever happens: it moves on with every beat that is answered.
@@ -95,10 +95,10 @@ impl Pulse {
     }
 }
 
-impl Drop for Pulse {
+impl Drop for Heartbeater {
     fn drop(&mut self) {
         self.signs.set(&self.signs.ended);
-        self.pulses.queue().waiting.remove(&self.due);
+        self.first_beats.queue().waiting.remove(&self.due);
     }
 }
 
@@ -157,7 +157,7 @@ async fn watch(sender: Sender) {
     let clock = &sender.env.clock;
     loop {
         let first = {
-            let mut queue = sender.pulses.queue();
+            let mut queue = sender.first_beats.queue();
             let first = queue.waiting.keys().next().copied();
             queue.is_watched = first.is_some();
             first
@@ -166,7 +166,7 @@ async fn watch(sender: Sender) {
         clock.sleep(due.saturating_sub(clock.monotonic())).await;
         let now = clock.monotonic();
         let due = {
-            let mut queue = sender.pulses.queue();
+            let mut queue = sender.first_beats.queue();
             let later = queue.waiting.split_off(&(now, u64::MAX));
             std::mem::replace(&mut queue.waiting, later)
         };

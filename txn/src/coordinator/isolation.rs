@@ -97,7 +97,7 @@ impl Txn {
         // Of what earlier ones have read only that counts.
         self.state.reads = self.firm.clone();
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.move_reads(now, deadline).await;
+        let moved = self.refresh_reads(now, deadline).await;
         self.survives = false;
         self.settle(moved)?;
         self.state.begin_statement(&self.sender.env);
@@ -123,7 +123,7 @@ impl Txn {
         self.state.reads = self.firm.clone();
         // V4: what it knows of other clocks stays.
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.move_reads(now, deadline).await;
+        let moved = self.refresh_reads(now, deadline).await;
         self.survives = false;
         self.settle(moved)
     }
@@ -143,7 +143,7 @@ impl Txn {
             clock.sleep(Duration::from_millis(left + 1)).await;
         }
         let to = clock.now().max(limit);
-        let moved = self.move_reads(to, self.op_deadline()).await;
+        let moved = self.refresh_reads(to, self.op_deadline()).await;
         self.settle(moved)
     }
 

@@ -91,8 +91,8 @@ use crate::coordinator::config::TxnOptions;
 use crate::mvcc::Order;
 use crate::rows::Rows;
 use buffer::WriteBuffer;
-use cleanup::{Outcome, Remains};
-use heartbeat::{Pulse, aborted_error};
+use cleanup::{Outcome, Unresolved};
+use heartbeat::{Heartbeater, aborted_error};
 use pipeline::Flight;
 use running::Runs;
 use sender::Sender;
@@ -153,7 +153,7 @@ pub struct Txn {
     /// Plain reads see own writes up to this number, and not what was written through since; see [`Txn::write_through`].
     pinned: Option<u32>,
     /// Runs from before the first lock or intent.
-    pulse: Option<Pulse>,
+    heartbeater: Option<Heartbeater>,
     phase: Phase,
     /// Since when its record may be staged: others may commit it (`stage`).
     staged: Option<Duration>,
@@ -202,7 +202,7 @@ impl Txn {
             flight: None,
             flushed: false,
             pinned: None,
-            pulse: None,
+            heartbeater: None,
             phase: Phase::Open,
             staged: None,
             committing: false,
@@ -219,7 +219,7 @@ impl Txn {
     /// whatever its isolation level was. Only before it has read, locked or written anything.
     pub fn look_back(&mut self, ts: Timestamp) -> Result<(), TxnError> {
         self.ensure_open()?;
-        let is_new = !self.has_read() && self.buffer.is_empty() && self.pulse.is_none();
+        let is_new = !self.has_read() && self.buffer.is_empty() && self.heartbeater.is_none();
         if !is_new || ts > self.sender.env.clock.now() {
             let text = "a transaction that has begun to work, or a time to come";
             return Err(TxnError::Invalid(text.into()));
@@ -255,7 +255,7 @@ impl Txn {
     pub async fn catch_up(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.move_reads(now, deadline).await;
+        let moved = self.refresh_reads(now, deadline).await;
         self.settle(moved)?;
         self.state.renew_uncertainty(&self.sender.env, now);
         Ok(())
@@ -266,7 +266,7 @@ impl Txn {
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.move_reads(now.max(self.state.write_ts()), deadline).await;
+        let moved = self.refresh_reads(now.max(self.state.write_ts()), deadline).await;
         self.survives = false;
         if moved.is_ok() && self.isolation != Isolation::ReadCommitted {
             self.state.renew_uncertainty(&self.sender.env, now);
@@ -556,7 +556,7 @@ impl Txn {
 
     fn end_as(&mut self, phase: Phase) {
         self.phase = phase;
-        self.pulse = None;
+        self.heartbeater = None;
         self.runs = None;
     }
 
@@ -599,7 +599,7 @@ impl Txn {
     }
 
     fn ensure_alive(&self) -> Result<(), TxnError> {
-        match self.pulse.as_ref().is_some_and(Pulse::is_aborted) {
+        match self.heartbeater.as_ref().is_some_and(Heartbeater::is_aborted) {
             true => Err(aborted_error()),
             false => Ok(()),
         }
@@ -623,8 +623,8 @@ impl Txn {
         if self.state.meta.anchor.is_empty() {
             self.state.meta.anchor = anchor.clone();
         }
-        if self.pulse.is_none() {
-            self.pulse = Some(Pulse::start(&self.sender, self.state.meta.clone()));
+        if self.heartbeater.is_none() {
+            self.heartbeater = Some(Heartbeater::start(&self.sender, self.state.meta.clone()));
         }
     }
 
@@ -641,7 +641,7 @@ impl Txn {
     /// Releases what the transaction holds, if it has not ended. Of a commit that has left, the record decides (C3 of `cleanup`).
     fn abandon(&mut self) {
         self.flight = None;
-        if self.pulse.take().is_none() {
+        if self.heartbeater.take().is_none() {
             return;
         }
         let keys = self.held_keys(self.flushed).into_iter().collect();
@@ -650,13 +650,13 @@ impl Txn {
             true => Outcome::InDoubt,
             false => Outcome::Aborted,
         };
-        let remains = Remains { meta, keys, spans, outcome, intents: self.flushed };
-        self.releasing = Some(remains.spawn(&self.sender));
+        let unresolved = Unresolved { meta, keys, spans, outcome, intents: self.flushed };
+        self.releasing = Some(unresolved.spawn(&self.sender));
     }
 
     async fn unless_aborted<T>(&self, future: impl Future<Output = T>) -> Result<T, TxnError> {
-        match &self.pulse {
-            Some(pulse) => pulse.unless_aborted(future).await,
+        match &self.heartbeater {
+            Some(heartbeater) => heartbeater.unless_aborted(future).await,
             None => Ok(future.await),
         }
     }

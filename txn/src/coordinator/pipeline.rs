@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 
 use super::Txn;
 use super::error::TxnError;
-use super::sender::{Patience, Sender, writes};
+use super::sender::{FanOutDeadline, Sender, writes};
 use super::wait::LockWait;
 use crate::api::{BatchRequest, Put};
 
@@ -63,11 +63,11 @@ async fn attempt(
     sender: Sender,
     puts: Arc<[Put]>,
     blank: BatchRequest,
-    patience: Patience,
+    bound: FanOutDeadline,
 ) -> Option<Report> {
     let batch = |puts: &[Put]| BatchRequest { requests: writes(puts), ..blank.clone() };
     let mut report = Report::default();
-    for (puts, answer) in sender.fan_out(puts.to_vec(), patience, batch).await.ok()? {
+    for (puts, answer) in sender.fan_out(puts.to_vec(), bound, batch).await.ok()? {
         let write_ts = Timestamp::from_raw(answer.response.write_ts);
         match answer.response.error {
             None => report.write_ts = report.write_ts.max(write_ts),
@@ -90,7 +90,7 @@ impl Txn {
         self.buffer.forget();
         let blank =
             LockWait::default().complete(self.state.fixed_batch(Vec::new()), Duration::ZERO);
-        let attempt = attempt(self.sender.clone(), puts.clone(), blank, self.patience());
+        let attempt = attempt(self.sender.clone(), puts.clone(), blank, self.fan_out_deadline());
         let (mut tell, report) = oneshot::channel();
         let fly = async move {
             let report = match select(pin!(tell.closed()), pin!(attempt)).await {

@@ -18,7 +18,7 @@ use kv::seam::SendError;
 
 use super::Txn;
 use super::error::TxnError;
-use super::heartbeat::{Pulse, aborted_error};
+use super::heartbeat::{Heartbeater, aborted_error};
 use super::row_lock::RowLock;
 use super::sender::{Backoff, request};
 use super::wait::LockWait;
@@ -162,22 +162,24 @@ impl Txn {
 
     /// True iff nobody can have taken intents of the transaction away until now. By R3.
     fn has_its_intents(&self) -> bool {
-        let lasts = |pulse: &Pulse| self.sender.env.clock.now() < pulse.lasts().get();
+        let lasts =
+            |heartbeater: &Heartbeater| self.sender.env.clock.now() < heartbeater.lasts().get();
         !self.flushed
-            || self.pulse.as_ref().is_some_and(lasts)
+            || self.heartbeater.as_ref().is_some_and(lasts)
             || self.mutation(Mutant::AbortedReadsOn)
     }
 
     /// Finds out whether the transaction still lives.
     async fn show_life(&self, deadline: Duration) -> Result<(), TxnError> {
-        let pulse = self.pulse.as_ref().ok_or_else(aborted_error)?;
-        pulse.beat_now(&self.sender, &self.state.meta, deadline).await
+        let heartbeater = self.heartbeater.as_ref().ok_or_else(aborted_error)?;
+        heartbeater.beat_now(&self.sender, &self.state.meta, deadline).await
     }
 
     /// True iff the transaction's record is to be there, and this range, which has its anchor, has not said that it is.
     fn needs_record(&self, range: &RangeDescriptor) -> bool {
-        let has_none = |pulse: &Pulse| pulse.lasts().get() == Timestamp::ZERO;
-        self.pulse.as_ref().is_some_and(has_none) && range.contains_key(&self.state.meta.anchor)
+        let has_none = |heartbeater: &Heartbeater| heartbeater.lasts().get() == Timestamp::ZERO;
+        self.heartbeater.as_ref().is_some_and(has_none)
+            && range.contains_key(&self.state.meta.anchor)
     }
 
     /// Before a request for these keys is sent: an answer that never comes may have locked them.
@@ -370,9 +372,9 @@ impl Txn {
                 let mut responses = answer.response.responses;
                 if beats
                     && let Some(record) = responses.pop().and_then(|response| response.record)
-                    && let Some(pulse) = &self.pulse
+                    && let Some(heartbeater) = &self.heartbeater
                 {
-                    pulse.learn(&record, &self.sender.env);
+                    heartbeater.learn(&record, &self.sender.env);
                 }
                 if !self.has_its_intents() {
                     Box::pin(self.show_life(deadline)).await?;
@@ -384,7 +386,7 @@ impl Txn {
                 return Err(self.refusal(&error));
             }
             moves += 1;
-            self.move_reads(Timestamp::from_raw(error.retry_ts), deadline).await?;
+            self.refresh_reads(Timestamp::from_raw(error.retry_ts), deadline).await?;
         }
     }
 }

@@ -9,13 +9,13 @@ use kv::mutant::Mutant;
 
 use super::Txn;
 use super::error::TxnError;
-use super::sender::{Patience, request};
+use super::sender::{FanOutDeadline, request};
 use crate::api::{BatchRequest, Refresh, RequestKind, Span, TxnMeta};
 
 impl Txn {
     /// Makes `to` the read timestamp, having checked that everything read so far would read the same there.
     /// Each lease holder also remembers the read at `to`, so that nobody can write below it afterwards.
-    pub(super) async fn move_reads(
+    pub(super) async fn refresh_reads(
         &mut self,
         to: Timestamp,
         deadline: Duration,
@@ -54,14 +54,14 @@ impl Txn {
         };
         // Of a large transaction it is many batches: each has its time.
         let each = deadline.saturating_sub(self.sender.env.clock.monotonic());
-        let patience = Patience { each, end: self.deadline.unwrap_or(Duration::MAX) };
+        let bound = FanOutDeadline { each, end: self.deadline.unwrap_or(Duration::MAX) };
         let left_out = usize::from(self.sender.env.mutation(Mutant::FirstReadNotMoved));
         let reads = self.state.reads.iter().skip(left_out).collect();
         let kept =
             self.kept.iter().map(|key| Span { start: key.clone(), end: successor(key) }).collect();
         let sent = future::try_join(
-            self.sender.fan_out(reads, patience, |spans| batch(spans, false)),
-            self.sender.fan_out(kept, patience, |keys| batch(keys, true)),
+            self.sender.fan_out(reads, bound, |spans| batch(spans, false)),
+            self.sender.fan_out(kept, bound, |keys| batch(keys, true)),
         );
         let (of_reads, of_kept) = self.unless_aborted(sent).await?.map_err(TxnError::from_send)?;
         for (_, answer) in of_reads.into_iter().chain(of_kept) {

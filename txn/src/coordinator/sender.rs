@@ -3,7 +3,7 @@
 //! - A piece of work that was divided by a stale descriptor is certainly not executed, and is divided anew.
 //! - Work for several ranges goes out at the same time, a bounded number of batches at once, in key order.
 //! - Every wait ends at the caller's deadline (of the monotonic clock). Work that is many batches has time for each of
-//!   them ([`Patience`]): it ends when nothing gets ahead, not when it is large.
+//!   them ([`FanOutDeadline`]): it ends when nothing gets ahead, not when it is large.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -19,7 +19,7 @@ use kv::seam::{Routing, SendError};
 use crate::api::{AtHand, BatchRequest, BatchResponse, Batches, Put, Request, RequestKind, Span};
 use crate::coordinator::config::Config;
 use crate::coordinator::running::Running;
-use crate::coordinator::signs::Pulses;
+use crate::coordinator::signs::FirstBeats;
 
 /// Batches of one fan-out that are on their way at the same time. What a range has in its queue from one
 /// transaction, others wait behind.
@@ -30,7 +30,7 @@ const FAN_OUT: usize = 8;
 pub(crate) struct Sender {
     pub(crate) env: Env,
     pub(crate) config: Arc<Config>,
-    pub(crate) pulses: Arc<Pulses>,
+    pub(crate) first_beats: Arc<FirstBeats>,
     pub(crate) running: Arc<Running>,
     routing: Arc<dyn Routing<Batches>>,
     /// The transaction server of the own node. Not its owner: who holds a gateway must not hold the engine's files.
@@ -101,14 +101,14 @@ impl Piece for Span {
 
 /// How long a fan-out may take.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct FanOutDeadline {
     /// Each batch, from when it leaves; and the time in which some batch must be answered.
     pub(crate) each: Duration,
     /// Everything ends by this time of the monotonic clock.
     pub(crate) end: Duration,
 }
 
-impl Patience {
+impl FanOutDeadline {
     fn deadline(&self, env: &Env) -> Duration {
         env.clock.monotonic().saturating_add(self.each).min(self.end)
     }
@@ -140,7 +140,7 @@ impl Sender {
             env,
             routing,
             config: Arc::new(config),
-            pulses: Arc::default(),
+            first_beats: Arc::default(),
             running: Arc::default(),
             here: None,
         }
@@ -248,18 +248,18 @@ impl Sender {
     pub(crate) async fn fan_out<P: Piece>(
         &self,
         pieces: Vec<P>,
-        patience: Patience,
+        bound: FanOutDeadline,
         batch_of: impl Fn(&[P]) -> BatchRequest,
     ) -> Result<Vec<(Vec<P>, Answer)>, SendError> {
         let mut backoff = Backoff::new();
         let mut pending = pieces;
         let mut answers = Vec::new();
         let mut answered = 0;
-        let mut deadline = patience.deadline(&self.env);
+        let mut deadline = bound.deadline(&self.env);
         loop {
             if answers.len() > answered {
                 answered = answers.len();
-                deadline = patience.deadline(&self.env);
+                deadline = bound.deadline(&self.env);
             }
             let mut sends = Vec::new();
             let failed = Arc::new(AtomicBool::new(false));
@@ -270,7 +270,7 @@ impl Sender {
                     if failed.load(Ordering::Relaxed) {
                         return (division, Err(SendError::Unavailable));
                     }
-                    let deadline = patience.deadline(&sender.env);
+                    let deadline = bound.deadline(&sender.env);
                     let answer = sender.send(descriptor, batch, true, deadline).await;
                     let is_failure = answer.as_ref().is_err_and(|e| *e != SendError::Moved);
                     failed.fetch_or(is_failure, Ordering::Relaxed);

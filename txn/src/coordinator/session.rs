@@ -25,12 +25,12 @@ use kv::clock::Timestamp;
 use kv::range::descriptor::RangeDescriptor;
 use kv::seam::SendError;
 
-use super::cleanup::{Outcome, Remains};
+use super::cleanup::{Outcome, Unresolved};
 use super::deadline::CommitDeadline;
 use super::error::TxnError;
-use super::heartbeat::{Pulse, aborted_error};
+use super::heartbeat::{Heartbeater, aborted_error};
 use super::row_lock::RowLock;
-use super::sender::{Backoff, Patience, Sender, request};
+use super::sender::{Backoff, FanOutDeadline, Sender, request};
 use super::spans::SpanSet;
 use super::state::TxnState;
 use super::wait::{LockWait, Released, release, tell};
@@ -49,7 +49,7 @@ pub struct SessionLocks {
 struct State {
     meta: TxnMeta,
     /// Runs from before the first lock.
-    pulse: Option<Pulse>,
+    heartbeater: Option<Heartbeater>,
     next: u32,
     /// By number: what may be locked.
     locks: BTreeMap<u32, Bytes>,
@@ -78,7 +78,7 @@ impl SessionLocks {
     pub(crate) fn new(sender: Sender, connection: i32) -> Self {
         let meta = TxnMeta { connection, ..TxnState::begin(&sender.env, 0).meta };
         let locks = BTreeMap::new();
-        let state = State { meta, pulse: None, next: 1, locks, has_locked: false };
+        let state = State { meta, heartbeater: None, next: 1, locks, has_locked: false };
         SessionLocks { sender, state: Mutex::new(state) }
     }
 
@@ -143,10 +143,10 @@ impl SessionLocks {
                 });
             }
             if beats
-                && let Some(pulse) = &self.state().pulse
+                && let Some(heartbeater) = &self.state().heartbeater
                 && let Some(record) = answer.responses.first().and_then(|r| r.record.as_ref())
             {
-                pulse.learn(record, &self.sender.env);
+                heartbeater.learn(record, &self.sender.env);
             }
             asked.is_answered = true;
             self.state().has_locked = true;
@@ -177,7 +177,7 @@ impl SessionLocks {
         let connection = state.meta.connection;
         let begun = TxnState::begin(&self.sender.env, 0).meta;
         state.meta = TxnMeta { connection, anchor: key.clone(), ..begun };
-        state.pulse = Some(Pulse::start(&self.sender, state.meta.clone()));
+        state.heartbeater = Some(Heartbeater::start(&self.sender, state.meta.clone()));
         true
     }
 
@@ -187,8 +187,8 @@ impl SessionLocks {
         // It reads nothing that anybody writes: the time is of no account, but old ones are refused.
         let (txn, beats) = {
             let state = self.state();
-            let has_none = |pulse: &Pulse| pulse.lasts().get() == Timestamp::ZERO;
-            let beats = state.pulse.as_ref().is_some_and(has_none);
+            let has_none = |heartbeater: &Heartbeater| heartbeater.lasts().get() == Timestamp::ZERO;
+            let beats = state.heartbeater.as_ref().is_some_and(has_none);
             let txn = TxnMeta { read_ts: now, write_ts: now, ..state.meta.clone() };
             (txn, beats && range.contains_key(&state.meta.anchor))
         };
@@ -213,14 +213,14 @@ impl SessionLocks {
 
     /// Others have taken the session for dead, and may have its locks.
     pub fn is_lost(&self) -> bool {
-        self.state().pulse.as_ref().is_some_and(Pulse::is_aborted)
+        self.state().heartbeater.as_ref().is_some_and(Heartbeater::is_aborted)
     }
 
     /// Until when the session certainly has its locks: it moves on as long as the cluster can be reached. None before the
     /// first lock.
     pub fn lasts(&self) -> Option<CommitDeadline> {
         let state = self.state();
-        state.pulse.as_ref().filter(|_| state.has_locked).map(Pulse::lasts)
+        state.heartbeater.as_ref().filter(|_| state.has_locked).map(Heartbeater::lasts)
     }
 
     /// The transaction that the locks are of, for [`super::Txn::belongs_to`].
@@ -231,8 +231,8 @@ impl SessionLocks {
     /// Gives everything back, in the background.
     pub fn end(&self) -> Option<Released> {
         let mut state = self.state();
-        let pulse = state.pulse.take()?;
-        if !state.has_locked && pulse.is_silent() {
+        let heartbeater = state.heartbeater.take()?;
+        if !state.has_locked && heartbeater.is_silent() {
             return None;
         }
         let mut keys: Vec<_> = std::mem::take(&mut state.locks).into_values().collect();
@@ -241,8 +241,9 @@ impl SessionLocks {
         keys.sort_unstable();
         keys.dedup();
         let (meta, spans) = (state.meta.clone(), SpanSet::default());
-        let remains = Remains { meta, keys, spans, outcome: Outcome::Aborted, intents: false };
-        Some(remains.spawn(&self.sender))
+        let unresolved =
+            Unresolved { meta, keys, spans, outcome: Outcome::Aborted, intents: false };
+        Some(unresolved.spawn(&self.sender))
     }
 }
 
@@ -254,8 +255,8 @@ impl Drop for SessionLocks {
 
 /// The locks in a span, and who waits for some, as of now or nearly so.
 pub(crate) async fn shown(sender: &Sender, span: Span) -> Result<Vec<ShownLock>, TxnError> {
-    let patience = Patience { each: sender.config.op_timeout, end: Duration::MAX };
-    let sent = sender.fan_out(vec![span], patience, |spans| {
+    let bound = FanOutDeadline { each: sender.config.op_timeout, end: Duration::MAX };
+    let sent = sender.fan_out(vec![span], bound, |spans| {
         let show = |span: &Span| request(RequestKind::ShowLocks(ShowLocks { span: span.clone() }));
         BatchRequest { requests: spans.iter().map(show).collect(), ..BatchRequest::default() }
     });

@@ -18,7 +18,7 @@ pub(super) type Due = (Duration, u64);
 
 /// The transactions of a gateway whose first beat is not due yet.
 #[derive(Default)]
-pub(crate) struct Pulses(Mutex<Queue>);
+pub(crate) struct FirstBeats(Mutex<Queue>);
 
 #[derive(Default)]
 pub(super) struct Queue {
@@ -65,7 +65,7 @@ impl Signs {
     }
 }
 
-impl Pulses {
+impl FirstBeats {
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {
         self.0.lock().expect("no panic under this lock")
     }

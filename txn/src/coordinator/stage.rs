@@ -41,7 +41,7 @@ impl Txn {
     pub(super) async fn stage(&mut self, keys: &[Bytes]) -> Result<Option<Timestamp>, TxnError> {
         let deadline = self.op_deadline();
         let ts = self.state.write_ts();
-        self.move_reads(ts, deadline).await?;
+        self.refresh_reads(ts, deadline).await?;
         self.check_commit_deadline(ts)?;
         if self.state.read_ts() != self.state.write_ts() {
             self.lay_intents().await?;
@@ -117,7 +117,10 @@ impl Txn {
         let Ok(answer) = sent else { return Err(TxnError::Ambiguous) };
         // A record that is not there may have been finished by others, and collected since. Not before they take the gateway for dead.
         let clock = &self.sender.env.clock;
-        let is_alive = self.pulse.as_ref().is_some_and(|pulse| clock.now() < pulse.lasts().get());
+        let is_alive = self
+            .heartbeater
+            .as_ref()
+            .is_some_and(|heartbeater| clock.now() < heartbeater.lasts().get());
         let is_certain = is_alive || clock.monotonic() < since + TXN_EXPIRY;
         match status(&answer.response).filter(|_| answer.response.error.is_none()) {
             Some(TxnStatus::Committed) => Ok(self.recorded_ts(&answer)),

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use super::Txn;
 use super::buffer::Savepoint;
 use super::error::TxnError;
-use super::sender::{Patience, Sender, request};
+use super::sender::{FanOutDeadline, Sender, request};
 use crate::api::{
     BatchRequest, BatchResponse, ErrorKind, LockNumbers, RequestKind, Resolve, Ticket, TxnMeta,
     Wait,
@@ -103,8 +103,8 @@ pub(super) fn release(
     let (done, released) = oneshot::channel();
     let of_task = sender.clone();
     let release = async move {
-        let patience = Patience { each: of_task.config.op_timeout, end: Duration::MAX };
-        let sent = of_task.fan_out(keys, patience, |keys| {
+        let bound = FanOutDeadline { each: of_task.config.op_timeout, end: Duration::MAX };
+        let sent = of_task.fan_out(keys, bound, |keys| {
             let resolve = Resolve {
                 txn_id: txn_id.clone(),
                 keys: keys.to_vec(),

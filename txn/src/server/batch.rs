@@ -45,8 +45,8 @@ impl Evaluation<'_> {
                 }
             }
         }
-        if self.move_to != Timestamp::ZERO {
-            return Err(self.must_move(self.move_to, "a newer version may have to be seen"));
+        if self.refresh_ts != Timestamp::ZERO {
+            return Err(self.must_refresh(self.refresh_ts, "a newer version may have to be seen"));
         }
         if let Some(txn) = &request.txn {
             // An intent keeps others off as well.

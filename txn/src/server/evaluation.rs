@@ -176,8 +176,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) reads: Vec<(Bytes, Bytes)>,
     /// Bytes of keys and values in the answers so far.
     pub(super) answer_bytes: usize,
-    /// What the gets so far need the transaction to read at; zero if they are content.
-    pub(super) move_to: Timestamp,
+    /// The highest timestamp that a get of this batch has to be refreshed to; zero if none.
+    pub(super) refresh_ts: Timestamp,
     pub(super) effects: Vec<Effect>,
 }
 
@@ -215,7 +215,7 @@ impl<'a> Evaluation<'a> {
             batch_ts: Timestamp::ZERO,
             reads: Vec::new(),
             answer_bytes: 0,
-            move_to: Timestamp::ZERO,
+            refresh_ts: Timestamp::ZERO,
             effects: Vec::new(),
         }
     }
@@ -251,7 +251,7 @@ impl<'a> Evaluation<'a> {
     }
 
     /// The transaction has to read at `ts`: forwards it here if nothing it read stands against it.
-    pub(super) fn must_move(&self, ts: Timestamp, why: &str) -> Stop {
+    pub(super) fn must_refresh(&self, ts: Timestamp, why: &str) -> Stop {
         if self.request.can_forward {
             Stop::Forward(ts)
         } else {

@@ -62,7 +62,7 @@ impl Consequences for Hanging {
             Settled::Never => {}
             Settled::Unknown if self.inner.env.mutation(Mutant::LatchesOffWhenUnknown) => {}
             Settled::Unknown => {
-                self.inner.fear(std::mem::take(&mut self.effects));
+                self.inner.assume_applied(std::mem::take(&mut self.effects));
                 let guards = std::mem::take(&mut self.guards);
                 self.inner.quarantine(self.range, self.expiration, guards);
             }
@@ -123,7 +123,7 @@ impl Inner {
     }
 
     /// The batch may take effect, or not: whatever would be wrong after it must not happen any more.
-    fn fear(&self, effects: Vec<Effect>) {
+    fn assume_applied(&self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Refuse { anchor, id, ts } | Effect::Committed { anchor, id, ts } => {

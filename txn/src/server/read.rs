@@ -144,7 +144,7 @@ impl Evaluation<'_> {
     pub(super) fn no_move(&self, outcome: &Outcome) -> Result<(), Stop> {
         match outcome.uncertain {
             None => Ok(()),
-            Some(ts) => Err(self.must_move(ts, "a newer version may have to be seen")),
+            Some(ts) => Err(self.must_refresh(ts, "a newer version may have to be seen")),
         }
     }
 

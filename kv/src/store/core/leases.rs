@@ -89,8 +89,8 @@ impl Core {
         let previous = state.lease.clone();
         let change = LeaseChange { previous, next, ..LeaseChange::default() };
         let command = Command { kind: Some(CommandKind::Lease(change)), ..Command::default() };
-        let (waiter, fate) = Waiter::new(None);
-        replica.lease_in_flight = Some(fate);
+        let (waiter, result) = Waiter::new(None);
+        replica.lease_in_flight = Some(result);
         self.propose(now, Proposal::of_store(range, command, waiter));
     }
 }

@@ -96,8 +96,8 @@ impl Core {
             kind: Some(CommandKind::ChangeReplicas(next)),
             ..Command::default()
         };
-        let (waiter, fate) = Waiter::new(None);
-        replica.members_in_flight = Some(fate);
+        let (waiter, result) = Waiter::new(None);
+        replica.members_in_flight = Some(result);
         self.propose(now, Proposal::of_store(range, command, waiter));
     }
 

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use sql_catalog::function::{Body, Question};
 use sql_plan::{Expr, SubqueryKind};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Record};
 
 use crate::answer::Answers;
@@ -97,7 +97,7 @@ impl<'a> Evaluator<'a> {
                     SqlError::internal(format!("no value for parameter ${}", index + 1))
                 })?)
             }
-            _ => roomy(|| self.eval_parts(expr, row)),
+            _ => grow_stack(|| self.eval_parts(expr, row)),
         }
     }
 

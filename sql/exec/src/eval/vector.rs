@@ -15,7 +15,7 @@ use sql_catalog::function::Kernel;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, heap_bytes};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 use std::sync::Arc;
 
@@ -143,7 +143,7 @@ impl Evaluator<'_> {
 
     /// An expression for which [`has_kernels`]. Fails where a row's value fails, or might.
     fn vector(&self, expr: &Expr, batch: &Batch) -> SqlResult<Vector> {
-        roomy(|| self.vector_here(expr, batch))
+        grow_stack(|| self.vector_here(expr, batch))
     }
 
     fn vector_here(&self, expr: &Expr, batch: &Batch) -> SqlResult<Vector> {
@@ -242,10 +242,10 @@ pub(super) fn has_kernels(expr: &Expr) -> bool {
                 Some(_) => args.iter().all(|arg| arg.ty() == *ty),
                 None => false,
             };
-            same && known && roomy(|| args.iter().all(has_kernels))
+            same && known && grow_stack(|| args.iter().all(has_kernels))
         }
-        Expr::Not(input) | Expr::IsNull(input) => roomy(|| has_kernels(input)),
-        Expr::And(parts) | Expr::Or(parts) => roomy(|| parts.first().is_some_and(has_kernels)),
+        Expr::Not(input) | Expr::IsNull(input) => grow_stack(|| has_kernels(input)),
+        Expr::And(parts) | Expr::Or(parts) => grow_stack(|| parts.first().is_some_and(has_kernels)),
         _ => false,
     }
 }

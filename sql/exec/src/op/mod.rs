@@ -42,7 +42,7 @@ mod write;
 
 use sql_plan::Node;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::stack::{Roomy, roomy};
+use sql_values::stack::{GrowStack, grow_stack};
 
 use self::write::Write;
 use crate::batch::Batch;
@@ -126,7 +126,7 @@ impl Subplan for Op {
         &'f mut self,
         plan: &'f Node,
         run: &'f mut Run<'_>,
-    ) -> Roomy<'f, SqlResult<Option<Batch>>> {
+    ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
         Op::next(self, plan, run)
     }
 }
@@ -134,7 +134,7 @@ impl Subplan for Op {
 impl Op {
     /// The state of a node before its first row.
     pub(crate) fn open(node: &Node) -> Op {
-        roomy(|| Op::open_here(node))
+        grow_stack(|| Op::open_here(node))
     }
 
     /// How many rows it has written, if it writes.
@@ -150,8 +150,8 @@ impl Op {
         &'f mut self,
         node: &'f Node,
         run: &'f mut Run<'_>,
-    ) -> Roomy<'f, SqlResult<Option<Batch>>> {
-        Roomy::new(async move {
+    ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
+        GrowStack::new(async move {
             run.step().await?;
             // What is computed on the way is gone at the end; what is passed on has its own reservation.
             let scratch = run.shared.pool.scratch();

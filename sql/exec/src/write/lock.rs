@@ -11,7 +11,7 @@ use crate::row;
 use crate::store;
 
 /// Keys read at once, whose values are not counted before they are here.
-const FORESEEN_KEYS: usize = 1_000;
+const PREFETCHED_KEYS: usize = 1_000;
 /// Fewer keys are locked and read one by one.
 const ABSENT_KEYS: usize = 32;
 
@@ -74,7 +74,7 @@ impl Run<'_> {
 
     /// Locks and reads keys that are about to be written, so that [`Run::locked`] knows them: a few requests, where
     /// each key by itself would be one.
-    pub(super) async fn foresee(&mut self, mut keys: Vec<Bytes>) -> SqlResult<()> {
+    pub(super) async fn prefetch(&mut self, mut keys: Vec<Bytes>) -> SqlResult<()> {
         keys.retain(|key| self.shared.pending.known(key).is_none());
         // One key is read when its turn comes.
         if keys.len() < 2 {
@@ -82,7 +82,7 @@ impl Run<'_> {
         }
         keys.sort_unstable();
         keys.dedup();
-        for keys in keys.chunks(FORESEEN_KEYS) {
+        for keys in keys.chunks(PREFETCHED_KEYS) {
             let values = match self.are_absent(keys).await? {
                 true => vec![None; keys.len()],
                 false => self.lock_newest(keys).await?,

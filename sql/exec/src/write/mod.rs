@@ -14,7 +14,7 @@
 //!   PostgreSQL does), and ON CONFLICT DO UPDATE refuses.
 //! - W4. Rows are taken one after the other: NOT NULL, checks, then uniqueness, index by index in the table's
 //!   order. What fails first is reported.
-//! - W5. Rows come in portions ([`foresee`]): the keys that W2 will ask for are locked and read together before the first
+//! - W5. Rows come in portions ([`prefetch`]): the keys that W2 will ask for are locked and read together before the first
 //!   row of a portion is taken. That changes when they are locked, and nothing else.
 //! - W6. What is written to a table whose rows others have is written to those ([`leaves`]).
 //! - W7. What deletes a whole span may become one write ([`erase`]), if it is the transaction's only statement.
@@ -25,12 +25,12 @@
 
 mod constraint;
 mod erase;
-mod foresee;
 mod insert;
 mod leaves;
 mod lock;
 mod merge;
 mod modify;
+mod prefetch;
 mod trigger;
 
 use std::collections::VecDeque;
@@ -65,7 +65,7 @@ impl Written {
         rows: Vec<Row>,
         run: &mut Run<'_>,
     ) -> Result<(), (usize, SqlError)> {
-        run.foresee_rows(node, &rows).await.map_err(|error| (0, error))?;
+        run.prefetch_rows(node, &rows).await.map_err(|error| (0, error))?;
         for (number, row) in rows.into_iter().enumerate() {
             run.step().await.map_err(|error| (number, error))?;
             self.write(node, row, run).await.map_err(|error| (number, error))?;

@@ -1,7 +1,7 @@
 //! What is within a value: fields and elements, by names, places and paths.
 
 use sql_values::error::SqlResult;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 use sql_values::types::json::{Json, Node};
 
@@ -365,7 +365,7 @@ fn includes(ctx: &EvalContext<'_>, outer: Json<'_>, inner: Json<'_>) -> SqlResul
             }
             for (key, value) in members {
                 let Some(found) = outer.get(key) else { return Ok(false) };
-                if !roomy(|| includes(ctx, found, value))? {
+                if !grow_stack(|| includes(ctx, found, value))? {
                     return Ok(false);
                 }
             }
@@ -377,7 +377,7 @@ fn includes(ctx: &EvalContext<'_>, outer: Json<'_>, inner: Json<'_>) -> SqlResul
                 for candidate in all {
                     // What is within an array is no more than itself: only by itself is a scalar like an array of it.
                     if candidate.is_scalar() == element.is_scalar()
-                        && roomy(|| includes(ctx, candidate, element))?
+                        && grow_stack(|| includes(ctx, candidate, element))?
                     {
                         is_found = true;
                         break;

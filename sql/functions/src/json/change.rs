@@ -1,7 +1,7 @@
 //! Values with something set, added or taken away. What stays is copied as it is.
 
 use sql_values::error::SqlResult;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::Datum;
 use sql_values::types::json::{Event, Json, Node, Reader, Step, Writer, write_string};
 
@@ -144,12 +144,12 @@ impl Edit<'_> {
             Some(place) => {
                 writer.array();
                 self.nulls(place, writer)?;
-                roomy(|| self.make(at + 1, writer))?;
+                grow_stack(|| self.make(at + 1, writer))?;
             }
             None => {
                 writer.object();
                 writer.key(step);
-                roomy(|| self.make(at + 1, writer))?;
+                grow_stack(|| self.make(at + 1, writer))?;
             }
         }
         writer.end();
@@ -192,7 +192,7 @@ impl Edit<'_> {
                     match self.change {
                         _ if !is_last => {
                             writer.key(key);
-                            roomy(|| self.write(value, at + 1, writer))?;
+                            grow_stack(|| self.write(value, at + 1, writer))?;
                         }
                         Change::Delete => {}
                         Change::Replace | Change::Set | Change::Fill => {
@@ -239,7 +239,7 @@ impl Edit<'_> {
                 for (index, element) in elements.enumerate() {
                     match self.change {
                         _ if index as i64 != place => writer.copy(element),
-                        _ if !is_last => roomy(|| self.write(element, at + 1, writer))?,
+                        _ if !is_last => grow_stack(|| self.write(element, at + 1, writer))?,
                         Change::Delete => {}
                         Change::Replace | Change::Set | Change::Fill => self.put(writer),
                         Change::InsertBefore => {

@@ -10,7 +10,7 @@
 use std::cmp::Ordering;
 use std::ops::Deref;
 
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::Numeric;
 use sql_values::types::json::{Json, Node, Writer};
 use sql_values::types::jsonpath::{Accessor, Expr, Method, Operator, Path};
@@ -119,12 +119,12 @@ impl Run<'_> {
             Expr::Bool(value) => sink(truth_item(Some(*value))?.json().into()),
             Expr::Number(number) => sink(number_item(number)?.json().into()),
             Expr::String(text) => sink(document(|writer| writer.string(text))?.json().into()),
-            Expr::Chain(base, accessors) => roomy(|| {
+            Expr::Chain(base, accessors) => grow_stack(|| {
                 self.items(base, scope, &mut |item| {
                     self.steps(item, accessors, scope, !self.strict, sink)
                 })
             }),
-            Expr::Sign(is_minus, inner) => roomy(|| {
+            Expr::Sign(is_minus, inner) => grow_stack(|| {
                 self.unwrapped(inner, scope, &mut |item| {
                     if !matches!(item.node(), Node::Number) {
                         let sign = if *is_minus { '-' } else { '+' };
@@ -179,7 +179,7 @@ impl Run<'_> {
         side: &str,
     ) -> SqlResult<Numeric> {
         let mut found = Vec::new();
-        roomy(|| {
+        grow_stack(|| {
             self.unwrapped(expr, scope, &mut |item| {
                 found.push(matches!(item.node(), Node::Number).then(|| item.number()));
                 Ok(found.len() < 2)
@@ -218,7 +218,7 @@ impl Run<'_> {
         );
         if let (Node::Array(elements), true, false) = (item.node(), unwraps, takes_arrays) {
             for element in elements {
-                if !roomy(|| self.steps(element.into(), accessors, scope, false, sink))? {
+                if !grow_stack(|| self.steps(element.into(), accessors, scope, false, sink))? {
                     return Ok(false);
                 }
             }
@@ -226,7 +226,8 @@ impl Run<'_> {
         }
         let forgives = self.forgives(scope);
         let missing = |state, text: &str| if forgives { Ok(true) } else { Err(error(state, text)) };
-        let mut go = |item: Item<'_>| roomy(|| self.steps(item, rest, scope, !self.strict, sink));
+        let mut go =
+            |item: Item<'_>| grow_stack(|| self.steps(item, rest, scope, !self.strict, sink));
         match (accessor, item.node()) {
             (Accessor::Key(key), Node::Object(_)) => match item.get(key) {
                 Some(value) => go(value.into()),
@@ -301,8 +302,9 @@ impl Run<'_> {
             }
             (Accessor::Within(first, last), _) => {
                 let scope = Scope { forgiving: true, ..scope };
-                let mut go =
-                    |item: Item<'_>| roomy(|| self.steps(item, rest, scope, !self.strict, sink));
+                let mut go = |item: Item<'_>| {
+                    grow_stack(|| self.steps(item, rest, scope, !self.strict, sink))
+                };
                 if *first == 0 && !go(item)? {
                     return Ok(false);
                 }
@@ -361,7 +363,7 @@ impl Run<'_> {
                 return Ok(false);
             }
             if level < last && !inner.is_scalar() {
-                return roomy(|| self.within(inner, level + 1, (first, last), go));
+                return grow_stack(|| self.within(inner, level + 1, (first, last), go));
             }
             Ok(true)
         };
@@ -388,7 +390,7 @@ impl Run<'_> {
     /// A place in an array.
     fn place(&self, expr: &Expr, scope: Scope<'_>) -> SqlResult<i64> {
         let mut found = Vec::new();
-        roomy(|| {
+        grow_stack(|| {
             self.items(expr, scope, &mut |item| {
                 found.push(matches!(item.node(), Node::Number).then(|| item.number()));
                 Ok(found.len() < 2)
@@ -488,7 +490,7 @@ impl Run<'_> {
 
     fn truth(&self, predicate: &Expr, scope: Scope<'_>) -> SqlResult<Option<bool>> {
         self.ctx.spend(1)?;
-        roomy(|| match predicate {
+        grow_stack(|| match predicate {
             Expr::Binary(Operator::And, left, right) => match self.truth(left, scope)? {
                 Some(false) => Ok(Some(false)),
                 left => Ok(match self.truth(right, scope)? {
@@ -633,7 +635,7 @@ fn run<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum], sink: Sink<'_>) ->
     }
     let run = Run { ctx, strict: path.strict, with_zone: TZ, root, vars };
     let scope = Scope { current: root.into(), last: -1, forgiving: false };
-    match roomy(|| run.items(&path.expr, scope, sink)) {
+    match grow_stack(|| run.items(&path.expr, scope, sink)) {
         Err(error) if silent && is_of_data(&error) => Ok(true),
         Err(error) => Err(error),
         Ok(_) => Ok(false),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use sql_values::error::SqlResult;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::json::{Json, Node};
 use sql_values::types::{Array, CompositeType, Datum, Record};
 
@@ -131,7 +131,7 @@ fn value_of(
         }
         (SqlType::Composite(ty), ..) if source.shape() == Shape::Object => {
             let fields = Fields::of(ty);
-            return roomy(|| fields.read(ctx, source, filled(Some(before))))
+            return grow_stack(|| fields.read(ctx, source, filled(Some(before))))
                 .map(|values| fields.row(values));
         }
         (SqlType::Composite(_), ..) if !source.is_string() => {
@@ -176,10 +176,10 @@ impl Elements<'_> {
                 self.dimensions.get_or_insert(depth);
             }
             values.push(match self.dimensions {
-                Some(dimensions) if dimensions == depth => {
-                    roomy(|| value_of(self.ctx, source, (self.element, &Datum::Null), self.key))?
-                }
-                _ if is_array => Datum::Array(roomy(|| self.read(source))?),
+                Some(dimensions) if dimensions == depth => grow_stack(|| {
+                    value_of(self.ctx, source, (self.element, &Datum::Null), self.key)
+                })?,
+                _ if is_array => Datum::Array(grow_stack(|| self.read(source))?),
                 _ => return Err(self.no_array()),
             });
             if let Some(place) = self.path.last_mut() {

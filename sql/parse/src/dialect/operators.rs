@@ -12,7 +12,7 @@
 //!
 //! All pairs are recorded in `testdata/precedence.tsv`, and compared by the tests.
 
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sqlparser::ast::{
     BinaryOperator, CastKind, Expr, Ident, Interval, TrimWhereField, UnaryOperator,
 };
@@ -154,7 +154,7 @@ fn operand(
         return Err(ParserError::RecursionLimitExceeded);
     }
     dialect.depth.set(depth + 1);
-    let result = roomy(|| {
+    let result = grow_stack(|| {
         let mut expr = match prefix(dialect, parser, kind) {
             Some(expr) => expr?,
             None => {

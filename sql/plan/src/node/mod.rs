@@ -66,7 +66,7 @@ mod window;
 mod work_table_scan;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use super::{Expr, JoinKind};
@@ -120,7 +120,7 @@ macro_rules! nodes {
         $(impl $node {
             /// The types of the slots that it yields.
             pub fn types(&self) -> Vec<SqlType> {
-                roomy(|| self.slot_types())
+                grow_stack(|| self.slot_types())
             }
         })*
     };

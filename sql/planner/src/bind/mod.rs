@@ -66,7 +66,7 @@ use sql_parse::place::Places;
 use sql_parse::{Edits, Expression, MAX_NESTING, Name, Query, QueryKind, too_complex};
 use sql_plan::{Expr, Need, Node, OutputColumn, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
@@ -408,7 +408,7 @@ impl<'a> Binder<'a> {
             self.repeat(1)?;
         }
         self.depth += 1;
-        let result = roomy(|| run(self));
+        let result = grow_stack(|| run(self));
         self.depth -= 1;
         result
     }

@@ -9,7 +9,7 @@ use sql_parse::place::Places;
 use sql_parse::{Cycle, Recursion, Search};
 use sql_plan::{Expr, JoinKind, Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, TypeId};
 use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier, TableFactor};
 
@@ -25,7 +25,7 @@ fn invalid(text: String) -> SqlError {
 /// Where a part of a statement names a table, in order.
 fn references<V: ast::Visit>(tree: &V, name: &str, places: &Places) -> Vec<Option<u32>> {
     let mut found = Vec::new();
-    let _: ControlFlow<()> = roomy(|| {
+    let _: ControlFlow<()> = grow_stack(|| {
         ast::visit_relations(tree, |relation| {
             if unqualified(relation).is_some_and(|known| known == name) {
                 found.push(places.of_name(relation));
@@ -479,7 +479,7 @@ fn find(
     let mut inputs = Vec::new();
     node.inputs(&mut |input, _| inputs.push(input));
     for plan in node.subplans() {
-        roomy(|| find(plan, number, within.or(Some("a subquery")), found))?;
+        grow_stack(|| find(plan, number, within.or(Some("a subquery")), found))?;
     }
     for (at, input) in inputs.into_iter().enumerate() {
         let here = match node {
@@ -495,7 +495,7 @@ fn find(
             Node::SetOp(node::SetOp { except: true, .. }) => Some("EXCEPT"),
             _ => None,
         };
-        roomy(|| find(input, number, within.or(here), found))?;
+        grow_stack(|| find(input, number, within.or(here), found))?;
     }
     Ok(())
 }

@@ -164,7 +164,7 @@ fn read_of(
     table: &TableDescriptor,
     used: &mut Vec<sql_catalog::descriptor::ColumnId>,
 ) {
-    sql_values::stack::roomy(|| {
+    sql_values::stack::grow_stack(|| {
         match node {
             Node::Scan(scan) if scan.table.id == table.id => {
                 used.extend(&scan.columns);

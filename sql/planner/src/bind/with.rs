@@ -11,7 +11,7 @@ use sql_parse::name;
 use sql_parse::place::Places;
 use sql_plan::{Node, OutputColumn, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::{Tree, roomy};
+use sql_values::stack::{Tree, grow_stack};
 use sqlparser::ast::{self, CteAsMaterialized};
 
 use super::Binder;
@@ -200,7 +200,7 @@ fn names_table<V: ast::Visit>(tree: &V, name: &str) -> bool {
         Some(found) if found == name => ControlFlow::Break(()),
         _ => ControlFlow::Continue(()),
     };
-    roomy(|| ast::visit_relations(tree, is_it).is_break())
+    grow_stack(|| ast::visit_relations(tree, is_it).is_break())
 }
 
 /// The queries of a WITH, each after those that it reads: with RECURSIVE they may stand behind it.
@@ -213,7 +213,7 @@ pub(super) fn order<'w>(with: &'w ast::With, places: &Places) -> SqlResult<Vec<&
         all.iter().enumerate().map(|(at, cte)| (name::fold(&cte.alias.name), at)).collect();
     let read_by = |at: usize| {
         let mut read = BTreeSet::new();
-        let _: ControlFlow<()> = roomy(|| {
+        let _: ControlFlow<()> = grow_stack(|| {
             ast::visit_relations(&all[at].query, |relation| {
                 read.extend(unqualified(relation).and_then(|name| names.get(&name)).copied());
                 ControlFlow::Continue(())

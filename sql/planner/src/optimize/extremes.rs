@@ -14,7 +14,7 @@
 
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
@@ -52,7 +52,7 @@ fn by_index(input: &Node, aggregates: &[AggregateCall], facts: &Facts<'_>) -> Op
 /// A scan, filtered and projected, that may be read more than once.
 fn is_plain(node: &Node) -> bool {
     let steady = |expr: &Expr| !expr.is_volatile() && !expr.has_subquery();
-    roomy(|| match node {
+    grow_stack(|| match node {
         Node::Project(node::Project { input, exprs }) => {
             exprs.iter().all(steady) && is_plain(input)
         }

@@ -7,7 +7,7 @@ use sql_catalog::CatalogView;
 use sql_catalog::function::{Function, ParamType};
 pub(crate) use sql_plan::conjuncts;
 use sql_plan::{Expr, Node, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use crate::bind::Functions;
@@ -75,7 +75,7 @@ impl Facts<'_> {
 
     /// True iff NULLs in these slots make the condition NULL or false: a row of NULLs does not pass.
     pub(crate) fn rejects_nulls(&self, expr: &Expr, slots: &dyn Fn(usize) -> bool) -> bool {
-        roomy(|| match expr {
+        grow_stack(|| match expr {
             Expr::And(parts) => parts.iter().any(|part| self.rejects_nulls(part, slots)),
             Expr::Or(parts) => parts.iter().all(|part| self.rejects_nulls(part, slots)),
             Expr::Not(inner) => match &**inner {
@@ -88,7 +88,7 @@ impl Facts<'_> {
 
     /// True iff NULLs in these slots make the expression NULL.
     fn follows_null(&self, expr: &Expr, slots: &dyn Fn(usize) -> bool) -> bool {
-        roomy(|| match expr {
+        grow_stack(|| match expr {
             Expr::Slot(slot, _) => slots(*slot),
             Expr::Call { function, args, .. } => {
                 function.strict && args.iter().any(|arg| self.follows_null(arg, slots))
@@ -111,7 +111,7 @@ impl Facts<'_> {
     /// True iff its evaluation never ends in an error, whatever the row, as far as can be seen.
     pub(crate) fn never_fails(&self, expr: &Expr) -> bool {
         let all = |parts: &[Expr]| parts.iter().all(|part| self.never_fails(part));
-        roomy(|| match expr {
+        grow_stack(|| match expr {
             Expr::Const(..) | Expr::Slot(..) | Expr::Outer { .. } | Expr::Param(..) => true,
             Expr::And(parts) | Expr::Or(parts) | Expr::Coalesce(parts, _) => all(parts),
             Expr::Not(input) | Expr::IsNull(input) => self.never_fails(input),
@@ -174,7 +174,7 @@ impl Facts<'_> {
 }
 
 fn slot_never_null(slot: usize, node: &Node) -> bool {
-    roomy(|| match node {
+    grow_stack(|| match node {
         Node::Scan(node::Scan { table, columns, .. })
         | Node::VirtualScan(node::VirtualScan { table, columns, .. }) => {
             let position = columns.get(slot).and_then(|id| table.position(*id));

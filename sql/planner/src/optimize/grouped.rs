@@ -20,7 +20,7 @@
 
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SubqueryKind, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::{Facts, conjuncts};
@@ -89,7 +89,7 @@ fn replace(expr: &mut Expr, by: &mut dyn FnMut(&Expr) -> Option<Expr>) {
         }
         return;
     }
-    roomy(|| expr.parts_mut().into_iter().for_each(|part| replace(part, by)));
+    grow_stack(|| expr.parts_mut().into_iter().for_each(|part| replace(part, by)));
 }
 
 /// Few outer rows, each of which finds its inner rows by an index.
@@ -105,7 +105,7 @@ fn has_lookup(node: &mut Node) -> bool {
     if let Node::Scan(node::Scan { spans, .. }) = node {
         return spans.iter().any(|span| span.equal.iter().any(refers_out));
     }
-    roomy(|| node.inputs_mut().into_iter().any(|(input, _)| has_lookup(input)))
+    grow_stack(|| node.inputs_mut().into_iter().any(|(input, _)| has_lookup(input)))
 }
 
 /// A subquery as groups.
@@ -220,5 +220,5 @@ fn is_safe_here(node: &mut Node, facts: &Facts<'_>) -> bool {
     );
     known
         && node.exprs_mut().into_iter().all(|expr| facts.never_fails(expr))
-        && roomy(|| node.inputs_mut().into_iter().all(|(input, _)| is_safe_here(input, facts)))
+        && grow_stack(|| node.inputs_mut().into_iter().all(|(input, _)| is_safe_here(input, facts)))
 }

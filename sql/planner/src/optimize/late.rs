@@ -19,7 +19,7 @@
 //! Not done: joins, and tables with partitions or children. Their scans lock what they read.
 
 use sql_plan::{Expr, Node, SortKey, WaitPolicy, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
@@ -53,7 +53,7 @@ pub(crate) fn locks(node: Node, facts: &Facts<'_>) -> Node {
 
 /// The scan of one table, if rows come from nothing else.
 fn scan(node: &Node) -> Option<&node::Scan> {
-    roomy(|| match node {
+    grow_stack(|| match node {
         Node::Scan(scan) => Some(scan),
         Node::Project(node::Project { input, .. }) | Node::Sort(node::Sort { input, .. }) => {
             scan(input)
@@ -89,7 +89,7 @@ fn is_exact(limit: &Node, facts: &Facts<'_>) -> bool {
 
 /// What finds the rows, with the columns of the scan, and over these what the node yields. None: it must stay as it is.
 fn unlocked(node: &Node) -> Option<(Node, Vec<Expr>)> {
-    roomy(|| match node {
+    grow_stack(|| match node {
         Node::Scan(scan) => {
             let types = scan.types().into_iter().enumerate();
             let exprs = types.map(|(slot, ty)| Expr::Slot(slot, ty)).collect();

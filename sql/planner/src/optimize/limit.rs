@@ -3,7 +3,7 @@
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, IndexSpan, Node, SortKey, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 /// Applies the rule from the top down: an order is dropped before a limit goes through where it was.
@@ -43,7 +43,7 @@ pub(super) fn total(limit: &Expr, offset: Option<&Expr>) -> Option<u64> {
 
 /// Only so many rows are wanted.
 fn tell(node: &mut Node, rows: u64) {
-    roomy(|| match node {
+    grow_stack(|| match node {
         Node::Project(node::Project { input, .. }) => tell(input, rows),
         Node::Scan(node::Scan { limit, .. }) => {
             *limit = Some(limit.map_or(rows, |before| before.min(rows)))
@@ -61,7 +61,7 @@ fn tell(node: &mut Node, rows: u64) {
 
 /// True iff the rows come in this order, which may turn a scan around.
 fn ordered(node: &mut Node, keys: &[SortKey]) -> bool {
-    roomy(|| ordered_here(node, keys))
+    grow_stack(|| ordered_here(node, keys))
 }
 
 fn ordered_here(node: &mut Node, keys: &[SortKey]) -> bool {

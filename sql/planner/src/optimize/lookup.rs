@@ -2,7 +2,7 @@
 //! all of the right side first.
 
 use sql_plan::{Expr, JoinKind, Node, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use super::facts::{Facts, to_inner};
@@ -81,7 +81,7 @@ fn looked_up(
 
 /// True iff it reads tables, or all partitions of one, and not by any index yet.
 fn is_whole(node: &Node) -> bool {
-    roomy(|| match node {
+    grow_stack(|| match node {
         Node::Scan(node::Scan { spans, .. }) => spans.is_empty(),
         Node::Append(append) => append.choice.is_some() && append.inputs.iter().all(is_whole),
         // A partition's rows as the table's.
@@ -94,7 +94,7 @@ fn is_whole(node: &Node) -> bool {
 
 /// True iff its rows are found by values of an index.
 fn is_by_index(node: &Node) -> bool {
-    roomy(|| match node {
+    grow_stack(|| match node {
         Node::Scan(node::Scan { spans, .. }) => spans.iter().any(|span| !span.equal.is_empty()),
         Node::Append(node::Append { inputs, .. }) => inputs.iter().all(is_by_index),
         Node::Project(node::Project { input, .. }) | Node::Filter(node::Filter { input, .. }) => {
@@ -157,7 +157,7 @@ fn exchanged(
 
 /// True iff the rows are few, or are found by values of an index: then they are not all of a table.
 pub(super) fn is_narrow(node: &Node) -> bool {
-    roomy(|| match node {
+    grow_stack(|| match node {
         node if few(node).is_some() => true,
         Node::Scan(node::Scan { spans, .. }) => {
             !spans.is_empty() && spans.iter().all(|span| !span.equal.is_empty())
@@ -176,7 +176,7 @@ pub(super) fn is_narrow(node: &Node) -> bool {
 
 /// How many rows there are at most, if they are few.
 pub(super) fn few(node: &Node) -> Option<usize> {
-    roomy(|| few_here(node))
+    grow_stack(|| few_here(node))
 }
 
 fn few_here(node: &Node) -> Option<usize> {

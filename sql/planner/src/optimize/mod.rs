@@ -23,7 +23,7 @@ mod with;
 
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::error::SqlResult;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 
 use crate::bind::Environment;
 use facts::Facts;
@@ -36,7 +36,7 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
         simplify::constants(cte, &facts)?;
     }
     simplify::constants(&mut plan.root, &facts)?;
-    roomy(|| {
+    grow_stack(|| {
         for cte in &mut plan.ctes {
             *cte = whole(take(cte), &facts);
         }
@@ -66,7 +66,7 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
 
 /// Plans of subqueries in expressions.
 fn inner_plans(node: &mut Node, facts: &Facts<'_>) {
-    roomy(|| {
+    grow_stack(|| {
         for expr in node.exprs_mut() {
             in_expr(expr, facts);
         }
@@ -77,7 +77,7 @@ fn inner_plans(node: &mut Node, facts: &Facts<'_>) {
 }
 
 fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
-    roomy(|| {
+    grow_stack(|| {
         if let Expr::Subquery { plan, .. } = expr {
             **plan = whole(take(plan), facts);
         }
@@ -100,7 +100,7 @@ pub(crate) fn take(node: &mut Node) -> Node {
 /// Applies a rule to the inputs of a node.
 pub(crate) fn over_inputs(mut node: Node, rule: &mut dyn FnMut(Node) -> Node) -> Node {
     for (input, _) in node.inputs_mut() {
-        *input = roomy(|| rule(take(input)));
+        *input = grow_stack(|| rule(take(input)));
     }
     node
 }

@@ -30,7 +30,7 @@ use super::lookup::few;
 
 /// Applies the rule to every tree of inner joins, after conditions have gone down.
 pub(crate) fn inner_joins(node: Node, facts: &Facts<'_>) -> Node {
-    sql_values::stack::roomy(|| {
+    sql_values::stack::grow_stack(|| {
         if !is_inner(&node) {
             return super::over_inputs(node, &mut |input| inner_joins(input, facts));
         }
@@ -118,9 +118,9 @@ impl Tree {
             return;
         };
         let start = self.width;
-        sql_values::stack::roomy(|| self.take_apart(*left, facts));
+        sql_values::stack::grow_stack(|| self.take_apart(*left, facts));
         let middle = self.width;
-        sql_values::stack::roomy(|| self.take_apart(*right, facts));
+        sql_values::stack::grow_stack(|| self.take_apart(*right, facts));
         let shifted = |mut expr: Expr, by: usize| {
             expr.shift(by);
             expr

@@ -63,7 +63,7 @@ fn has_effects(expr: &Expr) -> bool {
 
 /// Keeps what is wanted, and perhaps more.
 fn prune(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
-    sql_values::stack::roomy(|| prune_here(node, wanted))
+    sql_values::stack::grow_stack(|| prune_here(node, wanted))
 }
 
 fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {

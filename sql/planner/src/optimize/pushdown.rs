@@ -12,7 +12,7 @@ use super::span::rank;
 
 /// Pushes conditions over a node's rows into it.
 pub(crate) fn push(node: Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
-    sql_values::stack::roomy(|| push_here(node, parts, facts))
+    sql_values::stack::grow_stack(|| push_here(node, parts, facts))
 }
 
 fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {

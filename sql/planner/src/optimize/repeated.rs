@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::function::Volatility;
 use sql_plan::{Expr, Node, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use super::subquery::refers_out;
@@ -70,7 +70,7 @@ pub(crate) fn once(plan: &mut Node) {
 }
 
 fn within(node: &mut Node) -> Source {
-    roomy(|| {
+    grow_stack(|| {
         filter_apart(node);
         let mut all = of_itself(node);
         for expr in node.exprs_mut() {
@@ -116,7 +116,7 @@ fn in_expr(expr: &mut Expr, all: &mut Source) {
         _ => {}
     }
     for part in expr.parts_mut() {
-        roomy(|| in_expr(part, all));
+        grow_stack(|| in_expr(part, all));
     }
 }
 

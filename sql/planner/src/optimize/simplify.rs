@@ -10,7 +10,7 @@
 use sql_catalog::function::Function;
 use sql_plan::{Expr, Node, SubqueryKind, node};
 use sql_values::error::SqlResult;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
 use super::facts::Facts;
@@ -29,7 +29,7 @@ pub(crate) fn constants(node: &mut Node, facts: &Facts<'_>) -> SqlResult<()> {
         subqueries(expr, facts)?;
     }
     for (input, _) in node.inputs_mut() {
-        roomy(|| constants(input, facts))?;
+        grow_stack(|| constants(input, facts))?;
     }
     Ok(())
 }
@@ -50,13 +50,13 @@ fn subqueries(expr: &mut Expr, facts: &Facts<'_>) -> SqlResult<()> {
         match &mut **plan {
             // Nobody reads the columns of EXISTS.
             Node::Project(node::Project { input, .. }) if exists => {
-                roomy(|| constants(input, facts))?
+                grow_stack(|| constants(input, facts))?
             }
-            plan => roomy(|| constants(plan, facts))?,
+            plan => grow_stack(|| constants(plan, facts))?,
         }
     }
     for part in expr.parts_mut() {
-        roomy(|| subqueries(part, facts))?;
+        grow_stack(|| subqueries(part, facts))?;
     }
     Ok(())
 }
@@ -80,7 +80,7 @@ fn is_boolean(expr: &Expr, value: bool) -> bool {
 }
 
 fn simplify(expr: Expr, facts: &Facts<'_>) -> SqlResult<Expr> {
-    roomy(|| simplify_here(expr, facts))
+    grow_stack(|| simplify_here(expr, facts))
 }
 
 fn simplify_here(expr: Expr, facts: &Facts<'_>) -> SqlResult<Expr> {

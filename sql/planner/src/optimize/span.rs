@@ -1,7 +1,7 @@
 //! What a condition says about one column of an index: values that it may be equal to, or bounds.
 
 use sql_plan::Expr;
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::facts::{Comparison, Facts};
@@ -75,7 +75,7 @@ pub(crate) fn says(part: &Expr, slot: usize, ty: SqlType, facts: &Facts<'_>) -> 
         Expr::Or(parts) => {
             let mut values = Vec::new();
             for part in parts {
-                match roomy(|| says(part, slot, ty, facts))? {
+                match grow_stack(|| says(part, slot, ty, facts))? {
                     Says::Equal(more) => values.extend(more),
                     _ => return None,
                 }

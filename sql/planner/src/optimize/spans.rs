@@ -56,7 +56,7 @@ fn choose_for(mut node: Node, wanted: &Wanted, facts: &Facts<'_>) -> Node {
         _ => Wanted::All,
     };
     for (input, _) in node.inputs_mut() {
-        *input = sql_values::stack::roomy(|| choose_for(super::take(input), &of_input, facts));
+        *input = sql_values::stack::grow_stack(|| choose_for(super::take(input), &of_input, facts));
     }
     let order = match wanted {
         Wanted::First(keys) => keys.as_slice(),

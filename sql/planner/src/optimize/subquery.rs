@@ -3,7 +3,7 @@
 //! row. What has another shape stays as it is.
 
 use sql_plan::{Expr, JoinKind, Node, SubqueryKind, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use super::facts::{Facts, conjuncts, filtered};
@@ -132,7 +132,7 @@ pub(super) fn rows_only(plan: &Node) -> &Node {
 
 /// The plan without its conditions on outer rows, and those conditions; none if it refers to outer rows elsewhere.
 pub(super) fn free(plan: &Node) -> Option<(Node, Vec<Expr>)> {
-    roomy(|| match plan {
+    grow_stack(|| match plan {
         Node::Filter(node::Filter { input, predicate }) => {
             let (node, mut outer) = free(input)?;
             let (mine, own): (Vec<_>, Vec<_>) =

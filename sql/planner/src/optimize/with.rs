@@ -8,7 +8,7 @@
 
 use sql_catalog::function::Volatility;
 use sql_plan::{Expr, Node, Plan, node};
-use sql_values::stack::roomy;
+use sql_values::stack::grow_stack;
 
 /// Where a WITH query is read.
 #[derive(Default)]
@@ -75,7 +75,7 @@ pub(crate) fn inline(plan: &mut Plan) {
 fn writes(node: &Node) -> bool {
     let mut writes =
         matches!(node, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
-    node.inputs(&mut |input, _| writes = writes || roomy(|| self::writes(input)));
+    node.inputs(&mut |input, _| writes = writes || grow_stack(|| self::writes(input)));
     writes
 }
 
@@ -93,8 +93,8 @@ fn is_free(node: &Node) -> bool {
         free &= calls.iter().all(|call| call.function.volatility != Volatility::Volatile);
     }
     node.exprs(&mut |expr| free &= !expr.is_volatile());
-    node.inputs(&mut |input, _| free = free && roomy(|| is_free(input)));
-    free && node.subplans().into_iter().all(|plan| roomy(|| is_free(plan)))
+    node.inputs(&mut |input, _| free = free && grow_stack(|| is_free(input)));
+    free && node.subplans().into_iter().all(|plan| grow_stack(|| is_free(plan)))
 }
 
 /// Called for the scans of WITH queries, and whether they are run again and again.
@@ -111,7 +111,7 @@ fn in_node(node: &mut Node, repeated: bool, see: &mut See<'_>) {
     if matches!(node, Node::CteScan(_)) {
         return see(node, repeated);
     }
-    roomy(|| {
+    grow_stack(|| {
         for expr in node.exprs_mut() {
             in_expr(expr, see);
         }
@@ -123,7 +123,7 @@ fn in_node(node: &mut Node, repeated: bool, see: &mut See<'_>) {
 }
 
 fn in_expr(expr: &mut Expr, see: &mut See<'_>) {
-    roomy(|| {
+    grow_stack(|| {
         if let Expr::Subquery { plan, .. } = expr {
             in_node(plan, true, see);
         }

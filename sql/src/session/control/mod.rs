@@ -20,7 +20,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::Session;
-use crate::work::transaction::{Open, State};
+use crate::work::transaction::{OpenTxn, State};
 
 /// What a client is told of a statement that is done.
 pub(super) type Tag = Cow<'static, str>;
@@ -86,7 +86,7 @@ impl Session {
     }
 
     /// The open block, or 25P01.
-    fn block(&mut self, what: &str) -> SqlResult<&mut Open> {
+    fn block(&mut self, what: &str) -> SqlResult<&mut OpenTxn> {
         match &mut self.state {
             State::Open(open) if open.explicit => Ok(open),
             _ => Err(only_in_blocks(what)),

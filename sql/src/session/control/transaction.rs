@@ -10,7 +10,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::{Run, Tag};
 use crate::session::{Session, tell};
 use crate::settings::{level_name, on_or_off};
-use crate::work::transaction::{Open, State};
+use crate::work::transaction::{OpenTxn, State};
 
 impl Run for Begin {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
@@ -243,7 +243,8 @@ impl Session {
             "ROLLBACK"
         };
         if chain {
-            self.state = State::Open(Open::begin(&self.engine, true, modes, self.statement_time));
+            self.state =
+                State::Open(OpenTxn::begin(&self.engine, true, modes, self.statement_time));
         }
         Ok(tag)
     }

@@ -22,7 +22,7 @@ use sql_parse::Parsed;
 use sql_parse::procedural::{Action, Block, Step};
 use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::Roomy;
+use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 
 use super::Work;
@@ -189,7 +189,7 @@ impl<'m, 'w> Machine<'m, 'w> {
     }
 
     fn steps<'s>(&'s mut self, steps: &'s [Step]) -> BoxFuture<'s, SqlResult<Flow>> {
-        Box::pin(Roomy::new(async move {
+        Box::pin(GrowStack::new(async move {
             for step in steps {
                 let interrupt = self.work.interrupt;
                 interrupt.spend(1)?;

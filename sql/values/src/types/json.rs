@@ -4,7 +4,7 @@
 //! means, each key of an object once, in bytes that functions walk over without making a tree of them.
 //!
 //! - J1. No recursion: how deep a value is nested is bounded ([`DEPTH_MAX`]), but who reads, shows, compares or copies one needs no
-//!   stack for it. Only what goes to places within ([`Json`]) may recurse, and takes its levels through `stack::roomy`.
+//!   stack for it. Only what goes to places within ([`Json`]) may recurse, and takes its levels through `stack::grow_stack`.
 //! - J2. Every byte string is a value to whoever walks over it: damaged ones show NULLs, and never panic.
 //! - J3. Numbers are [`super::Numeric`]s, with the digits that they were written with: 1.0 and 1.00 are equal and look different.
 

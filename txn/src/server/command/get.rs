@@ -45,7 +45,7 @@ impl Command for Get {
             evaluation.lock(&self.key, txn, mode);
         }
         if let Some(ts) = outcome.uncertain {
-            evaluation.move_to = evaluation.move_to.max(ts);
+            evaluation.refresh_ts = evaluation.refresh_ts.max(ts);
             return Ok(Response::default());
         }
         evaluation.answer_bytes += outcome.bytes;

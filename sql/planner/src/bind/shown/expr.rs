@@ -212,7 +212,7 @@ impl Printer<'_, '_> {
     /// An expression.
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Piece> {
         use ast::Expr as E;
-        sql_values::stack::roomy(|| match expr {
+        sql_values::stack::grow_stack(|| match expr {
             E::Nested(inner) => self.expr(inner),
             E::Identifier(ident) => self.column(&[name::fold(ident)], expr),
             E::CompoundIdentifier(idents) => {

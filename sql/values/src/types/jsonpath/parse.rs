@@ -2,7 +2,7 @@
 
 use super::{Accessor, Expr, Method, Operator, Path};
 use crate::error::{SqlError, SqlResult, SqlState};
-use crate::stack::roomy;
+use crate::stack::grow_stack;
 use crate::types::Numeric;
 
 /// Operators and parentheses around each other.
@@ -360,7 +360,7 @@ impl Parser<'_> {
 
     /// An expression whose operators hold at least so tightly.
     fn expr(&mut self, least: u8) -> SqlResult<Expr> {
-        let mut left = roomy(|| self.operand())?;
+        let mut left = grow_stack(|| self.operand())?;
         loop {
             if self.is_word("like_regex") && least <= 2 && !left.is_predicate() {
                 self.deeper()?;

@@ -1,7 +1,7 @@
 //! Which keys a portion of rows will ask for (W2), so that they are locked and read together.
 //!
-//! - F1. A guess: a key that is not foreseen is read when its turn comes, one that is foreseen for nothing is locked for
-//!   nothing. So no error of a row is reported here; each is found again, in its turn.
+//! - F1. A guess: a key that is missed is read when its turn comes, and one that is guessed wrongly stays locked until the end of
+//!   the transaction. So no error of a row is reported here; each is found again, in its turn.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -16,39 +16,39 @@ use crate::store;
 
 impl Run<'_> {
     /// Locks and reads what is going to be asked for the rows of a write's input.
-    pub(super) async fn foresee_rows(&mut self, node: &Node, rows: &[Row]) -> SqlResult<()> {
+    pub(super) async fn prefetch_rows(&mut self, node: &Node, rows: &[Row]) -> SqlResult<()> {
         match node {
             Node::Insert(node::Insert { table, leaves: Some(leaves), on_conflict, .. }) => {
                 // Which is the arbiter matters little: a few keys more are locked.
                 let may_update = on_conflict.as_ref().is_some_and(|said| said.update.is_some());
-                if may_update { Ok(()) } else { self.foresee_placed(table, leaves, rows).await }
+                if may_update { Ok(()) } else { self.prefetch_placed(table, leaves, rows).await }
             }
             Node::Update(node::Update { leaves: Some(_), .. })
             | Node::Delete(node::Delete { leaves: Some(_), .. })
             | Node::Merge(node::Merge { leaves: Some(_), .. }) => Ok(()),
             Node::Insert(node::Insert { table, on_conflict: None, .. }) => {
                 let keys = keys_of(table, table.maintained(), rows);
-                self.foresee(keys).await
+                self.prefetch(keys).await
             }
             Node::Insert(node::Insert { table, on_conflict: Some(conflict), .. }) => {
-                self.foresee_conflicts(table, conflict, rows).await
+                self.prefetch_conflicts(table, conflict, rows).await
             }
-            Node::Delete(node::Delete { table, .. }) => self.foresee_written(table, rows).await,
+            Node::Delete(node::Delete { table, .. }) => self.prefetch_written(table, rows).await,
             Node::Update(node::Update { table, assignments, .. }) => {
-                self.foresee_written(table, rows).await?;
+                self.prefetch_written(table, rows).await?;
                 if rows.len() < 2 {
                     return Ok(());
                 }
                 let keys = self.moved_keys(table, assignments, rows).await;
-                self.foresee(keys).await
+                self.prefetch(keys).await
             }
-            Node::Merge(node::Merge { table, .. }) => self.foresee_written(table, rows).await,
+            Node::Merge(node::Merge { table, .. }) => self.prefetch_written(table, rows).await,
             _ => Ok(()),
         }
     }
 
     /// The same of rows that others will have.
-    async fn foresee_placed(
+    async fn prefetch_placed(
         &mut self,
         table: &TableDescriptor,
         leaves: &Leaves,
@@ -63,11 +63,11 @@ impl Run<'_> {
                 keys.extend(keys_of(&leaf.table, leaf.table.maintained(), [&row]));
             }
         }
-        self.foresee(keys).await
+        self.prefetch(keys).await
     }
 
     /// A row may come that the statement has written through (W3).
-    async fn foresee_written(&mut self, table: &TableDescriptor, rows: &[Row]) -> SqlResult<()> {
+    async fn prefetch_written(&mut self, table: &TableDescriptor, rows: &[Row]) -> SqlResult<()> {
         if !self.shared.pending.has_written_through() {
             return Ok(());
         }
@@ -80,7 +80,7 @@ impl Run<'_> {
     }
 
     /// The arbiters first: a row that meets a conflict asks for no other index.
-    async fn foresee_conflicts(
+    async fn prefetch_conflicts(
         &mut self,
         table: &TableDescriptor,
         conflict: &OnConflict,
@@ -88,10 +88,10 @@ impl Run<'_> {
     ) -> SqlResult<()> {
         let (arbiters, others): (Vec<_>, Vec<_>) =
             table.maintained().partition(|index| conflict.is_arbiter(index.id));
-        self.foresee(keys_of(table, arbiters.iter().copied(), rows)).await?;
+        self.prefetch(keys_of(table, arbiters.iter().copied(), rows)).await?;
         let mut keys = Vec::new();
         for row in rows {
-            match self.foreseen_conflict(table, &arbiters, row) {
+            match self.prefetched_conflict(table, &arbiters, row) {
                 None => keys.extend(keys_of(table, others.iter().copied(), [row])),
                 Some((index, key, value)) if conflict.update.is_some() => {
                     if !table.holds_rows(index) {
@@ -101,10 +101,10 @@ impl Run<'_> {
                 Some(_) => {}
             }
         }
-        self.foresee(keys).await
+        self.prefetch(keys).await
     }
 
-    fn foreseen_conflict<'i>(
+    fn prefetched_conflict<'i>(
         &self,
         table: &TableDescriptor,
         arbiters: &[&'i IndexDescriptor],
