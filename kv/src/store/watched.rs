@@ -26,7 +26,7 @@ pub(crate) struct WatchedEngine {
 
 struct WatchedSnapshot {
     snapshot: Arc<dyn EngineSnapshot>,
-    /// The store itself keeps some ([`crate::store::check::Views`]), which must not keep the store.
+    /// The store itself keeps some ([`crate::store::shared::Shared::views`]), which must not keep the store.
     shared: Weak<Shared>,
 }
 

@@ -531,7 +531,7 @@ async fn a_node_of_an_earlier_protocol_is_told_so_in_its_own() {
     let request = tonic::Request::new(wire::proto::Hello::default());
     let why = client.unary(request, path, codec).await.map(drop).unwrap_err();
     assert_eq!(why.code(), tonic::Code::FailedPrecondition);
-    assert!(why.message().starts_with(&format!("protocol version {}", PROTOCOL)), "{why}");
+    assert!(why.message().starts_with(&format!("protocol version {PROTOCOL}")), "{why}");
 }
 
 #[tokio::test]
