@@ -1,11 +1,13 @@
 //! How descriptors are stored: a version byte, then protobuf. Tags are never reused.
 
 mod family;
+mod index;
 mod layout;
 mod rights;
 mod routine;
 mod trigger;
 mod types;
+mod view;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::Message;
@@ -14,10 +16,9 @@ use sql_catalog::descriptor::foreign_key::{
     ForeignKeyDescriptor, ReferenceDescriptor, ReferentialAction,
 };
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
-use sql_catalog::descriptor::view::{CheckOption, ViewDescriptor, ViewName};
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, FIRST_INDEX, Identity, IndexDescriptor,
-    IndexId, Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId, TableKind,
+    Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId, TableKind,
 };
 use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -25,6 +26,7 @@ use sql_values::types::{Datum, UserType};
 use txn::db::TxnError;
 
 use family::{Relatives, decode_family, encode_family};
+use index::{Index, decode_index, encode_index};
 use layout::{StoredLayout, decode_layout, encode_layout};
 use rights::{
     OwnedTable, People, decode_roles, decode_table_rights, encode_roles, encode_table_rights,
@@ -36,6 +38,7 @@ use types::{
     decode_enum, decode_made, decode_type, encode_collation, encode_enum, encode_type, enum_of,
     has_collation, has_range, made_of, with_collation,
 };
+use view::{View, decode_view, encode_view};
 
 const VERSION: u8 = 1;
 /// Of a descriptor that says more than builds of version 1 understand: they must not write rows by it.
@@ -69,6 +72,9 @@ const VERSION_14: u8 = 14;
 const VERSION_15: u8 = 15;
 /// The same of one in a transition, or whose rows have moved to another index than its first.
 const VERSION_16: u8 = 16;
+/// Stored expressions are bound. Earlier builds would misread them, and would drop the fields with
+/// tags above 100.
+const VERSION_17: u8 = 17;
 
 #[derive(Clone, PartialEq, Message)]
 struct Table {
@@ -140,52 +146,6 @@ struct Table {
     layout: Option<StoredLayout>,
 }
 
-/// What a view is made of.
-#[derive(Clone, PartialEq, Message)]
-struct View {
-    #[prost(string, tag = "1")]
-    query: String,
-    #[prost(message, repeated, tag = "2")]
-    names: Vec<ViewTable>,
-    /// Its rows are kept as a table's.
-    #[prost(bool, tag = "3")]
-    materialized: bool,
-    #[prost(bool, tag = "4")]
-    populated: bool,
-    /// The place in [`CHECK_OPTIONS`].
-    #[prost(uint32, tag = "20")]
-    check: u32,
-    /// Columns that can be written through it.
-    #[prost(uint32, repeated, tag = "21")]
-    written: Vec<u32>,
-    #[prost(bool, tag = "22")]
-    updatable: bool,
-    /// Options that are switches: their names, and which of them are on.
-    #[prost(string, repeated, tag = "23")]
-    options: Vec<String>,
-    #[prost(string, repeated, tag = "24")]
-    options_on: Vec<String>,
-}
-
-/// A name of a table in a view's query.
-#[derive(Clone, PartialEq, Message)]
-struct ViewTable {
-    #[prost(string, optional, tag = "1")]
-    schema: Option<String>,
-    #[prost(string, tag = "2")]
-    name: String,
-    #[prost(uint32, tag = "3")]
-    table: u32,
-    /// Columns that there were.
-    #[prost(uint32, repeated, tag = "4")]
-    columns: Vec<u32>,
-    /// Their names of then.
-    #[prost(string, repeated, tag = "5")]
-    column_names: Vec<String>,
-    #[prost(uint32, repeated, tag = "6")]
-    used: Vec<u32>,
-}
-
 /// What rows refer to.
 #[derive(Clone, PartialEq, Message)]
 struct ForeignKey {
@@ -252,10 +212,6 @@ const PERSISTENCES: [Persistence; 5] = [
     Persistence::Temporary(OnCommit::DeleteRows),
     Persistence::Temporary(OnCommit::Drop),
 ];
-
-/// What WITH CHECK OPTION says, by its number.
-const CHECK_OPTIONS: [Option<CheckOption>; 3] =
-    [None, Some(CheckOption::Local), Some(CheckOption::Cascaded)];
 
 /// The number of one of these.
 fn number_of<T: PartialEq>(all: &[T], one: &T) -> u32 {
@@ -351,53 +307,6 @@ struct Column {
 
 const ALWAYS: u32 = 1;
 const BY_DEFAULT: u32 = 2;
-
-#[derive(Clone, PartialEq, Message)]
-struct Index {
-    #[prost(uint32, tag = "1")]
-    id: u32,
-    #[prost(uint32, tag = "2")]
-    oid: u32,
-    #[prost(string, tag = "3")]
-    name: String,
-    #[prost(bool, tag = "4")]
-    unique: bool,
-    #[prost(bool, tag = "5")]
-    constraint: bool,
-    #[prost(message, repeated, tag = "6")]
-    key: Vec<KeyColumn>,
-    /// Since version 4: the place in [`DEFERRALS`].
-    #[prost(uint32, tag = "10")]
-    deferral: u32,
-    /// Since version 4: the declared primary key, where that is not the order of the rows.
-    #[prost(bool, tag = "11")]
-    primary: bool,
-    /// Since version 4: the last column is the condition of a partial index.
-    #[prost(bool, tag = "12")]
-    partial: bool,
-    /// Since version 4.
-    #[prost(uint32, repeated, tag = "13")]
-    include: Vec<u32>,
-    /// Since version 6: keys with NULLs are equal as others are.
-    #[prost(bool, tag = "20")]
-    nulls_equal: bool,
-    /// Since version 8.
-    #[prost(uint32, optional, tag = "30")]
-    parent: Option<u32>,
-    /// Since version 14.
-    #[prost(uint32, tag = "31")]
-    buckets: u32,
-}
-
-#[derive(Clone, Copy, PartialEq, Message)]
-struct KeyColumn {
-    #[prost(uint32, tag = "1")]
-    column: u32,
-    #[prost(bool, tag = "2")]
-    descending: bool,
-    #[prost(bool, tag = "3")]
-    other_nulls: bool,
-}
 
 #[derive(Clone, PartialEq, Message)]
 struct Check {
@@ -729,84 +638,12 @@ fn encode_missing(value: &Datum) -> Bytes {
     encode_datum(value).expect("checked when the column was added")
 }
 
-fn encode_index(index: &IndexDescriptor) -> Index {
-    let key = index.key.iter().enumerate().map(|(at, &(column, descending))| KeyColumn {
-        column: column.0.into(),
-        descending,
-        other_nulls: index.other_nulls.contains(&at),
-    });
-    Index {
-        id: index.id.0,
-        oid: index.oid,
-        name: index.name.clone(),
-        unique: index.unique,
-        constraint: index.constraint,
-        key: key.collect(),
-        deferral: number_of(&DEFERRALS, &index.deferral),
-        primary: index.primary && index.id != FIRST_INDEX,
-        partial: index.partial,
-        include: numbers(&index.include),
-        buckets: index.buckets.into(),
-        nulls_equal: index.nulls_equal,
-        parent: index.parent,
-    }
-}
-
 fn numbers(columns: &[ColumnId]) -> Vec<u32> {
     columns.iter().map(|column| column.0.into()).collect()
 }
 
 fn column_ids(numbers: &[u32]) -> SqlResult<Vec<ColumnId>> {
     numbers.iter().map(|number| column_id(*number)).collect()
-}
-
-fn encode_view(view: &ViewDescriptor, materialized: bool) -> View {
-    let names = view.names.iter().map(|name| ViewTable {
-        schema: name.schema.clone(),
-        name: name.name.clone(),
-        table: name.table.0,
-        columns: name.columns.iter().map(|(id, _)| id.0.into()).collect(),
-        column_names: name.columns.iter().map(|(_, name)| name.clone()).collect(),
-        used: numbers(&name.used),
-    });
-    let on = view.options.iter().filter(|(_, is)| *is);
-    View {
-        query: view.query.clone(),
-        names: names.collect(),
-        materialized,
-        populated: view.populated,
-        check: number_of(&CHECK_OPTIONS, &view.check),
-        written: numbers(&view.written),
-        updatable: view.updatable,
-        options: view.options.iter().map(|(name, _)| name.clone()).collect(),
-        options_on: on.map(|(name, _)| name.clone()).collect(),
-    }
-}
-
-fn decode_view(view: View) -> SqlResult<ViewDescriptor> {
-    let names = view.names.into_iter().map(|name| {
-        Ok(ViewName {
-            schema: name.schema,
-            name: name.name,
-            table: TableId(name.table),
-            columns: column_ids(&name.columns)?.into_iter().zip(name.column_names).collect(),
-            used: column_ids(&name.used)?,
-        })
-    });
-    let on = view.options_on;
-    let options = view.options.into_iter().map(|name| {
-        let is = on.contains(&name);
-        (name, is)
-    });
-    Ok(ViewDescriptor {
-        query: view.query,
-        names: names.collect::<SqlResult<_>>()?,
-        populated: view.populated,
-        check: numbered(&CHECK_OPTIONS, view.check)?,
-        written: column_ids(&view.written)?,
-        updatable: view.updatable,
-        options: options.collect(),
-    })
 }
 
 fn encode_foreign_key(key: &ForeignKeyDescriptor) -> ForeignKey {
@@ -859,31 +696,9 @@ fn column_id(id: u32) -> SqlResult<ColumnId> {
     u16::try_from(id).map(ColumnId).map_err(|_| corrupted("a column number out of range"))
 }
 
-fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
-    let key = index.key.iter().map(|part| Ok((column_id(part.column)?, part.descending)));
-    Ok(IndexDescriptor {
-        id: IndexId(index.id),
-        oid: index.oid,
-        name: index.name,
-        unique: index.unique,
-        constraint: index.constraint,
-        // Before version 4 the rows lay in the order of the primary key, if there was one.
-        primary: index.primary || (index.constraint && index.id == FIRST_INDEX.0),
-        deferral: numbered(&DEFERRALS, index.deferral)?,
-        key: key.collect::<SqlResult<_>>()?,
-        other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
-        partial: index.partial,
-        include: column_ids(&index.include)?,
-        buckets: u8::try_from(index.buckets)
-            .map_err(|_| corrupted("an index with too many buckets"))?,
-        nulls_equal: index.nulls_equal,
-        parent: index.parent,
-    })
-}
-
 /// See [`encode_table`].
 pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
-    let table: Table = decode_up_to(VERSION_16, bytes)?;
+    let table: Table = decode_up_to(VERSION_17, bytes)?;
     let columns = table.columns.into_iter().map(|column| {
         let ty = column.ty.unwrap_or_default();
         let ty = with_collation(

@@ -1,0 +1,99 @@
+//! The stored form of an index.
+
+use prost::Message;
+use sql_catalog::descriptor::{FIRST_INDEX, IndexDescriptor, IndexId};
+use sql_values::error::SqlResult;
+
+use super::{DEFERRALS, column_id, column_ids, corrupted, number_of, numbered, numbers};
+
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct Index {
+    #[prost(uint32, tag = "1")]
+    id: u32,
+    #[prost(uint32, tag = "2")]
+    oid: u32,
+    #[prost(string, tag = "3")]
+    name: String,
+    #[prost(bool, tag = "4")]
+    unique: bool,
+    #[prost(bool, tag = "5")]
+    constraint: bool,
+    #[prost(message, repeated, tag = "6")]
+    key: Vec<KeyColumn>,
+    /// Since version 4: the place in [`DEFERRALS`].
+    #[prost(uint32, tag = "10")]
+    deferral: u32,
+    /// Since version 4: the declared primary key, where that is not the order of the rows.
+    #[prost(bool, tag = "11")]
+    primary: bool,
+    /// Since version 4: the last column is the condition of a partial index.
+    #[prost(bool, tag = "12")]
+    partial: bool,
+    /// Since version 4.
+    #[prost(uint32, repeated, tag = "13")]
+    include: Vec<u32>,
+    /// Since version 6: keys with NULLs are equal as others are.
+    #[prost(bool, tag = "20")]
+    nulls_equal: bool,
+    /// Since version 8.
+    #[prost(uint32, optional, tag = "30")]
+    parent: Option<u32>,
+    /// Since version 14.
+    #[prost(uint32, tag = "31")]
+    buckets: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct KeyColumn {
+    #[prost(uint32, tag = "1")]
+    column: u32,
+    #[prost(bool, tag = "2")]
+    descending: bool,
+    #[prost(bool, tag = "3")]
+    other_nulls: bool,
+}
+
+pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
+    let key = index.key.iter().enumerate().map(|(at, &(column, descending))| KeyColumn {
+        column: column.0.into(),
+        descending,
+        other_nulls: index.other_nulls.contains(&at),
+    });
+    Index {
+        id: index.id.0,
+        oid: index.oid,
+        name: index.name.clone(),
+        unique: index.unique,
+        constraint: index.constraint,
+        key: key.collect(),
+        deferral: number_of(&DEFERRALS, &index.deferral),
+        primary: index.primary && index.id != FIRST_INDEX,
+        partial: index.partial,
+        include: numbers(&index.include),
+        buckets: index.buckets.into(),
+        nulls_equal: index.nulls_equal,
+        parent: index.parent,
+    }
+}
+
+pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
+    let key = index.key.iter().map(|part| Ok((column_id(part.column)?, part.descending)));
+    Ok(IndexDescriptor {
+        id: IndexId(index.id),
+        oid: index.oid,
+        name: index.name,
+        unique: index.unique,
+        constraint: index.constraint,
+        // Before version 4 the rows lay in the order of the primary key, if there was one.
+        primary: index.primary || (index.constraint && index.id == FIRST_INDEX.0),
+        deferral: numbered(&DEFERRALS, index.deferral)?,
+        key: key.collect::<SqlResult<_>>()?,
+        other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
+        partial: index.partial,
+        include: column_ids(&index.include)?,
+        buckets: u8::try_from(index.buckets)
+            .map_err(|_| corrupted("an index with too many buckets"))?,
+        nulls_equal: index.nulls_equal,
+        parent: index.parent,
+    })
+}
