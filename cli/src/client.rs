@@ -157,7 +157,7 @@ impl Client {
         &mut self,
         text: &str,
         mut on_event: impl FnMut(Event) -> anyhow::Result<()>,
-        mut data: impl FnMut() -> anyhow::Result<Option<String>>,
+        mut data: impl FnMut() -> anyhow::Result<Option<Vec<u8>>>,
     ) -> Result<(), Failure> {
         let mut out = BytesMut::new();
         frontend::query(text, &mut out)?;
@@ -209,12 +209,12 @@ impl Client {
     /// Sends the lines of a COPY FROM STDIN.
     async fn copy_in(
         &mut self,
-        mut data: impl FnMut() -> anyhow::Result<Option<String>>,
+        mut data: impl FnMut() -> anyhow::Result<Option<Vec<u8>>>,
     ) -> anyhow::Result<()> {
         let mut out = BytesMut::new();
         loop {
             match data() {
-                Ok(Some(line)) => CopyData::new(line.as_bytes())?.write(&mut out),
+                Ok(Some(line)) => CopyData::new(line.as_slice())?.write(&mut out),
                 Ok(None) => {
                     frontend::copy_done(&mut out);
                     break;

@@ -60,7 +60,7 @@ pub(crate) fn run(
 }
 
 /// The data of a COPY, as a person types or pastes them. Ctrl-C gives the COPY up.
-fn typed_data(editor: &mut Reedline) -> impl FnMut() -> anyhow::Result<Option<String>> {
+fn typed_data(editor: &mut Reedline) -> impl FnMut() -> anyhow::Result<Option<Vec<u8>>> {
     let mut is_begun = false;
     // A paste may be many lines.
     let mut lines = VecDeque::new();
@@ -81,7 +81,7 @@ fn typed_data(editor: &mut Reedline) -> impl FnMut() -> anyhow::Result<Option<St
         }
         let line = lines.pop_front().unwrap_or_default();
         let is_over = line.trim_end_matches('\r') == "\\.";
-        Ok((!is_over).then(|| line + "\n"))
+        Ok((!is_over).then(|| (line + "\n").into_bytes()))
     }
 }
 

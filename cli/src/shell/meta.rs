@@ -25,6 +25,9 @@ ORDER BY 1, 2";
 pub(crate) enum Meta {
     Quit,
     Help,
+    /// `\restrict` and `\unrestrict`, with which pg_dump keeps a script from running programs or
+    /// touching files. This shell has no such commands to disable.
+    Restrict,
     Tables,
     Table(String),
     /// On or off; the other of the two if nothing is said.
@@ -45,6 +48,7 @@ pub(crate) fn parse(line: &str) -> Meta {
         ("?" | "h" | "help", _) => Meta::Help,
         ("d" | "dt", "") => Meta::Tables,
         ("d" | "dt", name) => Meta::Table(name.to_owned()),
+        ("restrict" | "unrestrict", _) => Meta::Restrict,
         ("timing", value) => switch(word, value, Meta::Timing),
         ("x", value) => switch(word, value, Meta::Expanded),
         _ => Meta::Unknown(line.to_owned()),
@@ -69,7 +73,7 @@ pub(crate) fn run(
     command: Meta,
 ) -> anyhow::Result<bool> {
     match command {
-        Meta::Quit => {}
+        Meta::Quit | Meta::Restrict => {}
         Meta::Help => eprintln!("{HELP}"),
         Meta::Timing(wanted) => {
             settings.timing = wanted.unwrap_or(!settings.timing);
@@ -101,7 +105,7 @@ pub(crate) fn run(
 }
 
 /// The commands' queries are no COPY.
-fn no_data() -> anyhow::Result<Option<String>> {
+fn no_data() -> anyhow::Result<Option<Vec<u8>>> {
     Ok(None)
 }
 

@@ -7,6 +7,7 @@ mod highlight;
 mod interactive;
 mod interrupt;
 mod keywords;
+mod lines;
 mod meta;
 mod output;
 mod source;
@@ -90,6 +91,7 @@ fn run_script(
     source: &mut Source<'_>,
 ) -> anyhow::Result<Ran> {
     while let Some(item) = source.next()? {
+        let line = source.line();
         let is_done = match item {
             Item::Statement(statement) => {
                 run_statement(runtime, client, settings, &statement, source.data())?
@@ -100,6 +102,9 @@ fn run_script(
             },
         };
         if !is_done {
+            if let Some(line) = line {
+                eprintln!("The script stopped at line {line}.");
+            }
             return Ok(Ran::Failed);
         }
     }
@@ -113,7 +118,7 @@ fn run_statement(
     client: &mut Client,
     settings: &Settings,
     statement: &str,
-    mut data: impl FnMut() -> anyhow::Result<Option<String>>,
+    mut data: impl FnMut() -> anyhow::Result<Option<Vec<u8>>>,
 ) -> anyhow::Result<bool> {
     let interrupt = &settings.interrupt;
     interrupt.begin();
@@ -167,9 +172,9 @@ fn show_error(report: &Report, statement: &str) {
     eprintln!("SQLSTATE: {}", report.code);
     if let Some(position) = report.position {
         let before: String = statement.chars().take(position.saturating_sub(1)).collect();
-        let (line, start) =
-            (before.lines().count().max(1), before.rfind('\n').map_or(0, |i| i + 1));
-        let text = statement[start..].lines().next().unwrap_or_default();
+        let line = before.replace("\r\n", "\n").split(['\n', '\r']).count();
+        let start = before.rfind(['\n', '\r']).map_or(0, |end| end + 1);
+        let text = statement[start..].split(['\n', '\r']).next().unwrap_or_default();
         let label = format!("LINE {line}: ");
         eprintln!("{label}{text}");
         let column = output::width(&label) + output::width(&before[start..]);

@@ -5,7 +5,8 @@ use std::io::{self, BufRead};
 
 use anyhow::Context;
 
-use super::split::{end_of_statement, is_blank};
+use super::lines;
+use super::split::{end_of_statement, is_blank, skip_blank};
 
 /// What a script consists of.
 #[derive(Debug, PartialEq, Eq)]
@@ -23,17 +24,24 @@ pub(super) struct Source<'a> {
     more: Box<dyn BufRead + 'a>,
     /// Whether the data of a COPY come from stdin, not from the script: there is no place for them on a command line.
     data_on_stdin: bool,
+    /// Number of lines read so far.
+    line: u64,
 }
 
 impl<'a> Source<'a> {
     /// A text of the command line.
     pub(super) fn text(text: &str) -> Source<'static> {
-        Source { pending: text.to_owned(), more: Box::new(io::empty()), data_on_stdin: true }
+        Source {
+            pending: text.to_owned(),
+            more: Box::new(io::empty()),
+            data_on_stdin: true,
+            line: 0,
+        }
     }
 
     /// What can be read, as it comes: whoever writes it may wait for the results of its first statements.
     pub(super) fn reader(more: impl BufRead + 'a) -> Source<'a> {
-        Source { pending: String::new(), more: Box::new(more), data_on_stdin: false }
+        Source { pending: String::new(), more: Box::new(more), data_on_stdin: false, line: 0 }
     }
 
     /// The next statement or command; `None` at the end.
@@ -48,7 +56,9 @@ impl<'a> Source<'a> {
                 return Ok(None);
             }
         }
-        if self.pending.starts_with('\\') {
+        let code = skip_blank(&self.pending);
+        if code.starts_with('\\') {
+            self.pending.drain(..self.pending.len() - code.len());
             let line = self.take_line();
             return Ok(Some(Item::Command(line.trim()[1..].to_owned())));
         }
@@ -70,44 +80,43 @@ impl<'a> Source<'a> {
     }
 
     /// The data of the COPY that was the last statement, from the line after it.
-    pub(super) fn data(&mut self) -> impl FnMut() -> anyhow::Result<Option<String>> {
-        let rest = self.pending.find('\n').map_or(self.pending.len(), |end| end + 1);
-        if self.pending[..rest].trim().is_empty() {
-            self.pending.drain(..rest);
-        }
+    pub(super) fn data(&mut self) -> impl FnMut() -> anyhow::Result<Option<Vec<u8>>> {
         let mut is_over = false;
         move || {
             if is_over {
                 return Ok(None);
             }
-            let line = if self.data_on_stdin { self.line_of_stdin()? } else { self.line()? };
-            is_over = matches!(line.trim_end_matches(['\n', '\r']), "\\.") || line.is_empty();
+            // The server checks the data, in the encoding that the COPY statement names.
+            let line = match self.data_on_stdin {
+                true => lines::read(&mut io::stdin().lock()).context("stdin")?,
+                false => self.read_bytes()?,
+            };
+            is_over = matches!(&line[..], b"" | b"\\." | b"\\.\n" | b"\\.\r" | b"\\.\r\n");
             Ok((!is_over).then_some(line))
         }
     }
 
-    /// A line with its end; empty at the end of the script.
-    fn line(&mut self) -> anyhow::Result<String> {
-        if self.pending.is_empty() {
-            self.read_line()?;
-        }
-        Ok(self.take_line())
+    /// Returns the number of the last line read, unless the script is a command-line argument.
+    pub(super) fn line(&self) -> Option<u64> {
+        (self.line > 0).then_some(self.line)
     }
 
-    fn line_of_stdin(&self) -> anyhow::Result<String> {
-        let mut line = String::new();
-        io::stdin().read_line(&mut line).context("stdin")?;
+    fn read_bytes(&mut self) -> anyhow::Result<Vec<u8>> {
+        let line = lines::read(&mut *self.more).context("the script cannot be read")?;
+        self.line += u64::from(!line.is_empty());
         Ok(line)
     }
 
     fn take_line(&mut self) -> String {
-        let end = self.pending.find('\n').map_or(self.pending.len(), |end| end + 1);
+        let end = self.pending.find(['\n', '\r']).map_or(self.pending.len(), |end| end + 1);
         self.pending.drain(..end).collect()
     }
 
     /// Adds a line to what is pending. False at the end.
     fn read_line(&mut self) -> anyhow::Result<bool> {
-        Ok(self.more.read_line(&mut self.pending).context("the script cannot be read")? > 0)
+        let line = self.read_bytes()?;
+        self.pending.push_str(lines::decode(&line, self.line)?);
+        Ok(!line.is_empty())
     }
 }
 
@@ -128,11 +137,41 @@ mod tests {
         assert_eq!(source.next().unwrap(), Some(Item::Command("timing on".to_owned())));
         assert_eq!(source.next().unwrap(), statement("copy t from stdin;"));
         let mut data = source.data();
-        assert_eq!(data().unwrap().as_deref(), Some("1\ta;\n"));
+        assert_eq!(data().unwrap().as_deref(), Some(&b"1\ta;\n"[..]));
         assert_eq!((data().unwrap(), data().unwrap()), (None, None));
         drop(data);
         assert_eq!(source.next().unwrap(), statement("select 2"));
         assert_eq!(source.next().unwrap(), None);
+    }
+
+    #[test]
+    fn any_line_ending_and_a_byte_order_mark_are_accepted() {
+        for (bom, end) in [("", "\r"), ("", "\r\n"), ("\u{feff}", "\n"), ("\u{feff}", "\r")] {
+            let script = "-- note\n\\timing\ncopy t from stdin; -- rows\n1\n\\.\nselect 'Zoë';\n";
+            let script = format!("{bom}{}", script.replace('\n', end));
+            let mut source = Source::reader(io::BufReader::with_capacity(1, script.as_bytes()));
+            assert_eq!(source.next().unwrap(), Some(Item::Command("timing".to_owned())));
+            assert_eq!(source.next().unwrap(), statement("copy t from stdin;"));
+            let mut data = source.data();
+            assert_eq!(data().unwrap(), Some(format!("1{end}").into_bytes()));
+            assert_eq!(data().unwrap(), None);
+            drop(data);
+            assert_eq!(source.next().unwrap(), statement(&format!("-- rows{end}select 'Zoë';")));
+            assert_eq!((source.next().unwrap(), source.line()), (None, Some(6)));
+        }
+    }
+
+    #[test]
+    fn invalid_text_is_reported_with_its_position() {
+        for (script, expected) in [
+            (&b"--\n\nselect 'Zo\xeb';"[..], "line 3, column 11: invalid byte sequence"),
+            (b"select '\0';", "line 1, column 9"),
+            (b"\xff\xfe-\0-\0", "UTF-16"),
+            (b"-\0-\0", "UTF-16"),
+        ] {
+            let error = Source::reader(script).next().unwrap_err().to_string();
+            assert!(error.contains(expected), "{error}");
+        }
     }
 
     #[test]

@@ -102,17 +102,22 @@ pub(crate) fn end_of_last(text: &str) -> usize {
 
 /// True iff there is nothing but blanks and comments.
 pub(crate) fn is_blank(text: &str) -> bool {
+    skip_blank(text).is_empty()
+}
+
+/// Skips leading white space and complete comments.
+pub(crate) fn skip_blank(text: &str) -> &str {
     let mut rest = text.trim_start();
     loop {
         if rest.starts_with("--") {
-            rest = rest.split_once('\n').map_or("", |(_, after)| after);
+            rest = rest.split_once(['\n', '\r']).map_or("", |(_, after)| after);
         } else if rest.starts_with("/*") {
             match end_of_comment(rest.as_bytes(), 2) {
                 Some(end) => rest = &rest[end..],
-                None => return false,
+                None => return rest,
             }
         } else {
-            return rest.is_empty();
+            return rest;
         }
         rest = rest.trim_start();
     }
@@ -134,7 +139,7 @@ fn end_of_quoted(bytes: &[u8], mut at: usize, quote: u8, escapes: bool) -> Optio
 }
 
 fn end_of_line(bytes: &[u8], at: usize) -> Option<usize> {
-    bytes[at..].iter().position(|byte| *byte == b'\n').map(|length| at + length)
+    bytes[at..].iter().position(|byte| matches!(byte, b'\n' | b'\r')).map(|length| at + length)
 }
 
 /// Comments nest.

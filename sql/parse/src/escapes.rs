@@ -65,7 +65,7 @@ fn gap(text: &[u8]) -> Option<usize> {
             b'\n' | b'\r' => has_newline = true,
             byte if byte.is_ascii_whitespace() || *byte == b'\x0b' => {}
             b'-' if text.get(at + 1) == Some(&b'-') => {
-                at += text[at..].iter().position(|byte| *byte == b'\n')?;
+                at += text[at..].iter().position(|byte| matches!(byte, b'\n' | b'\r'))?;
                 has_newline = true;
             }
             b'\'' if has_newline => return Some(at),

@@ -33,7 +33,9 @@ pub(crate) fn part(text: &str, from: usize) -> Part {
             (b'\'', _) => quoted(rest, b'\''),
             (b'"', _) => quoted(rest, b'"'),
             _ if !was_in_word && escapes::begins(rest) => return Part { end: at, tokens },
-            (b'-', Some(b'-')) => rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len()),
+            (b'-', Some(b'-')) => {
+                rest.iter().position(|byte| matches!(byte, b'\n' | b'\r')).unwrap_or(rest.len())
+            }
             (b'/', Some(b'*')) => comment(rest),
             (b'$', _) if !was_in_word => dollar_quoted(rest).unwrap_or(1),
             (b'(' | b')' | b',' | b';', _) => 1,
