@@ -95,6 +95,18 @@ fn who_is_in_the_way_is_seen_and_ended_from_another_session() {
         let error = tokio::time::timeout(PATIENCE, sleeping).await.unwrap().unwrap_err();
         assert_eq!(error.code(), Some(&SqlState::QUERY_CANCELED));
         assert!(!other.query_one(cancel, &[&i32::MAX]).await.unwrap().get::<_, bool>(0));
+
+        // A terminated session learns of it from the statement that is running.
+        let mut sleeping = std::pin::pin!(waiter.batch_execute("SELECT pg_sleep(600)"));
+        tokio::time::timeout(WATCH, &mut sleeping).await.unwrap_err();
+        other.query_one(end, &[&waits]).await.unwrap();
+        let by_other = tokio::time::timeout(PATIENCE, sleeping).await.unwrap();
+        let by_itself = other.batch_execute("SELECT pg_terminate_backend(pg_backend_pid())").await;
+        for error in [by_other.unwrap_err(), by_itself.unwrap_err()] {
+            let error = error.as_db_error().unwrap();
+            assert_eq!((error.severity(), error.code()), ("FATAL", &SqlState::ADMIN_SHUTDOWN));
+            assert!(error.file().is_some() && error.line().is_some() && error.routine().is_some());
+        }
     });
     assert_eq!(node.terminate(), Some(0));
 }

@@ -247,7 +247,10 @@ fn report(out: &mut BytesMut, tag: u8, severity: &str, error: &SqlError) {
             (b'c', object.and_then(|object| object.column.as_deref())),
             (b'd', object.and_then(|object| object.datatype.as_deref())),
             (b'n', object.and_then(|object| object.constraint.as_deref())),
-            (b'R', object.and_then(|object| object.routine.as_deref())),
+            // Some drivers require a source location. Meridian does not track one.
+            (b'F', Some("meridian")),
+            (b'L', Some("0")),
+            (b'R', object.and_then(|object| object.routine.as_deref()).or(Some("meridian"))),
         ];
         for (code, value) in optional {
             if let Some(value) = value {

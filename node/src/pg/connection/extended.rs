@@ -59,7 +59,7 @@ where
     /// The batch has failed: nothing more of it happens. The client hears of it at once, since a Flush that is
     /// skipped would leave it waiting.
     pub(super) async fn batch_failed(&mut self, error: &SqlError) -> Result<(), End> {
-        self.report(error);
+        self.report(error)?;
         self.skipping = !self.session.mutation(Mutant::PipelineGoesOn);
         self.session.batch_failed();
         self.flush().await;
@@ -175,7 +175,7 @@ where
         // Not to be cancelled: it commits, and commits are short.
         let result = self.session.sync().await;
         if let Err(error) = self.sync_again(result).await? {
-            self.report(&error);
+            self.report(&error)?;
         }
         self.pipeline.end();
         self.ready_for_query().await;

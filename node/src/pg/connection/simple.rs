@@ -1,6 +1,6 @@
 //! The simple protocol: a text, its results, ReadyForQuery.
 
-use sql::error::{SqlError, SqlResult};
+use sql::error::{SqlError, SqlResult, SqlState};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Connection, End, unless_gone};
@@ -38,15 +38,21 @@ where
     /// The end of a simple query.
     pub(super) async fn finish_simple(&mut self, result: SqlResult<()>) -> Result<(), End> {
         if let Err(error) = result {
-            self.report(&error);
+            self.report(&error)?;
         }
         self.pipeline.end();
         self.ready_for_query().await;
         Ok(())
     }
 
-    /// Tells the client about an error.
-    pub(super) fn report(&mut self, error: &SqlError) {
+    /// Sends an error to the client. A statement that was cancelled because its session is being
+    /// terminated ends the connection instead, so that a pool does not reuse it.
+    pub(super) fn report(&mut self, error: &SqlError) -> Result<(), End> {
+        if error.state == SqlState::QUERY_CANCELED && self.registration.signals.end.is_raised() {
+            let text = "terminating connection due to administrator command";
+            return Err(End::Fatal(SqlError::new(SqlState::ADMIN_SHUTDOWN, text)));
+        }
         backend::error_response(&mut self.wire.writer.out, Severity::Error, error);
+        Ok(())
     }
 }
