@@ -47,7 +47,7 @@ const INT4: u32 = 23;
 const OID: u32 = 26;
 const CSTRING: u32 = 2275;
 const ANYARRAY: u32 = 2277;
-const INTERNAL: u32 = 2281;
+pub(super) const INTERNAL: u32 = 2281;
 const ANYRANGE: u32 = 3831;
 const ANYMULTIRANGE: u32 = 4537;
 
@@ -84,6 +84,17 @@ pub fn functions() -> &'static [NamedFunction] {
 pub(super) fn name_of(oid: u32) -> Option<&'static str> {
     let at = FUNCTIONS.binary_search_by_key(&oid, |function| function.oid).ok()?;
     Some(FUNCTIONS[at].name)
+}
+
+/// Returns the name and argument types of a function, as `regprocedure` shows them.
+pub(super) fn signature(oid: u32) -> Option<String> {
+    let function = FUNCTIONS.iter().find(|function| function.oid == oid)?;
+    let types = function.args.iter().map(|oid| match *oid {
+        INTERNAL => Some("internal".to_owned()),
+        ANYARRAY => Some("anyarray".to_owned()),
+        oid => SqlType::from_oid(oid).map(SqlType::name),
+    });
+    Some(format!("{}({})", function.name, types.collect::<Option<Vec<_>>>()?.join(",")))
 }
 
 /// The one of a name.

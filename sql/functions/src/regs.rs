@@ -10,7 +10,7 @@ use super::naming::{
     routine_called, schema_oid, split_name, type_called, type_oid, written_function,
 };
 use super::signature::*;
-use super::{EvalContext, Function, ParamType};
+use super::{EvalContext, Function, ParamType, io};
 
 /// A name with types in parentheses behind it, taken apart.
 fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, Vec<Option<u32>>)> {
@@ -27,6 +27,7 @@ fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, V
         let known = ParamType::named(&ty.to_lowercase()).map(ParamType::oid);
         let found = match known {
             Some(oid) => oid,
+            None if ty.eq_ignore_ascii_case("internal") => io::INTERNAL,
             None => type_oid(ctx, ty)?.ok_or_else(|| {
                 SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{ty}\" does not exist"))
             })?,
@@ -84,10 +85,14 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
             let known = ctx.functions.functions(&name).iter();
             let mut known =
                 known.filter(|known| takes(&mut known.args.iter().map(|arg| arg.oid())));
-            if let Some(known) = known.next()
+            let of_types = io::functions().iter();
+            let mut of_types =
+                of_types.filter(|io| io.name == name && takes(&mut io.args.iter().copied()));
+            let built_in = known.next().map(|known| known.oid);
+            if let Some(oid) = built_in.or_else(|| of_types.next().map(|io| io.oid))
                 && schema.as_deref().is_none_or(|schema| schema == "pg_catalog")
             {
-                return Ok(Some(known.oid));
+                return Ok(Some(oid));
             }
             let written = ctx.catalog.routines(schema.as_deref(), &name)?;
             let mut all = written.iter().flat_map(|group| &group.routines);
@@ -167,7 +172,9 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
                 Some(format!("{}({})", known.name, types.join(",")))
             }
             None => {
-                let Some((group, oid)) = written_function(ctx, oid)? else { return Ok(None) };
+                let Some((group, oid)) = written_function(ctx, oid)? else {
+                    return Ok(io::signature(oid));
+                };
                 let Some(routine) = group.routine(oid) else { return Ok(None) };
                 let inputs = routine.inputs().map(|input| type_called(ctx, input.ty));
                 let types: Vec<String> = inputs.collect();

@@ -27,7 +27,8 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
         let close = cursor.index - 1;
         let tokens = cursor.tokens.get(from..close).unwrap_or(&[]);
         let query = query::parse(cursor.source, tokens, cursor.tokens.get(close))?;
-        CopySource::Query(Box::new(query))
+        let text = cursor.source.slice(&cursor.tokens[from - 1], &cursor.tokens[close]);
+        CopySource::Query { query: Box::new(query), text: format!("copy {text}") }
     } else {
         let name = cursor.name()?;
         let mut columns = Vec::new();

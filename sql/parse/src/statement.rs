@@ -159,7 +159,12 @@ pub enum CopySource {
         columns: Vec<String>,
     },
     /// A query's rows.
-    Query(Box<Query>),
+    Query {
+        /// The query.
+        query: Box<Query>,
+        /// Its key in the plan cache.
+        text: String,
+    },
 }
 
 /// COPY's options, as written.

@@ -283,6 +283,7 @@ fn wrong_type(text: impl Into<String>) -> SqlError {
 /// No table has a column of it.
 fn is_pseudo(ty: SqlType) -> bool {
     matches!(ty, SqlType::Unknown | SqlType::Record | SqlType::Void | SqlType::Trigger)
+        || ty.element().unwrap_or(ty) == SqlType::CString
 }
 
 /// A table's present descriptor, which a change builds upon.

@@ -6,32 +6,28 @@
 //!
 //! - C1. Each line up to the end of the data is a row by the time that the client hears how many there were.
 
+mod decode;
+mod diagnosis;
+mod line_ends;
+
 use std::sync::Arc;
 
 use sql_exec::Row;
-use sql_functions as func;
 use sql_parse as parse;
-use sql_parse::{Copy, CopyColumns, CopyHeader, CopySource, Script, Statement};
+use sql_parse::{Copy, CopyColumns, CopySource, Script, Statement};
 use sql_plan::Plan;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Pool, Reservation};
-use sql_values::types::{Datum, SqlType, TextFormat};
+use sql_values::types::{SqlType, TextFormat};
 use txn::Mutant;
 
-use super::copy_binary::{self, Next};
-use super::copy_lines::{Dialect, split_csv, split_text};
+use self::line_ends::LineEnds;
+use super::copy_lines::Dialect;
 use super::statement::Mode;
 use super::{ResultSink, Session, Step};
 use crate::work::Work;
 use crate::work::sinks::Collected;
 use crate::work::transaction::State;
-
-/// Longest line.
-const MAX_LINE: usize = 16 << 20;
-
-/// Lines that are inserted together, and their bytes: the last one may go beyond.
-const PORTION_LINES: usize = 1_000;
-const PORTION_BYTES: usize = 1 << 20;
 
 /// How COPY's data is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,13 +53,13 @@ pub(super) struct CopyIn {
     dialect: Dialect,
     format: TextFormat,
     buffer: Vec<u8>,
-    /// Where the search for the next line's end goes on, and whether that is within quotes.
-    searched: usize,
-    quoted: bool,
+    line_ends: LineEnds,
+    /// The first row began with a byte order mark, which became part of its first value.
+    stored_bom: bool,
     line: u64,
     /// Read and not yet inserted: the rows and their lines, and the bytes of those.
     waiting: Vec<Row>,
-    waiting_lines: Vec<u64>,
+    waiting_lines: Vec<Line>,
     waiting_bytes: usize,
     rows: u64,
     /// Of the binary form, the header has been read.
@@ -75,6 +71,13 @@ pub(super) struct CopyIn {
     memory: Pool,
     held: Reservation,
     counted: usize,
+}
+
+/// The source of a row, for error messages.
+struct Line {
+    number: u64,
+    /// The start of the line. Binary rows have no text.
+    text: Option<String>,
 }
 
 fn quote_name(name: &str) -> String {
@@ -187,11 +190,15 @@ impl Session {
         let columns = quote_names(&names);
         // COPY's values count in identity columns too.
         let overriding = "overriding system value";
-        let text =
-            format!("insert into {target} ({columns}) {overriding} values ({})", slots.join(", "));
+        let text = match slots.join(", ") {
+            row if row.is_empty() => format!("insert into {target} default values"),
+            row => format!("insert into {target} ({columns}) {overriding} values ({row})"),
+        };
         // Length and scale belong to the column, not to the parameter.
         let parameters: Vec<_> = types.iter().map(|ty| ty.base()).collect();
         let plan = work.copy_plan(&text, &parameters).await?;
+        // Refuse before the client sends data: psql would take the rest of its script for rows.
+        work.check_needs(&plan).await?;
         let mut condition = None;
         if let Some(said) = &copy.condition {
             let (table, row) = (quote_name(&name.name), slots.join(", "));
@@ -222,8 +229,8 @@ impl Session {
             dialect,
             format: self.text_format(),
             buffer: Vec::new(),
-            searched: 0,
-            quoted: false,
+            line_ends: LineEnds::default(),
+            stored_bom: false,
             line: 0,
             waiting: Vec::new(),
             waiting_lines: Vec::new(),
@@ -282,7 +289,7 @@ impl Session {
             for (row, line) in std::mem::take(&mut rows).into_iter().zip(std::mem::take(&mut lines))
             {
                 let found = self.work()?.run(condition, &row, &mut Collected::default()).await;
-                if found.map_err(|error| copy.placed(error, line))? > 0 {
+                if found.map_err(|error| copy.in_line(error, &line))? > 0 {
                     rows.push(row);
                     lines.push(line);
                 }
@@ -293,7 +300,10 @@ impl Session {
         }
         let mut work = self.work()?;
         copy.rows += work.run_each(&copy.plan, &rows).await.map_err(|(number, error)| {
-            copy.placed(error, lines.get(number).copied().unwrap_or(copy.line))
+            copy.in_line(
+                error,
+                lines.get(number).unwrap_or(&Line { number: copy.line, text: None }),
+            )
         })?;
         work.settle_portion(&copy.plan).await
     }
@@ -315,12 +325,17 @@ impl Session {
         let Some(copy) = self.copy.take() else {
             return Err(SqlError::internal("a COPY ended twice"));
         };
+        if copy.stored_bom {
+            let text = "the first value of the COPY data begins with a byte order mark";
+            sink.notice(SqlError::new(SqlState("01000"), text).hint(diagnosis::BOM_HINT))?;
+        }
         if copy.rows == 0 {
             // Triggers of the statement are fired without rows too.
             let none = self.work()?.run_each(&copy.plan, &[]).await;
             none.map_err(|(_, error)| error)?;
         }
         self.work()?.settle().await?;
+        self.settle_asked(sink)?;
         if let State::Open(open) = &mut self.state {
             open.statements += 1;
         }
@@ -336,236 +351,5 @@ impl Session {
     pub fn copy_fail(&mut self, why: SqlError) -> SqlError {
         self.queue = Script::empty();
         self.failed(why)
-    }
-}
-
-impl CopyIn {
-    /// Counts the buffer, to which so many bytes are added.
-    fn count(&mut self, more: usize) -> SqlResult<()> {
-        let bytes = self.buffer.len() + more;
-        self.held.resize(self.counted, bytes)?;
-        self.counted = bytes;
-        Ok(())
-    }
-
-    /// Reads whole lines of the buffer, at the end the rest as a line too, until there are enough to insert: true iff
-    /// they are enough.
-    fn read_lines(&mut self, end: bool) -> SqlResult<bool> {
-        let mut start = 0;
-        let mut enough = Ok(false);
-        while !self.ended {
-            if self.waiting.len() >= PORTION_LINES || self.waiting_bytes >= PORTION_BYTES {
-                enough = Ok(true);
-                break;
-            }
-            let (line_end, next) = match self.find_line_end(start) {
-                Some(at) => (at, at + 1),
-                None if end && start < self.buffer.len() => (self.buffer.len(), self.buffer.len()),
-                None => break,
-            };
-            self.line += 1;
-            let mut line = &self.buffer[start..line_end];
-            line = line.strip_suffix(b"\r").unwrap_or(line);
-            if line == b"\\." {
-                self.ended = true;
-            } else if self.line == 1 && self.dialect.header != CopyHeader::None {
-                if self.dialect.header == CopyHeader::Match
-                    && let Err(error) = self.check_header(line)
-                {
-                    enough = Err(self.placed(error, self.line));
-                    break;
-                }
-            } else {
-                match self.parse_line(line) {
-                    Ok(row) => {
-                        self.waiting_bytes += line.len();
-                        self.waiting.push(row);
-                        self.waiting_lines.push(self.line);
-                    }
-                    Err(error) => {
-                        enough = Err(self.placed(error, self.line));
-                        break;
-                    }
-                }
-            }
-            start = next;
-            self.searched = next;
-        }
-        if self.ended {
-            start = self.buffer.len();
-        }
-        self.buffer.drain(..start);
-        self.searched = self.searched.saturating_sub(start);
-        if self.buffer.len() > MAX_LINE && enough == Ok(false) {
-            let text = "a line of COPY data is too long";
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-        }
-        enough
-    }
-
-    /// The same of rows in binary form. Their header counts as the line before the first.
-    fn read_rows(&mut self, end: bool) -> SqlResult<bool> {
-        let mut start = 0;
-        let mut enough = Ok(false);
-        while !self.ended {
-            if self.waiting.len() >= PORTION_LINES || self.waiting_bytes >= PORTION_BYTES {
-                enough = Ok(true);
-                break;
-            }
-            let rest = &self.buffer[start..];
-            if !self.has_header {
-                match copy_binary::read_header(rest) {
-                    Ok(Some(length)) => {
-                        self.has_header = true;
-                        start += length;
-                        continue;
-                    }
-                    Ok(None) => break,
-                    Err(error) => return Err(error),
-                }
-            }
-            let count = |bytes| self.memory.add_scratch(copy_binary::GROWTH * bytes);
-            match copy_binary::read_row(rest, &self.types, count) {
-                Ok(Next::Part) => break,
-                Ok(Next::End) => self.ended = true,
-                Ok(Next::Row(row, length)) => {
-                    self.line += 1;
-                    self.waiting_bytes += length;
-                    self.waiting.push(row);
-                    self.waiting_lines.push(self.line);
-                    start += length;
-                }
-                Err(error) => {
-                    enough = Err(self.placed(error, self.line + 1));
-                    break;
-                }
-            }
-        }
-        if self.ended {
-            start = self.buffer.len();
-        }
-        self.buffer.drain(..start);
-        if enough == Ok(false) && !self.buffer.is_empty() {
-            if end {
-                let text = "unexpected EOF in COPY data";
-                return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
-            }
-            if self.buffer.len() > MAX_LINE {
-                let text = "a row of COPY data is too long";
-                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-            }
-        }
-        enough
-    }
-
-    /// The next newline that ends a row: within CSV's quotes it is data, after a text value's backslash too.
-    fn find_line_end(&mut self, start: usize) -> Option<usize> {
-        let mut at = self.searched.max(start);
-        while let Some(&byte) = self.buffer.get(at) {
-            if self.dialect.csv {
-                let escape = self.dialect.escape != self.dialect.quote
-                    && byte == self.dialect.escape as u8
-                    && self.quoted;
-                if escape {
-                    // What it escapes neither ends the quotes nor escapes again.
-                    if at + 1 == self.buffer.len() {
-                        break;
-                    }
-                    at += 1;
-                } else if byte == self.dialect.quote as u8 {
-                    self.quoted = !self.quoted;
-                } else if byte == b'\n' && !self.quoted {
-                    self.searched = at;
-                    return Some(at);
-                }
-            } else if byte == b'\\' {
-                if at + 1 == self.buffer.len() {
-                    break;
-                }
-                at += 1;
-            } else if byte == b'\n' {
-                self.searched = at;
-                return Some(at);
-            }
-            at += 1;
-        }
-        self.searched = at.min(self.buffer.len());
-        None
-    }
-
-    /// The values of a line; none is NULL.
-    fn split(&self, line: &[u8]) -> SqlResult<Vec<Option<String>>> {
-        let line = self.dialect.encoding.decode(line)?;
-        let line = std::str::from_utf8(&line).map_err(|_| {
-            let text = "invalid byte sequence for encoding \"UTF8\"";
-            SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, text)
-        })?;
-        match self.dialect.csv {
-            true => split_csv(line, &self.dialect),
-            false => split_text(line, &self.dialect),
-        }
-    }
-
-    /// The first line must have the columns' names, in their order.
-    fn check_header(&self, line: &[u8]) -> SqlResult<()> {
-        let wrong = |text: String| Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
-        let fields = self.split(line)?;
-        let (got, expected) = (fields.len(), self.names.len());
-        if got != expected {
-            let text = "wrong number of fields in header line";
-            return wrong(format!("{text}: got {got}, expected {expected}"));
-        }
-        for (number, (field, name)) in (1..).zip(fields.iter().zip(&self.names)) {
-            let got = match field {
-                Some(field) if field == name => continue,
-                Some(field) => format!("got \"{field}\""),
-                None => format!("got null value (\"{}\")", self.dialect.null),
-            };
-            let text = format!("column name mismatch in header line field {number}");
-            return wrong(format!("{text}: {got}, expected \"{name}\""));
-        }
-        Ok(())
-    }
-
-    /// A value as the options that force it one way or the other have it.
-    fn forced(&self, value: Option<String>, column: usize) -> Option<String> {
-        let is = |flags: &[bool]| flags.get(column).copied().unwrap_or_default();
-        match value {
-            None if is(&self.never_null) => Some(self.dialect.null.clone()),
-            Some(text) if is(&self.null_in_quotes) && text == self.dialect.null => None,
-            value => value,
-        }
-    }
-
-    fn parse_line(&self, line: &[u8]) -> SqlResult<Vec<Datum>> {
-        let mut values = self.split(line)?;
-        if values.len() > self.types.len() {
-            let text = "extra data after last expected column";
-            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
-        }
-        if values.len() < self.types.len() {
-            let text = format!("missing data for column {}", values.len() + 1);
-            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
-        }
-        if self.dialect.csv {
-            let forced = values.into_iter().enumerate();
-            values = forced.map(|(column, value)| self.forced(value, column)).collect();
-        }
-        let typed = values.into_iter().zip(&self.types).map(|(value, ty)| match value {
-            None => Ok(Datum::Null),
-            Some(text) => {
-                self.memory.add_scratch(func::parsed_bytes(ty.base(), &text))?;
-                if ty.holds_names() {
-                    // Only the statement can look it up.
-                    return Ok(Datum::text(text));
-                }
-                Datum::parse_text(ty.base(), &text, &self.format)
-            }
-        });
-        typed.collect()
-    }
-
-    fn placed(&self, error: SqlError, line: u64) -> SqlError {
-        error.context(format!("COPY {}, line {line}", self.table))
     }
 }

@@ -1,11 +1,12 @@
 //! COPY's lines: how values are written in them.
 
 use std::iter::Peekable;
-use std::str::Chars;
+use std::str::Bytes;
 
 use sql_parse::{CopyHeader, CopyOptions};
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::checked_text;
 
 /// How values are told apart.
 #[derive(Clone, Debug)]
@@ -71,6 +72,11 @@ impl Dialect {
                 return refused(format!("COPY force {what} only available using COPY {verb}"));
             }
         }
+        for (given, name) in [(&options.quote, "quote"), (&options.escape, "escape")] {
+            if given.is_some() && !csv {
+                return refused(format!("COPY {name} available only in CSV mode"));
+            }
+        }
         if options.header == CopyHeader::Match && !from {
             return refused("cannot use \"match\" with HEADER in COPY TO".to_owned());
         }
@@ -80,7 +86,7 @@ impl Dialect {
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
         })?;
         encoding.check()?;
-        Ok(Dialect {
+        let dialect = Dialect {
             encoding,
             binary,
             csv,
@@ -89,102 +95,91 @@ impl Dialect {
             quote,
             escape: one(&options.escape, quote, "escape")?,
             header: options.header,
-        })
+        };
+        dialect.check_unambiguous()?;
+        Ok(dialect)
     }
-}
 
-/// The values of a line in the text format; none is NULL.
-pub(super) fn split_text(line: &str, dialect: &Dialect) -> SqlResult<Vec<Option<String>>> {
-    let mut values = Vec::new();
-    let mut value = String::new();
-    let mut raw = String::new();
-    let mut chars = line.chars().peekable();
-    loop {
-        match chars.next() {
-            Some(c) if c == dialect.delimiter => {
-                values.push((raw != dialect.null).then(|| std::mem::take(&mut value)));
-                value.clear();
-                raw.clear();
-            }
-            Some('\\') => {
-                raw.push('\\');
-                let Some(escaped) = chars.next() else { continue };
-                raw.push(escaped);
-                // `\\101` and `\\x41` are bytes, which may only together be characters.
-                if let Some(bytes) = escaped_bytes(escaped, &mut chars, &mut raw) {
-                    decode_run(bytes, &mut value, &mut chars, &mut raw)?;
-                    continue;
-                }
-                value.push(match escaped {
-                    'b' => '\u{8}',
-                    'f' => '\u{c}',
-                    'n' => '\n',
-                    'r' => '\r',
-                    't' => '\t',
-                    'v' => '\u{b}',
-                    other => other,
-                });
-            }
-            Some(c) => {
-                raw.push(c);
-                value.push(c);
-            }
-            None => {
-                values.push((raw != dialect.null).then_some(value));
-                return Ok(values);
-            }
+    /// Refuses options under which written data could not be read back.
+    fn check_unambiguous(&self) -> SqlResult<()> {
+        let invalid = |text: &str| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        let refused = |text: &str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+        if self.null.contains(['\r', '\n']) {
+            invalid("COPY null representation cannot use newline or carriage return")
+        } else if !self.csv && matches!(self.delimiter, '\\' | '.' | 'a'..='z' | '0'..='9') {
+            invalid(&format!("COPY delimiter cannot be \"{}\"", self.delimiter))
+        } else if self.csv && self.delimiter == self.quote {
+            invalid("COPY delimiter and quote must be different")
+        } else if self.null.contains(self.delimiter) {
+            refused("COPY delimiter must not appear in the NULL specification")
+        } else if self.csv && self.null.contains(self.quote) {
+            refused("CSV quote character must not appear in the NULL specification")
+        } else {
+            Ok(())
         }
     }
+
+    /// Splits a line into fields. `None` is NULL.
+    pub(super) fn split(&self, line: &str) -> SqlResult<Vec<Option<String>>> {
+        if self.csv { split_csv(line, self) } else { split_text(line, self) }
+    }
 }
 
-/// The byte that an octal (`\\1`, `\\101`) or hexadecimal (`\\x4`, `\\x41`) escape means, whose first character was read.
-fn escaped_bytes(first: char, chars: &mut Peekable<Chars<'_>>, raw: &mut String) -> Option<u8> {
-    let (radix, digits, mut value) = match first {
-        '0'..='7' => (8, 2, first.to_digit(8)?),
-        'x' if chars.peek().is_some_and(char::is_ascii_hexdigit) => (16, 2, 0),
-        _ => return None,
-    };
-    for _ in 0..digits {
-        let Some(next) = chars.next_if(|next| next.is_digit(radix)) else { break };
-        raw.push(next);
-        value = value * radix + next.to_digit(radix).unwrap_or(0);
-    }
-    // Octal digits beyond a byte wrap.
-    Some((value & 0xff) as u8)
+/// Splits a line of the text format. A field is compared with the NULL marker before it is
+/// unescaped, so the marker need not be valid text itself.
+fn split_text(line: &str, dialect: &Dialect) -> SqlResult<Vec<Option<String>>> {
+    let mut escaped = false;
+    let fields = line.split(|c| {
+        let ends_field = c == dialect.delimiter && !escaped;
+        escaped = c == '\\' && !escaped;
+        ends_field
+    });
+    fields.map(|raw| (raw != dialect.null).then(|| unescape(raw)).transpose()).collect()
 }
 
-/// Adds bytes to a value: the first and those of the escapes that follow it immediately.
-fn decode_run(
-    first: u8,
-    value: &mut String,
-    chars: &mut Peekable<Chars<'_>>,
-    raw: &mut String,
-) -> SqlResult<()> {
-    let mut bytes = vec![first];
-    loop {
-        let mut ahead = chars.clone();
-        let escape = match (ahead.next(), ahead.next()) {
-            (Some('\\'), Some(escape)) => escape,
-            _ => break,
-        };
-        let mut text = String::from("\\");
-        text.push(escape);
-        let Some(byte) = escaped_bytes(escape, &mut ahead, &mut text) else { break };
-        bytes.push(byte);
-        raw.push_str(&text);
-        *chars = ahead;
+/// Replaces backslash escapes. Numeric escapes are bytes, which together must be valid text.
+fn unescape(raw: &str) -> SqlResult<String> {
+    if !raw.contains('\\') {
+        return Ok(raw.to_owned());
     }
-    let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-    let Some(text) = text else {
-        let message = "invalid byte sequence for encoding \"UTF8\"";
-        return Err(SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message));
-    };
-    value.push_str(&text);
-    Ok(())
+    let mut value = Vec::with_capacity(raw.len());
+    let mut bytes = raw.bytes().peekable();
+    while let Some(byte) = bytes.next() {
+        if byte != b'\\' {
+            value.push(byte);
+            continue;
+        }
+        let Some(escaped) = bytes.next() else { break };
+        value.push(match escaped {
+            b'0'..=b'7' => numeric_escape(escaped - b'0', 8, &mut bytes),
+            b'x' if bytes.peek().is_some_and(u8::is_ascii_hexdigit) => {
+                numeric_escape(0, 16, &mut bytes)
+            }
+            b'b' => 0x08,
+            b'f' => 0x0c,
+            b'n' => b'\n',
+            b'r' => b'\r',
+            b't' => b'\t',
+            b'v' => 0x0b,
+            other => other,
+        });
+    }
+    checked_text(&value).map(str::to_owned)
+}
+
+/// Appends up to two more digits to `value`. Octal values above 255 wrap.
+fn numeric_escape(mut value: u8, radix: u8, bytes: &mut Peekable<Bytes<'_>>) -> u8 {
+    for _ in 0..2 {
+        let digit = bytes.peek().and_then(|byte| char::from(*byte).to_digit(radix.into()));
+        let Some(digit) = digit else { break };
+        bytes.next();
+        value = value.wrapping_mul(radix).wrapping_add(digit as u8);
+    }
+    value
 }
 
 /// The values of a line of CSV; none is NULL, which is never quoted.
-pub(super) fn split_csv(line: &str, dialect: &Dialect) -> SqlResult<Vec<Option<String>>> {
+fn split_csv(line: &str, dialect: &Dialect) -> SqlResult<Vec<Option<String>>> {
     let mut values = Vec::new();
     let mut value = String::new();
     let mut was_quoted = false;

@@ -1,15 +1,16 @@
 //! COPY TO STDOUT: a query's rows as lines, or in binary form.
 
+use bytes::BytesMut;
 use futures::future::BoxFuture;
 use sql_exec::sink::{Notice, ResultSink};
-use sql_parse::{Copy, CopyHeader, CopySource, Query};
+use sql_parse::{Copy, CopyHeader, CopySource};
 use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::copy_in::quote_names;
 use super::copy_lines::Dialect;
+use super::portal::gives_rows;
 use super::{Session, copy_binary};
 
 impl Session {
@@ -23,7 +24,14 @@ impl Session {
         let format = self.text_format();
         let mut work = self.work()?;
         let plan = match &copy.source {
-            CopySource::Query(query) => work.plan(query, &copy_text(query), &[]).await?,
+            CopySource::Query { query, text } => {
+                let plan = work.plan(query, text, &[]).await?;
+                if !gives_rows(query, &plan.columns) {
+                    let text = "COPY query must have a RETURNING clause";
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
+                }
+                plan
+            }
             CopySource::Table { name, columns } => {
                 let (target, names, _) = work.copy_target(name, columns).await?;
                 if work.find_table(name).await?.is_some_and(|table| table.is_partitioned()) {
@@ -43,16 +51,15 @@ impl Session {
         let names: Vec<_> = plan.columns.iter().map(|column| column.name.clone()).collect();
         let table = match &copy.source {
             CopySource::Table { name, .. } => Some(name),
-            CopySource::Query(_) => None,
+            CopySource::Query { .. } => None,
         };
         let about = copy.options.force_quote.as_ref();
         let quoted = work.copy_columns(table, &names, "FORCE_QUOTE", about).await?;
+        work.check_needs(&plan).await?;
         sink.copy_out(plan.columns.len(), dialect.binary)?;
         let types: Vec<_> = plan.columns.iter().map(|column| column.ty).collect();
-        let mut lines = Lines { sink, dialect, format, types, quoted: Vec::new(), rows: 0 };
-        if lines.dialect.binary {
-            lines.sink.copy_data(&copy_binary::header())?;
-        }
+        let header = dialect.binary.then(copy_binary::header);
+        let mut lines = Lines { sink, dialect, format, types, quoted: Vec::new(), rows: 0, header };
         if lines.dialect.header != CopyHeader::None {
             lines.line(names.into_iter().map(Some).collect())?;
         }
@@ -60,16 +67,11 @@ impl Session {
         work.run(&plan, &[], &mut lines).await?;
         let (rows, binary) = (lines.rows, lines.dialect.binary);
         if binary {
-            sink.copy_data(&copy_binary::end())?;
+            lines.binary(copy_binary::end())?;
         }
         sink.copy_out_done()?;
         Ok(format!("COPY {rows}"))
     }
-}
-
-/// A key for the plan cache: the tree's text.
-fn copy_text(query: &Query) -> String {
-    grow_stack(|| format!("copy {}", *query.ast))
 }
 
 /// Writes rows as lines to the sink behind it.
@@ -81,9 +83,18 @@ struct Lines<'a> {
     /// Which columns have quotes whether they need them or not.
     quoted: Vec<bool>,
     rows: u64,
+    /// The header of the binary format, until it has been sent.
+    header: Option<BytesMut>,
 }
 
 impl Lines<'_> {
+    /// Sends a binary row or the trailer. Drivers expect the header in the first such message.
+    fn binary(&mut self, data: BytesMut) -> SqlResult<()> {
+        let mut message = self.header.take().unwrap_or_default();
+        message.unsplit(data);
+        self.sink.copy_data(&message)
+    }
+
     fn line(&mut self, values: Vec<Option<String>>) -> SqlResult<()> {
         let mut line = String::new();
         for (at, value) in values.iter().enumerate() {
@@ -93,7 +104,8 @@ impl Lines<'_> {
             match value {
                 None => line.push_str(&self.dialect.null),
                 Some(text) if self.dialect.csv => {
-                    let always = self.quoted.get(at).copied().unwrap_or_default();
+                    let is_end_marker = values.len() == 1 && text == "\\.";
+                    let always = is_end_marker || self.quoted.get(at).copied().unwrap_or_default();
                     write_csv(&mut line, text, always, &self.dialect);
                 }
                 Some(text) => write_text(&mut line, text, &self.dialect),
@@ -126,7 +138,7 @@ fn write_text(line: &mut String, text: &str, dialect: &Dialect) {
 
 fn write_csv(line: &mut String, text: &str, always: bool, dialect: &Dialect) {
     let special = |c: char| c == dialect.delimiter || c == dialect.quote || c == '\n' || c == '\r';
-    if !always && text != dialect.null && text != "\\." && !text.contains(special) {
+    if !always && text != dialect.null && !text.contains(special) {
         line.push_str(text);
         return;
     }
@@ -147,7 +159,7 @@ impl ResultSink for Lines<'_> {
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         self.rows += 1;
         if self.dialect.binary {
-            return self.sink.copy_data(&copy_binary::row(row, &self.types));
+            return self.binary(copy_binary::row(row, &self.types));
         }
         let values = row.iter().zip(&self.types).map(|(datum, ty)| match datum {
             Datum::Null => None,

@@ -2,36 +2,20 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use sql_parse::{QueryKind, Statement};
 use sql_plan::OutputColumn;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::memory::Reservation;
-use sql_values::types::{Datum, SqlType};
 
 use super::buffer::Buffer;
 use super::kept::Kept;
-use super::portal::{Description, Portal};
+use super::portal::{Description, Portal, parameters};
 use super::reply::{unknown_cursor, unknown_statement};
 use super::statement::Mode;
 use super::{ResultSink, Session, Step, TxnStatus};
-use crate::work::FIRST_USER_ID;
 use crate::work::sinks::Collected;
 use crate::work::transaction::State;
 
-/// Bytes of parameters that are not worth counting.
-const SMALL_PARAMS: usize = 64 << 10;
-
-/// A parameter's value as the client sent it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
-    /// NULL.
-    Null,
-    /// Text.
-    Text(Bytes),
-    /// The type's binary form.
-    Binary(Bytes),
-}
+pub use parameters::Value;
 
 impl Session {
     /// Prepares a statement. Types of zero are for the binder to find out.
@@ -52,26 +36,18 @@ impl Session {
             let text = "cannot insert multiple commands into a prepared statement";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         }
-        let types = oids.iter().map(|oid| match oid {
-            // What users made is known by where it stands.
-            0 | FIRST_USER_ID.. => Ok(SqlType::Unknown),
-            oid => SqlType::from_oid(*oid).ok_or_else(|| {
-                let text = format!("type with oid {oid} does not exist");
-                SqlError::new(SqlState::UNDEFINED_OBJECT, text)
-            }),
-        });
-        let types = types.collect::<SqlResult<Vec<_>>>()?;
+        let types = parameters::declared_types(self, statement.as_ref(), oids).await?;
         let prepared = self.prepare(statement, types).await?;
         self.keep_statement(name, prepared)
     }
 
     /// Makes a portal of a statement and the values of its parameters.
     pub async fn bind(&mut self, portal: &str, statement: &str, values: &[Value]) -> SqlResult<()> {
-        let result = self.try_bind(portal, statement, values);
+        let result = self.try_bind(portal, statement, values).await;
         result.map_err(|error| self.failed(error))
     }
 
-    fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
+    async fn try_bind(&mut self, portal: &str, name: &str, values: &[Value]) -> SqlResult<()> {
         let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?.clone();
         if let Some(statement) = prepared.statement() {
             self.check_not_failed(statement)?;
@@ -88,61 +64,21 @@ impl Session {
             let text = format!("cursor \"{portal}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, text));
         }
+        let prepared = parameters::refreshed(self, name, prepared).await?;
         let format = self.text_format();
-        let held = self.reserve_params(values, &prepared.types)?;
-        let params = values.iter().zip(&prepared.types).map(|(value, ty)| {
-            let ty = *ty;
-            match value {
-                Value::Null => Ok(Datum::Null),
-                Value::Binary(bytes) => Datum::from_binary(ty, bytes),
-                Value::Text(bytes) => {
-                    let text = std::str::from_utf8(bytes).map_err(|_| {
-                        let text = "invalid byte sequence for encoding \"UTF8\"";
-                        SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, text)
-                    })?;
-                    if ty.holds_names() {
-                        return Ok(Datum::text(text));
-                    }
-                    Datum::parse_text(ty, text, &format)
-                }
+        let held = parameters::reserve(self, values, &prepared.types)?;
+        let mut params = Vec::with_capacity(values.len());
+        for (value, ty) in values.iter().zip(&prepared.types) {
+            let value = parameters::decode(value, *ty, &format)?;
+            if parameters::contains_domain(*ty) {
+                Box::pin(parameters::check_domains(self, &value, *ty)).await?;
             }
-        });
-        let params = params.collect::<SqlResult<Vec<_>>>()?;
+            params.push(value);
+        }
         self.ensure_open_unless_failed();
         let mut bound = Portal::new(Arc::clone(&prepared), params);
         bound._reserved = held;
         self.keep_portal(portal, bound)
-    }
-
-    /// Counts parameters that are not small before they are read.
-    fn reserve_params(
-        &self,
-        values: &[Value],
-        types: &[SqlType],
-    ) -> SqlResult<Option<Reservation>> {
-        let bytes = values.iter().zip(types).map(|(value, ty)| match value {
-            Value::Null => 0,
-            Value::Text(text) => match ty.element() {
-                // The shortest elements are one character and a comma.
-                Some(_) => text.len().saturating_mul(size_of::<Datum>()),
-                // A number of one digit has ten bytes there.
-                None if *ty == SqlType::Jsonb => text.len().saturating_mul(10),
-                None => text.len(),
-            },
-            // The shortest are NULLs of four bytes.
-            Value::Binary(bytes) if ty.element().is_some() => {
-                bytes.len().saturating_mul(size_of::<Datum>() / 2)
-            }
-            Value::Binary(bytes) => bytes.len(),
-        });
-        let bytes: usize = bytes.sum();
-        if bytes < SMALL_PARAMS {
-            return Ok(None);
-        }
-        let limit = self.settings.present().work_mem;
-        let mut held = self.engine.memory.statement(limit).reserve();
-        held.grow(bytes)?;
-        Ok(Some(held))
     }
 
     /// A portal lives in a transaction.

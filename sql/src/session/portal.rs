@@ -1,7 +1,10 @@
 //! Prepared statements, and portals: cursors are portals that were declared.
 
+pub(super) mod parameters;
+
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_exec::{Execution, Row};
 use sql_parse::{
@@ -278,23 +281,35 @@ impl Session {
         Ok(Prepared { since: self.statement_time, ..Prepared::new(parsed, types, columns) })
     }
 
-    /// The plan of a query that is not run yet. At READ COMMITTED that is a statement of its own, unless it is part of one: it sees the
-    /// present catalog, is bound to nothing that the statement before has read, and begins anew where it has to.
+    /// Plans a query that does not run yet.
     async fn plan_ahead(
         &mut self,
         query: &Query,
         text: &str,
         types: &[SqlType],
     ) -> SqlResult<Arc<Plan>> {
+        self.read_catalog_ahead(&(query, text, types), |work, (query, text, types)| {
+            Box::pin(work.plan(query, text, types))
+        })
+        .await
+    }
+
+    /// Reads the catalog for a statement that does not run yet. At READ COMMITTED the read is a
+    /// statement of its own, unless it is part of one: it gets a new snapshot and is retried.
+    async fn read_catalog_ahead<I, T>(
+        &mut self,
+        input: &I,
+        read: impl for<'w> Fn(&'w mut Work<'_>, &'w I) -> BoxFuture<'w, SqlResult<T>>,
+    ) -> SqlResult<T> {
         let open = self.work()?.open;
         if !open.is_read_committed() || open.can_repeat_statement() {
-            return self.work()?.plan(query, text, types).await;
+            return read(&mut self.work()?, input).await;
         }
         self.begin_statement(None).await?;
         let mut attempts = 1..self.attempts();
         let mut work = self.work()?;
         loop {
-            let planned = work.plan(query, text, types).await;
+            let planned = read(&mut work, input).await;
             let again = planned.as_ref().is_err_and(SqlError::asks_for_another_attempt);
             if !again || !work.open.can_repeat_statement() || attempts.next().is_none() {
                 work.open.end_statement();
@@ -342,6 +357,7 @@ impl Session {
         arguments: &[Expression],
     ) -> SqlResult<(Arc<Prepared>, Vec<Datum>)> {
         let prepared = self.statements.get(name).ok_or_else(|| unknown_statement(name))?.clone();
+        let prepared = parameters::refreshed(self, name, prepared).await?;
         if prepared.types.len() != arguments.len() {
             let text = format!("wrong number of parameters for prepared statement \"{name}\"");
             let detail = format!(
@@ -606,6 +622,8 @@ fn table_of(plan: &Plan) -> Option<Arc<TableDescriptor>> {
             | Node::Filter(node::Filter { input, .. })
             | Node::Sort(node::Sort { input, .. })
             | Node::Limit(node::Limit { input, .. }) => input,
+            // One table, read by several indexes.
+            Node::Append(node::Append { inputs, choice: None }) => inputs.first()?,
             _ => return None,
         };
     }

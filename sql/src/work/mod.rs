@@ -272,6 +272,11 @@ impl Work<'_> {
         };
         let names_objects = self.load_named(text).await?;
         if let Some(plan) = self.engine.cached(&key)
+            && !plan
+                .parameters
+                .iter()
+                .zip(parameters)
+                .any(|(old, new)| old.is_other_version_of(*new))
             && self.is_current(&plan).await?
         {
             let shows_names = self.load_names(&plan).await?;

@@ -145,7 +145,7 @@ async fn copy_inserts_in_portions_and_names_the_line_that_fails() {
     assert_eq!((state, context.as_str()), ("23505", "COPY t, line 400"));
     mixed[300] = "x\ty".into();
     let (state, _, context) = failure(&mut world, &mixed).await;
-    assert_eq!((state, context.as_str()), ("22P02", "COPY t, line 301"));
+    assert_eq!((state, context.as_str()), ("22P02", "COPY t, line 301, column a: \"x\""));
     assert_eq!(world.ok("select count(*) from t").await, ["2500", "SELECT 1"]);
 }
 

@@ -7,12 +7,14 @@ mod bulk;
 mod clocks;
 mod columns;
 mod copy;
+mod copy_files;
 mod cursors;
 mod damage;
 mod enums;
 mod indexed;
 mod jobs;
 mod locks;
+mod parameters;
 mod schema;
 mod scripts;
 mod sequences;
@@ -138,7 +140,7 @@ async fn copy_takes_and_gives_lines() {
     session.simple_query("copy t from stdin", &mut told).await.unwrap();
     let error = session.copy_data(b"4\tx\ty\n").await.unwrap_err();
     let context = error.object.and_then(|object| object.context);
-    assert_eq!((error.state.0, context.as_deref()), ("22P04", Some("COPY t, line 1")));
+    assert_eq!((error.state.0, context.as_deref()), ("22P04", Some("COPY t, line 1: \"4\tx\ty\"")));
     assert_eq!(ok(&mut session, "select count(*) from t").await, ["3", "SELECT 1"]);
 }
 

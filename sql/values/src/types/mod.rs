@@ -281,6 +281,8 @@ types! {
     Void = void::VOID;
     /// `trigger`: of the functions that triggers call.
     Trigger = void::TRIGGER;
+    /// `cstring`: the argument of input functions and the result of output functions.
+    CString = void::CSTRING;
 }
 
 /// What an array consists of: any type that has an array type, with its modifier.

@@ -247,6 +247,20 @@ pub fn kept<T: Any + Send + Sync>(content: String, ty: T) -> SqlResult<&'static 
 }
 
 impl SqlType {
+    /// True if both are the same user-defined type, or arrays of it, with different definitions.
+    pub fn is_other_version_of(self, other: SqlType) -> bool {
+        let definition = |ty: SqlType| {
+            Some(match UserType::of(ty).or_else(|| UserType::of(ty.element()?))? {
+                UserType::Enum(ty) => std::ptr::from_ref(ty).addr(),
+                UserType::Composite(ty) => std::ptr::from_ref(ty).addr(),
+                UserType::Domain(ty) => std::ptr::from_ref(ty).addr(),
+                UserType::Range(ty) | UserType::Multirange(ty) => std::ptr::from_ref(ty).addr(),
+            })
+        };
+        // Definitions are interned, so equal ones have the same address.
+        self == other && definition(self) != definition(other)
+    }
+
     /// True iff it is this type, or has it in it; or has the collation with this oid.
     pub fn holds(self, oid: u32) -> bool {
         match self {

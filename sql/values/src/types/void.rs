@@ -1,4 +1,4 @@
-//! `void`: what functions give that give nothing. `trigger`: what those give that triggers call.
+//! Pseudo-types of function signatures: `void`, `trigger` and `cstring`.
 
 use super::definition::{Codec, Form, TypeDef};
 use super::{Datum, SqlType, string};
@@ -23,16 +23,30 @@ pub(super) static TRIGGER: TypeDef = TypeDef {
     category: 'P',
     pseudo: true,
     functions: [(2300, "trigger_in"), (2301, "trigger_out"), (0, ""), (0, "")],
-    ..TypeDef::base(SqlType::Trigger, 2279, "trigger", Form::Text, TRIGGER_CODEC)
+    ..TypeDef::base(SqlType::Trigger, 2279, "trigger", Form::Text, NO_INPUT)
 };
 
-const TRIGGER_CODEC: Codec = Codec {
-    parse: |_, _, _| {
-        let text = "cannot accept a value of type trigger";
+pub(super) static CSTRING: TypeDef = TypeDef {
+    len: -2,
+    category: 'P',
+    pseudo: true,
+    array_oid: 1263,
+    functions: [
+        (2292, "cstring_in"),
+        (2293, "cstring_out"),
+        (2500, "cstring_recv"),
+        (2501, "cstring_send"),
+    ],
+    ..TypeDef::base(SqlType::CString, 2275, "cstring", Form::Text, string::CODEC)
+};
+
+const NO_INPUT: Codec = Codec {
+    parse: |ty, _, _| {
+        let text = format!("cannot accept a value of type {}", ty.name());
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
     },
-    receive: |_, _, _| {
-        let text = "no binary input function available for type trigger";
+    receive: |ty, _, _| {
+        let text = format!("no binary input function available for type {}", ty.name());
         Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text))
     },
     ..string::CODEC

@@ -1,0 +1,254 @@
+//! Decodes buffered COPY data into rows, and says where in the data an error lies.
+
+use std::fmt::Display;
+use std::ops::Range;
+
+use sql_exec::Row;
+use sql_functions as func;
+use sql_parse::CopyHeader;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::{Datum, checked_text};
+
+use super::diagnosis::{self, excerpt};
+use super::line_ends::LineEnd;
+use super::{CopyIn, Line};
+use crate::session::copy_binary::{self, Next};
+
+/// Longest line.
+const MAX_LINE: usize = 16 << 20;
+
+/// Lines that are inserted together, and their bytes: the last one may go beyond.
+const PORTION_LINES: usize = 1_000;
+const PORTION_BYTES: usize = 1 << 20;
+
+impl CopyIn {
+    /// Counts the buffer, to which so many bytes are added.
+    pub(super) fn count(&mut self, more: usize) -> SqlResult<()> {
+        let bytes = self.buffer.len() + more;
+        self.held.resize(self.counted, bytes)?;
+        self.counted = bytes;
+        Ok(())
+    }
+
+    /// Reads whole lines of the buffer, at the end the rest as a line too, until there are enough to insert: true iff
+    /// they are enough.
+    pub(super) fn read_lines(&mut self, end: bool) -> SqlResult<bool> {
+        let mut start = 0;
+        let mut enough = Ok(false);
+        while !self.ended {
+            if self.waiting.len() >= PORTION_LINES || self.waiting_bytes >= PORTION_BYTES {
+                enough = Ok(true);
+                break;
+            }
+            let found = self.line_ends.find(&self.buffer[start..], &self.dialect, end);
+            let found = found.map_err(|error| self.placed(error, self.line + 1))?;
+            let Some(LineEnd { length, next }) = found else { break };
+            self.line += 1;
+            let line = start..start + length;
+            if &self.buffer[line.clone()] == b"\\." {
+                self.ended = true;
+            } else {
+                self.take_line(line)?;
+            }
+            start += next;
+        }
+        if self.ended {
+            start = self.buffer.len();
+        }
+        self.buffer.drain(..start);
+        if self.buffer.len() > MAX_LINE && enough == Ok(false) {
+            let text = "a line of COPY data is too long";
+            let error = SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+                .detail(format!("A line may have at most {MAX_LINE} bytes."))
+                .hint("Check the line for a quote that is not closed.");
+            return Err(self.placed(error, self.line + 1));
+        }
+        enough
+    }
+
+    /// The same of rows in binary form. Their header counts as the line before the first.
+    pub(super) fn read_rows(&mut self, end: bool) -> SqlResult<bool> {
+        let mut start = 0;
+        let mut enough = Ok(false);
+        while !self.ended {
+            if self.waiting.len() >= PORTION_LINES || self.waiting_bytes >= PORTION_BYTES {
+                enough = Ok(true);
+                break;
+            }
+            let rest = &self.buffer[start..];
+            if !self.has_header {
+                match copy_binary::read_header(rest) {
+                    Ok(Some(length)) => {
+                        self.has_header = true;
+                        start += length;
+                        continue;
+                    }
+                    Ok(None) if end => {
+                        let text = "COPY file signature not recognized";
+                        return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
+                    }
+                    Ok(None) => break,
+                    Err(error) => return Err(error),
+                }
+            }
+            let count = |bytes| self.memory.add_scratch(copy_binary::GROWTH * bytes);
+            match copy_binary::read_row(rest, &self.types, count) {
+                Ok(Next::Part) => break,
+                Ok(Next::End) => {
+                    self.ended = true;
+                    start += size_of::<i16>();
+                }
+                Ok(Next::Row(row, length)) => {
+                    self.line += 1;
+                    self.waiting_bytes += length;
+                    self.waiting.push(row);
+                    self.waiting_lines.push(Line { number: self.line, text: None });
+                    start += length;
+                }
+                Err(error) => {
+                    enough = Err(self.placed(error, self.line + 1));
+                    break;
+                }
+            }
+        }
+        if self.ended && start < self.buffer.len() {
+            let text = "received copy data after EOF marker";
+            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
+        }
+        self.buffer.drain(..start);
+        if enough == Ok(false) && !self.buffer.is_empty() {
+            if end {
+                let text = "unexpected EOF in COPY data";
+                return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
+            }
+            if self.buffer.len() > MAX_LINE {
+                let text = "a row of COPY data is too long";
+                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
+            }
+        }
+        enough
+    }
+
+    /// Checks the header, or queues a line as a row.
+    fn take_line(&mut self, bytes: Range<usize>) -> SqlResult<()> {
+        let bytes = &self.buffer[bytes];
+        let invalid = |error: SqlError| {
+            let hint = diagnosis::encoding_hint(bytes, self.dialect.encoding);
+            let text = String::from_utf8_lossy(bytes).replace('\0', "\u{fffd}");
+            let detail = format!("The line reads \"{}\".", excerpt(&text));
+            self.placed(error.detail(detail).hint(hint), self.line)
+        };
+        let decoded = self.dialect.encoding.decode(bytes).map_err(invalid)?;
+        let text = checked_text(&decoded).map_err(invalid)?;
+        let line = Line { number: self.line, text: Some(excerpt(text)) };
+        let has_bom = self.line == 1 && text.starts_with('\u{feff}');
+        let explain = |error: SqlError| {
+            let separator = diagnosis::separator_hint(text, &self.dialect, self.types.len());
+            let bom = || has_bom.then(|| diagnosis::BOM_HINT.to_owned());
+            match separator.or_else(bom) {
+                Some(hint) => error.hint(hint),
+                None => error,
+            }
+        };
+        let malformed = |error| explain(self.in_line(error, &line));
+        if self.line == 1 && self.dialect.header != CopyHeader::None {
+            return self.check_header(text).map_err(malformed);
+        }
+        let fields = self.fields(text).map_err(malformed)?;
+        let row = self.parse_fields(fields).map_err(explain)?;
+        if let Some(name) = self.names.get(row.len()) {
+            let text = format!("missing data for column \"{name}\"");
+            return Err(malformed(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text)));
+        }
+        self.stored_bom |= has_bom;
+        self.waiting_bytes += text.len();
+        self.waiting.push(row);
+        self.waiting_lines.push(line);
+        Ok(())
+    }
+
+    /// With HEADER MATCH, checks that the line names the columns in order. Any header must be well
+    /// formed: an open quote would make the whole file part of it.
+    fn check_header(&self, line: &str) -> SqlResult<()> {
+        let wrong = |text: String| Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
+        let fields = self.dialect.split(line)?;
+        if self.dialect.header != CopyHeader::Match {
+            return Ok(());
+        }
+        let (got, expected) = (fields.len(), self.names.len());
+        if got != expected {
+            let text = "wrong number of fields in header line";
+            return wrong(format!("{text}: got {got}, expected {expected}"));
+        }
+        for (number, (field, name)) in (1..).zip(fields.iter().zip(&self.names)) {
+            let got = match field {
+                Some(field) if field == name => continue,
+                Some(field) => format!("got \"{field}\""),
+                None => format!("got null value (\"{}\")", self.dialect.null),
+            };
+            let text = format!("column name mismatch in header line field {number}");
+            return wrong(format!("{text}: {got}, expected \"{name}\""));
+        }
+        Ok(())
+    }
+
+    /// A value as the options that force it one way or the other have it.
+    fn forced(&self, value: Option<String>, column: usize) -> Option<String> {
+        let is = |flags: &[bool]| flags.get(column).copied().unwrap_or_default();
+        match value {
+            None if is(&self.never_null) => Some(self.dialect.null.clone()),
+            Some(text) if is(&self.null_in_quotes) && text == self.dialect.null => None,
+            value => value,
+        }
+    }
+
+    /// Splits a line into at most one field per column. `None` is NULL.
+    fn fields(&self, line: &str) -> SqlResult<Vec<Option<String>>> {
+        if self.types.is_empty() && line.is_empty() {
+            return Ok(Vec::new());
+        }
+        let fields = self.dialect.split(line)?;
+        if fields.len() > self.types.len() {
+            let text = "extra data after last expected column";
+            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, text));
+        }
+        Ok(fields)
+    }
+
+    fn parse_fields(&self, fields: Vec<Option<String>>) -> SqlResult<Row> {
+        let values = fields.into_iter().enumerate().map(|(column, field)| {
+            let Some(text) = self.forced(field, column) else { return Ok(Datum::Null) };
+            let (ty, name) = (self.types[column], &self.names[column]);
+            self.memory.add_scratch(func::parsed_bytes(ty.base(), &text))?;
+            if ty.holds_names() {
+                // The statement resolves object names against the catalog.
+                return Ok(Datum::text(text));
+            }
+            Datum::parse_text(ty, &text, &self.format).map_err(|mut error| {
+                if self.line == 1 && text.eq_ignore_ascii_case(name) {
+                    error =
+                        error.hint("The first line looks like a header. Add the HEADER option.");
+                }
+                self.placed(error, format!("{}, column {name}: \"{}\"", self.line, excerpt(&text)))
+            })
+        });
+        values.collect()
+    }
+
+    /// Adds a line's number and text to an error. A unique violation already shows the key, and
+    /// gets only the number, as in PostgreSQL.
+    pub(super) fn in_line(&self, error: SqlError, line: &Line) -> SqlError {
+        match line.text.as_ref().filter(|_| error.state != SqlState::UNIQUE_VIOLATION) {
+            Some(text) => self.placed(error, format!("{}: \"{text}\"", line.number)),
+            None => self.placed(error, line.number),
+        }
+    }
+
+    /// Appends a position in the data to an error's context, after that of any trigger function.
+    fn placed(&self, mut error: SqlError, position: impl Display) -> SqlError {
+        let context = &mut error.object.get_or_insert_default().context;
+        let inner = context.take().map(|inner| inner + "\n").unwrap_or_default();
+        *context = Some(format!("{inner}COPY {}, line {position}", self.table));
+        error
+    }
+}

@@ -1,0 +1,194 @@
+//! Types and values of the parameters of prepared statements.
+//!
+//! A user-defined type can change between Parse and Bind, so each Bind looks it up again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::TableId;
+use sql_catalog::system;
+use sql_parse::{Parsed, Statement};
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Reservation;
+use sql_values::types::{Datum, SqlType, TextFormat, UserType, checked_text};
+
+use crate::session::Session;
+use crate::session::portal::Prepared;
+use crate::work::sinks::Collected;
+use crate::work::{FIRST_USER_ID, Work};
+
+/// Parameters smaller than this in total are not counted against the node's memory.
+const SMALL_PARAMS: usize = 64 << 10;
+
+/// A parameter's value as the client sent it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    /// NULL.
+    Null,
+    /// Text.
+    Text(Bytes),
+    /// The type's binary form.
+    Binary(Bytes),
+}
+
+/// Resolves the type OIDs of a Parse message. Zero leaves the type to the binder.
+pub(in crate::session) async fn declared_types(
+    session: &mut Session,
+    parsed: Option<&Parsed>,
+    oids: &[u32],
+) -> SqlResult<Vec<SqlType>> {
+    let mut types = Vec::with_capacity(oids.len());
+    for &oid in oids {
+        let found = match (oid, parsed) {
+            (0, _) | (FIRST_USER_ID.., None) => Some(SqlType::Unknown),
+            (FIRST_USER_ID.., Some(parsed)) => Box::pin(look_up(session, parsed, oid)).await?,
+            _ => SqlType::from_oid(oid),
+        };
+        types.push(found.ok_or_else(|| {
+            SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with oid {oid} does not exist"))
+        })?);
+    }
+    Ok(types)
+}
+
+/// Returns a prepared statement with the current versions of its user-defined types.
+pub(in crate::session) async fn refreshed(
+    session: &mut Session,
+    name: &str,
+    prepared: Arc<Prepared>,
+) -> SqlResult<Arc<Prepared>> {
+    let is_user_defined = |ty: &SqlType| ty.oid() >= FIRST_USER_ID;
+    let Some(parsed) = &prepared.parsed else { return Ok(prepared) };
+    // An enum value carries its label, so a result column needs no lookup for it.
+    let results = prepared.shown().iter().map(|shown| shown.ty);
+    let results = results.filter(|ty| matches!(ty.element().unwrap_or(*ty), SqlType::Composite(_)));
+    let used = prepared.types.iter().copied().chain(results);
+    let used: Vec<_> = used.filter(is_user_defined).collect();
+    let mut changed = Vec::new();
+    for ty in used {
+        let current = Box::pin(look_up(session, parsed, ty.oid())).await?;
+        changed.extend(current.filter(|current| current.is_other_version_of(ty)));
+    }
+    if changed.is_empty() {
+        return Ok(prepared);
+    }
+    let (mut types, mut columns) = (prepared.types.clone(), prepared.columns.clone());
+    for ty in types.iter_mut().chain(columns.iter_mut().flatten().map(|shown| &mut shown.ty)) {
+        *ty = changed.iter().copied().find(|current| current == ty).unwrap_or(*ty);
+    }
+    let mut current = Prepared::new(prepared.parsed.clone(), types, columns);
+    (current.written, current.since) = (prepared.written.clone(), prepared.since);
+    let current = Arc::new(current);
+    session.statements.insert(name.to_owned(), current.clone());
+    Ok(current)
+}
+
+/// Finds a user-defined type in the catalog that the statement will see.
+async fn look_up(session: &mut Session, parsed: &Parsed, oid: u32) -> SqlResult<Option<SqlType>> {
+    session.check_not_failed(&parsed.statement)?;
+    session.statement_time = session.engine.now();
+    session.find_time(parsed).await?;
+    session.read_catalog_ahead(&oid, |work, oid| Box::pin(type_with_oid(work, *oid))).await
+}
+
+async fn type_with_oid(work: &mut Work<'_>, oid: u32) -> SqlResult<Option<SqlType>> {
+    let open = &mut *work.open;
+    if let Some((table, is_array)) = system::table_of_row_type(oid) {
+        let table = open.catalog.table_by_id(&mut open.txn, TableId(table)).await?;
+        let row = table.map(|table| system::type_of_rows(&table)).transpose()?;
+        return Ok(row.and_then(|row| if is_array { row.array() } else { Some(row) }));
+    }
+    // An array type has no descriptor. Its OID follows that of its element type.
+    for id in [oid, oid - 1] {
+        if let Some(found) = open.catalog.table_by_id(&mut open.txn, TableId(id)).await? {
+            let ty = found.user_type().map(UserType::ty);
+            return Ok(ty.and_then(|ty| if id == oid { Some(ty) } else { ty.array() }));
+        }
+    }
+    Ok(None)
+}
+
+/// Reserves memory for the decoded values. They count against the node's limit and not against
+/// `work_mem`, since the size of a message already bounds them.
+pub(in crate::session) fn reserve(
+    session: &Session,
+    values: &[Value],
+    types: &[SqlType],
+) -> SqlResult<Option<Reservation>> {
+    let bytes = values.iter().zip(types).map(|(value, ty)| match value {
+        Value::Null => 0,
+        // Invalid text is refused before it is parsed.
+        Value::Text(text) => {
+            std::str::from_utf8(text).map_or(0, |text| sql_functions::parsed_bytes(ty.base(), text))
+        }
+        Value::Binary(bytes) if ty.base().element().is_some() => {
+            bytes.len() + binary_elements(bytes) * 2 * size_of::<Datum>()
+        }
+        Value::Binary(bytes) => bytes.len(),
+    });
+    let bytes: usize = bytes.sum();
+    if bytes < SMALL_PARAMS {
+        return Ok(None);
+    }
+    let mut held = session.engine.memory.statement(usize::MAX).reserve();
+    held.grow(bytes)?;
+    Ok(Some(held))
+}
+
+/// Returns the number of elements that a binary array declares, or the most that its bytes hold.
+fn binary_elements(array: &[u8]) -> usize {
+    let (words, _) = array.as_chunks::<4>();
+    let mut header = words.iter().map(|word| u32::from_be_bytes(*word) as usize);
+    let dimensions = header.next().unwrap_or(0);
+    // Flags and element type come first, then a length and a lower bound per dimension.
+    header.skip(2).step_by(2).take(dimensions).fold(1, usize::saturating_mul).min(words.len())
+}
+
+/// Decodes one value.
+pub(in crate::session) fn decode(
+    value: &Value,
+    ty: SqlType,
+    format: &TextFormat,
+) -> SqlResult<Datum> {
+    match value {
+        Value::Null => Ok(Datum::Null),
+        Value::Binary(bytes) => Datum::from_binary(ty, bytes),
+        Value::Text(bytes) if ty.holds_names() => checked_text(bytes).map(Datum::text),
+        Value::Text(bytes) => Datum::parse_text(ty, checked_text(bytes)?, format),
+    }
+}
+
+/// True if the type is a domain, or has one among its elements or fields.
+pub(in crate::session) fn contains_domain(ty: SqlType) -> bool {
+    match ty.uncollated() {
+        SqlType::Domain(_) => true,
+        SqlType::Composite(row) => row.fields.iter().any(|field| contains_domain(field.ty)),
+        ty => ty.element().is_some_and(contains_domain),
+    }
+}
+
+/// Checks a value against the constraints of the domains in its type, by a cast from text. The
+/// statement does not: it trusts a value that already has the type.
+pub(in crate::session) async fn check_domains(
+    session: &mut Session,
+    value: &Datum,
+    ty: SqlType,
+) -> SqlResult<()> {
+    let text = match value {
+        Datum::Null => Datum::Null,
+        value => Datum::text(value.to_text(ty, &session.text_format())),
+    };
+    session
+        .read_catalog_ahead(&text, |work, text| Box::pin(cast_text(work, text.clone(), ty)))
+        .await
+}
+
+async fn cast_text(work: &mut Work<'_>, text: Datum, ty: SqlType) -> SqlResult<()> {
+    let statement = sql_parse::parse("select $1")?.pop().map(|parsed| parsed.statement);
+    let Some(Statement::Query(query)) = statement else {
+        return Err(SqlError::internal("expected a query"));
+    };
+    let plan = work.bind_with(&[SqlType::Text], |env| sql_planner::plan_value(&query, ty, env));
+    let plan = plan.await?;
+    work.run(&plan, &[text], &mut Collected::default()).await.map(drop)
+}

@@ -1,0 +1,99 @@
+//! Parameters as drivers declare and send them.
+
+use super::*;
+
+/// Runs the statement named `s`, and returns its first line or its SQLSTATE.
+async fn call(session: &mut Session, values: &[Value]) -> String {
+    let mut told = Told::default();
+    let result = match session.bind("", "s", values).await {
+        Ok(()) => session.execute("", 0, true, &mut told).await.map(drop),
+        error => error,
+    };
+    session.sync().await.expect("syncs");
+    result.map_or_else(|error| error.state.0.to_owned(), |()| told.lines.remove(0))
+}
+
+async fn prepare(session: &mut Session, query: &str, types: &[&str]) {
+    let mut oids = Vec::new();
+    for name in types {
+        let oid = ok(session, &format!("select '{name}'::regtype::oid")).await.remove(0);
+        oids.push(oid.parse().expect("an OID"));
+    }
+    session.close_statement("s");
+    session.parse("s", query, &oids).await.expect(query);
+    session.sync().await.expect("syncs");
+}
+
+#[tokio::test(start_paused = true)]
+async fn declared_user_types_are_used() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    let schema = "create type size as enum ('small', 'large');
+        create domain positive as int not null check (value > 0);
+        create type span as range (subtype = float8);
+        create type pair as (a positive, b text);
+        create table stock (n positive)";
+    ok(&mut session, schema).await;
+    for (ty, query, value, expected) in [
+        ("size", "select $1 < 'large'", "small", "t"),
+        ("size", "select $1", "huge", "22P02"),
+        ("size[]", "select max(s) from unnest($1) s", "{small,large}", "large"),
+        ("span", "select upper($1)", "[1,2.5)", "2.5"),
+        ("pair", "select ($1).b", "(1,x)", "x"),
+        ("pair", "select ($1).b", "(0,x)", "23514"),
+        ("stock", "select ($1).n", "(4)", "4"),
+        ("positive", "select $1 + 1", "1", "2"),
+        ("positive", "insert into stock values ($1)", "0", "23514"),
+        ("positive[]", "select $1", "{1,0}", "23514"),
+        ("text", "select $1", "a\0b", "22021"),
+    ] {
+        prepare(&mut session, query, &[ty]).await;
+        assert_eq!(call(&mut session, &[text(value)]).await, expected, "{ty}: {query}");
+    }
+    assert_eq!(session.parse("", "select $1", &[999_999]).await.unwrap_err().state.0, "42704");
+}
+
+#[tokio::test(start_paused = true)]
+async fn prepared_statements_follow_alter_type() {
+    let cluster = LocalCluster::new();
+    let (mut admin, mut client) = (session(&engine(&cluster)), session(&engine(&cluster)));
+    ok(&mut admin, "create type mood as enum ('sad'); create table diary (m mood)").await;
+    prepare(&mut client, "insert into diary values ($1) returning m", &[]).await;
+    ok(&mut client, "prepare labels (mood) as select enum_range($1)").await;
+    assert_eq!(call(&mut client, &[text("sad")]).await, "sad");
+    assert_eq!(ok(&mut client, "execute labels ('sad')").await[0], "{sad}");
+    ok(&mut admin, "alter type mood add value 'calm'").await;
+    assert_eq!(call(&mut client, &[text("calm")]).await, "calm");
+    ok(&mut admin, "alter type mood rename value 'sad' to 'low'").await;
+    assert_eq!(call(&mut client, &[text("sad")]).await, "22P02");
+    assert_eq!(ok(&mut client, "execute labels ('low')").await[0], "{low,calm}");
+
+    ok(&mut admin, "create type pair as (a int)").await;
+    prepare(&mut client, "select $1", &["pair"]).await;
+    assert_eq!(call(&mut client, &[text("(1)")]).await, "(1)");
+    ok(&mut admin, "alter type pair add attribute b text").await;
+    assert_eq!(call(&mut client, &[text("(1,x)")]).await, "(1,x)");
+}
+
+#[tokio::test(start_paused = true)]
+async fn array_parameters_may_have_many_megabytes() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    prepare(&mut session, "select cardinality($1::text[])", &[]).await;
+    let element = "x".repeat(1 << 20);
+    let array = format!("{{{}}}", [element.as_str(); 4].join(","));
+    assert_eq!(call(&mut session, &[text(&array)]).await, "4");
+    prepare(&mut session, "select count(*) from unnest($1::int4[])", &[]).await;
+    let words = [1, 0, 23, 1_000_000, 1].into_iter().chain((0..1_000_000).flat_map(|n| [4, n]));
+    let array = Value::Binary(words.flat_map(i32::to_be_bytes).collect());
+    assert_eq!(call(&mut session, &[array]).await, "1000000");
+}
+
+#[tokio::test(start_paused = true)]
+async fn signatures_may_name_pseudo_types() {
+    let mut session = session(&engine(&LocalCluster::new()));
+    let query = "select typinput = 'array_in(cstring,oid,integer)'::regprocedure,
+        typreceive = 'array_recv(internal,oid,integer)'::regprocedure,
+        typoutput::regprocedure::text, 'cstring[]'::regtype::oid
+        from pg_type where typname = '_int4'";
+    assert_eq!(ok(&mut session, query).await[0], "t,t,array_out(anyarray),1263");
+    assert_eq!(state(&mut session, "create table t (a cstring)").await, "42P16");
+}
