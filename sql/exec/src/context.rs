@@ -17,6 +17,7 @@ use txn::db::Txn;
 use crate::answer::Answer;
 use crate::batch::Batch;
 use crate::changes::{ChangeLog, Firing};
+use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
 use crate::pending::{Pending, Unwritten};
 use crate::row::Row;
@@ -200,6 +201,10 @@ pub(crate) struct Shared {
     pub(crate) correlated: BTreeMap<usize, bool>,
     /// Rows that are asked for again and again.
     pub(crate) materialized: Materialized,
+    /// Hashed IN lists and arrays.
+    pub(crate) value_sets: LookupCache<ValueSet>,
+    /// System tables that are looked up for many outer rows.
+    pub(crate) row_indexes: LookupCache<RowIndex>,
     /// Nothing is run by direct operators.
     pub(crate) in_batches: bool,
     /// The statement has WITH queries.
@@ -221,6 +226,8 @@ impl Shared {
             answers: BTreeMap::new(),
             correlated: BTreeMap::new(),
             materialized: Materialized::new(&pool),
+            value_sets: LookupCache::new(),
+            row_indexes: LookupCache::new(),
             in_batches: false,
             has_ctes: false,
             pending: Pending::new(&pool),

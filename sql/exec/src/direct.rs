@@ -5,10 +5,11 @@
 //!   Inner plans of an Apply run here too, so that a lookup for each row makes no batches.
 //! - D2. Expressions mean here what they mean in batches: the evaluator is the same, and so is everything that writes.
 
-use sql_plan::{IndexSpan, Node, node};
+use sql_plan::{Node, node};
 use sql_values::error::{SqlError, SqlResult};
 
 use crate::context::{ExecContext, Run};
+use crate::lookup_cache::LookupCache;
 use crate::read;
 use crate::read::point_row;
 use crate::row::Row;
@@ -40,12 +41,12 @@ pub(crate) fn is_chain(node: &Node) -> bool {
                 return append.is_single() && append.inputs.iter().all(is_chain);
             }
             Node::Scan(node::Scan { table, index, spans, limit, .. }) => {
-                let [IndexSpan { equal, lower: None, upper: None, .. }] = spans.as_slice() else {
+                let [span] = spans.as_slice() else {
                     return false;
                 };
                 let is_point = table
                     .index(*index)
-                    .is_some_and(|index| index.unique && index.key.len() == equal.len());
+                    .is_some_and(|index| index.unique && span.is_point(index.key.len()));
                 return is_point && *limit != Some(0);
             }
             _ => return false,
@@ -83,6 +84,8 @@ pub(crate) async fn write_each(
     for (number, params) in params.iter().enumerate() {
         let ctx = ExecContext { params, ..*run.ctx };
         let shared = &mut *run.shared;
+        // Their values may come from the parameters.
+        shared.value_sets = LookupCache::new();
         let mut one = Run { txn: run.txn, ctx: &ctx, shared, outer: Vec::new() };
         match chain(input, &mut one).await {
             Ok(Some(row)) => rows.push(row),

@@ -38,11 +38,13 @@ mod keys;
 mod pending;
 
 mod answer;
+mod lookup_cache;
 mod materialized;
 
 pub mod changes;
 mod context;
 mod eval;
+mod spans;
 
 mod read;
 mod write;

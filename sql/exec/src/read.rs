@@ -1,12 +1,8 @@
-//! What a scan reads: the spans of an index with their values filled in, entries by their keys, and the rows that entries
-//! of other indexes stand for.
-
-use std::ops::Range;
+//! What a scan reads: entries by their keys, and the rows that entries of other indexes stand for.
 
 use bytes::Bytes;
-use sql_catalog::descriptor::family::Asked;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{IndexSpan, RowLock, WaitPolicy, node};
+use sql_plan::{RowLock, WaitPolicy, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
 use txn::rows::Rows;
@@ -14,7 +10,8 @@ use txn::rows::Rows;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::row::{self, Row, Wanted};
+use crate::row::{Row, Wanted};
+pub(crate) use crate::spans::{Keys, inputs, keys};
 use crate::store;
 
 /// How rows are read.
@@ -45,112 +42,6 @@ impl How {
             how => how,
         }
     }
-}
-
-/// A part of an index, as keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Keys {
-    /// One key that may be there.
-    Point(Bytes),
-    /// `[start, end)`, not empty.
-    Span(Bytes, Bytes),
-    /// One span in all buckets of an index, and where its keys' columns begin.
-    Buckets(Vec<Range<Bytes>>, usize),
-}
-
-impl Keys {
-    /// Those of a span whose first columns have so many given values.
-    fn of(
-        table: &TableDescriptor,
-        index: &IndexDescriptor,
-        span: Range<Bytes>,
-        given: usize,
-    ) -> Keys {
-        if index.buckets == 0 {
-            return Keys::Span(span.start, span.end);
-        }
-        let spans = row::in_buckets(table, index, &span, given == index.key.len());
-        match spans.as_slice() {
-            [only] => Keys::Span(only.start.clone(), only.end.clone()),
-            _ => Keys::Buckets(spans, row::index_prefix(table.place(), index.id).len() + 1),
-        }
-    }
-}
-
-/// The keys of the spans, in their order; of no span, all of the index.
-pub(crate) async fn keys(
-    table: &TableDescriptor,
-    index: &IndexDescriptor,
-    spans: &[IndexSpan],
-    run: &mut Run<'_>,
-) -> SqlResult<Vec<Keys>> {
-    let mut found = Vec::with_capacity(spans.len().max(1));
-    if spans.is_empty() {
-        found.extend(span(table, index, &[], None, None)?);
-    }
-    for IndexSpan { equal, lower, upper, not_null } in spans {
-        let equal = run.eval_all(equal, &[]).await?;
-        let mut bounds = [None, None];
-        for (bound, given) in bounds.iter_mut().zip([lower, upper]) {
-            if let Some((expr, inclusive)) = given {
-                *bound = Some((run.eval(expr, &[]).await?, *inclusive));
-            }
-        }
-        let [lower, upper] = &bounds;
-        if is_point(index, &equal) && lower.is_none() && upper.is_none() {
-            if !equal.iter().any(Datum::is_null) {
-                found.push(Keys::Point(store::point_key(table, index, &equal)?));
-            }
-        } else if *not_null && lower.is_none() && upper.is_none() {
-            let span = store::not_null_span(table, index, &equal)?;
-            found.extend(span.map(|span| Keys::of(table, index, span, equal.len())));
-        } else {
-            found.extend(span(table, index, &equal, lower.as_ref(), upper.as_ref())?);
-        }
-    }
-    Ok(found)
-}
-
-/// The inputs of an Append that can have rows, in order.
-pub(crate) async fn inputs(node: &node::Append, run: &mut Run<'_>) -> SqlResult<Vec<usize>> {
-    let all = 0..node.inputs.len();
-    let Some(choice) = node.choice.as_ref().filter(|choice| !choice.spans.is_empty()) else {
-        return Ok(all.collect());
-    };
-    let mut asked = Vec::with_capacity(choice.spans.len());
-    for IndexSpan { equal, lower, upper, not_null: _ } in &choice.spans {
-        let mut bounds = [None, None];
-        for (bound, given) in bounds.iter_mut().zip([lower, upper]) {
-            if let Some((expr, inclusive)) = given {
-                let value = run.eval(expr, &[]).await?;
-                *bound = (!value.is_null()).then_some((value, *inclusive));
-            }
-        }
-        let [lower, upper] = bounds;
-        asked.push(Asked { equal: run.eval_all(equal, &[]).await?, lower, upper });
-    }
-    let family = &choice.table.family;
-    let may_have =
-        |input: &usize| asked.iter().any(|asked| family.may_have(choice.places[*input], asked));
-    Ok(all.filter(may_have).collect())
-}
-
-/// At most one entry has these values, if none is NULL.
-fn is_point(index: &IndexDescriptor, equal: &[Datum]) -> bool {
-    index.unique && equal.len() == index.key.len()
-}
-
-fn span(
-    table: &TableDescriptor,
-    index: &IndexDescriptor,
-    equal: &[Datum],
-    lower: Option<&(Datum, bool)>,
-    upper: Option<&(Datum, bool)>,
-) -> SqlResult<Option<Keys>> {
-    let lower = lower.map(|(value, inclusive)| (value, *inclusive));
-    let upper = upper.map(|(value, inclusive)| (value, *inclusive));
-    let found = store::bounded_span(table, index, equal, lower, upper)?;
-    Ok(found.map(|span| Keys::of(table, index, span, equal.len())))
 }
 
 async fn point(key: Bytes, how: How, run: &mut Run<'_>) -> SqlResult<Option<(Bytes, Bytes)>> {

@@ -293,7 +293,8 @@ fn append_values(
 pub type Bound<'a> = Option<(&'a Datum, bool)>;
 
 /// The keys whose first columns equal the given values, and whose next one lies within bounds of its values (not of
-/// the index's direction). A bound excludes NULL. None if nothing can: a value is NULL, or the bounds cross. These are keys
+/// the index's direction). NULL equals NULL here. A bound excludes NULL. None if nothing can:
+/// a bound is NULL, or the bounds cross. These are keys
 /// without buckets: see [`in_buckets`].
 pub fn bounded_span(
     table: &TableDescriptor,
@@ -303,7 +304,7 @@ pub fn bounded_span(
     upper: Bound<'_>,
 ) -> SqlResult<Option<Range<Bytes>>> {
     let null_bound = [lower, upper].into_iter().flatten().any(|(value, _)| value.is_null());
-    if null_bound || equal.iter().any(Datum::is_null) {
+    if null_bound {
         return Ok(None);
     }
     let prefix = append_values(table, index, equal)?;
@@ -334,23 +335,20 @@ pub fn bounded_span(
     Ok((start < end).then_some(start..end))
 }
 
-/// The keys of an index that begin with the given values and whose next column is not NULL. None if there cannot be any.
+/// The keys of an index that begin with the given values and whose next column is not NULL.
 pub fn not_null_span(
     table: &TableDescriptor,
     index: &IndexDescriptor,
     equal: &[Datum],
-) -> SqlResult<Option<Range<Bytes>>> {
-    if equal.iter().any(Datum::is_null) {
-        return Ok(None);
-    }
+) -> SqlResult<Range<Bytes>> {
     let prefix = append_values(table, index, equal)?;
     let (ty, descending) = key_column(table, index, equal.len())?;
     let mut nulls = prefix.clone();
     encode_key_datum(&mut nulls, ty, &Datum::Null, descending)?;
-    Ok(Some(match descending {
+    Ok(match descending {
         false => prefix.into()..nulls.into(),
         true => prefix_end(&nulls)..prefix_end(&prefix),
-    }))
+    })
 }
 
 #[cfg(test)]

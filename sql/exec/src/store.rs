@@ -8,7 +8,7 @@ use sql_values::types::Datum;
 
 use crate::row;
 use crate::row::Row;
-pub(crate) use row::{bounded_span, missing, not_null_span, point_key};
+pub(crate) use row::{missing, point_key};
 
 /// A plan's lock as a transaction takes it.
 pub(crate) fn txn_lock(lock: RowLock) -> txn::db::RowLock {

@@ -16,6 +16,9 @@ mod need;
 mod rule;
 mod rules;
 mod shape;
+
+mod span;
+
 mod show;
 
 pub mod node;
@@ -37,6 +40,7 @@ pub use need::{Need, merge_needs};
 pub use node::Node;
 pub use rule::TypeRule;
 pub use rules::{Fires, Rules, Shows};
+pub use span::{IndexSpan, KeyBound, KeyMatch, KeyRange, KeyValues, Pattern};
 
 /// A bound statement.
 #[derive(Clone, Debug, PartialEq)]
@@ -146,20 +150,6 @@ impl JoinKind {
             JoinKind::Full => "Full",
         }
     }
-}
-
-/// Which part of an index to read: a prefix of its key columns fixed, the next one bounded. Expressions have no slots
-/// of the scanned table (they are constants, parameters, or an outer row's slots).
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct IndexSpan {
-    /// Values of the first key columns. A NULL makes the span empty.
-    pub equal: Vec<Expr>,
-    /// Lower bound of the next key column, and whether it is included.
-    pub lower: Option<(Expr, bool)>,
-    /// Upper bound of the next key column, and whether it is included.
-    pub upper: Option<(Expr, bool)>,
-    /// Without the NULLs of the next key column. A bound leaves them out anyway.
-    pub not_null: bool,
 }
 
 /// ON CONFLICT.

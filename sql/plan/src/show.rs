@@ -9,8 +9,8 @@ use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use super::{
-    AggregateCall, Expr, Frame, FrameBound, FrameExclusion, FrameUnit, IndexSpan, Rules, SortKey,
-    SubqueryKind,
+    AggregateCall, Expr, Frame, FrameBound, FrameExclusion, FrameUnit, IndexSpan, KeyBound,
+    KeyValues, Rules, SortKey, SubqueryKind,
 };
 
 /// Shows expressions, and parts of nodes that several have.
@@ -71,17 +71,24 @@ impl Show {
 
     pub(crate) fn span(&self, span: &IndexSpan) -> String {
         let mut text = "[".to_owned();
-        if !span.equal.is_empty() {
-            let _ = write!(text, "= {}", self.list(&span.equal));
+        for (at, values) in span.prefix.iter().enumerate() {
+            text.push_str(if at == 0 { "= " } else { ", " });
+            text.push_str(&match values {
+                KeyValues::One(value) => self.expr(value),
+                KeyValues::List(values) => format!("one of ({})", self.list(values)),
+                KeyValues::Elements(array) => format!("any({})", self.expr(array)),
+                KeyValues::Null => "is null".to_owned(),
+            });
         }
-        if let Some((bound, included)) = &span.lower {
-            let _ = write!(text, " >{} {}", if *included { "=" } else { "" }, self.expr(bound));
-        }
-        if let Some((bound, included)) = &span.upper {
-            let _ = write!(text, " <{} {}", if *included { "=" } else { "" }, self.expr(bound));
-        }
-        if span.not_null {
-            text.push_str(" not null");
+        for bound in &span.bounds {
+            let _ = match bound {
+                KeyBound::Lower(value, true) => write!(text, " >= {}", self.expr(value)),
+                KeyBound::Lower(value, false) => write!(text, " > {}", self.expr(value)),
+                KeyBound::Upper(value, true) => write!(text, " <= {}", self.expr(value)),
+                KeyBound::Upper(value, false) => write!(text, " < {}", self.expr(value)),
+                KeyBound::Prefix(value, _) => write!(text, " prefix of {}", self.expr(value)),
+                KeyBound::NotNull => write!(text, " not null"),
+            };
         }
         text.push(']');
         text

@@ -1,5 +1,7 @@
 //! What indexes find, and how large they are.
 
+mod conditions;
+
 use txn::testing::LocalCluster;
 
 use super::schema::large;

@@ -15,6 +15,7 @@
 mod array;
 mod call;
 mod logic;
+mod membership;
 mod question;
 mod rule;
 mod subquery;
@@ -30,6 +31,7 @@ use sql_values::types::{Datum, Record};
 
 use crate::answer::Answers;
 use crate::context::ExecContext;
+use crate::lookup_cache::{LookupCache, ValueSet};
 use crate::row::Row;
 pub(crate) use call::output;
 
@@ -61,12 +63,14 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) outer: &'a [Row],
     /// What is known of this row's subqueries.
     pub(crate) answers: Answers<'a>,
+    /// The statement's hashed IN lists.
+    pub(crate) sets: Option<&'a LookupCache<ValueSet>>,
 }
 
 impl<'a> Evaluator<'a> {
     /// Evaluates expressions that never wait ([`Expr::waits`]).
     pub(crate) fn new(ctx: &'a ExecContext<'a>, outer: &'a [Row]) -> Self {
-        Evaluator { ctx, outer, answers: Answers::none() }
+        Evaluator { ctx, outer, answers: Answers::none(), sets: None }
     }
 
     /// The value of an expression that never waits.
@@ -126,6 +130,11 @@ impl<'a> Evaluator<'a> {
             }
             Expr::Coalesce(parts, _) => self.coalesce(parts, row),
             Expr::Extreme { args, beats, .. } => self.extreme(args, beats, row),
+            Expr::Quantified { .. } | Expr::InList { .. }
+                if let Some(value) = self.hashed(expr, row)? =>
+            {
+                Ok(value)
+            }
             Expr::Quantified { input, array, function, all } => {
                 self.quantified(input, array, function, *all, row)
             }

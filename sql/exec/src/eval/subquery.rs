@@ -46,7 +46,8 @@ impl Run<'_> {
             // What a subquery has stopped is made again.
             self.shared.pool.set_scratch(scratch);
             let answers = Answers::new(&self.shared.answers, local, &calls);
-            let evaluator = Evaluator { ctx: self.ctx, outer: &self.outer, answers };
+            let sets = Some(&self.shared.value_sets);
+            let evaluator = Evaluator { ctx: self.ctx, outer: &self.outer, answers, sets };
             let needed = match evaluator.eval(expr, row) {
                 Ok(value) => return Ok(value),
                 Err(Stop::Error(error)) => return Err(error),

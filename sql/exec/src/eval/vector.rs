@@ -31,7 +31,9 @@ impl Run<'_> {
     /// The values of an expression for all rows of a batch.
     pub(crate) async fn eval_batch(&mut self, expr: &Expr, batch: &Batch) -> SqlResult<ArrayRef> {
         if !expr.waits() {
-            return Evaluator::new(self.ctx, &self.outer).eval_batch(expr, batch);
+            let sets = Some(&self.shared.value_sets);
+            let evaluator = Evaluator { sets, ..Evaluator::new(self.ctx, &self.outer) };
+            return evaluator.eval_batch(expr, batch);
         }
         let pool = self.shared.pool.clone();
         let mut made = Made::new(&pool);

@@ -7,14 +7,19 @@ use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
 
-/// A filter keeps nothing of its own.
+/// A filter that is being run.
 pub(crate) struct Filter {
     input: Op,
+    /// The condition reads no column and has not been found true yet.
+    test_first: bool,
 }
 
 impl Filter {
     pub(super) fn open(node: &node::Filter) -> Self {
-        Filter { input: Op::open(&node.input) }
+        Filter {
+            input: Op::open(&node.input),
+            test_first: node::Filter::is_one_time(&node.predicate),
+        }
     }
 
     pub(super) async fn next(
@@ -22,6 +27,10 @@ impl Filter {
         node: &node::Filter,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
+        if self.test_first && !run.holds(&node.predicate, &[]).await? {
+            return Ok(None);
+        }
+        self.test_first = false;
         while let Some(batch) = self.input.next(&node.input, run).await? {
             if let Some(batch) = run.select(&node.predicate, batch).await? {
                 return Ok(Some(batch));

@@ -2,16 +2,18 @@
 //!
 //! - V1. Whoever makes them hears which columns are read, and which values the filter asks for: of ten thousand tables a query is mostly
 //!   about one. The filter is applied nevertheless.
+//! - V2. A scan that is repeated for many outer rows makes its rows once and hashes them.
 
-use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableKind};
-use sql_catalog::function::Kernel;
-use sql_plan::{Expr, node};
+use sql_catalog::descriptor::{ColumnId, TableKind};
+use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::{Datum, SqlType};
 
 use crate::batch::{Batch, next_batch};
-use crate::context::{Run, Wanted};
+use crate::context::{ExecContext, Run, Wanted};
+use crate::keys::KeyTable;
+use crate::lookup_cache::{RowIndex, hash_alike, is_invariant};
 use crate::row::Row;
 
 /// Rows that were made all at once.
@@ -30,34 +32,14 @@ impl VirtualScan {
         node: &node::VirtualScan,
         run: &mut Run<'_>,
     ) -> SqlResult<Option<Batch>> {
-        let node::VirtualScan { table, columns, filter } = node;
         if self.made.is_none() {
-            let position = |id: &ColumnId| {
-                table.position(*id).ok_or_else(|| {
-                    SqlError::internal(format!("{} has no column {}", table.name, id.0))
-                })
-            };
-            let positions = columns.iter().map(position).collect::<SqlResult<Vec<_>>>()?;
-            let mut wanted = Wanted { reads: vec![false; table.columns.len()], equal: Vec::new() };
-            positions.iter().for_each(|at| wanted.reads[*at] = true);
-            for (slot, value) in filter.iter().flat_map(equalities) {
-                // A value that cannot be had is the filter's to complain of, if it comes to that.
-                if let (Some(at), Ok(value)) = (positions.get(slot), run.eval(value, &[]).await) {
-                    wanted.equal.push((table.columns[*at].name.clone(), value));
-                }
-            }
-            let all = rows_of(table, &wanted, run).await?;
-            let pick = |row: Row| -> SqlResult<Row> {
-                let value = |at: &usize| row.get(*at).cloned();
-                let row: Option<Row> = positions.iter().map(value).collect();
-                row.ok_or_else(|| SqlError::internal(format!("a short row of {}", table.name)))
-            };
-            self.keep(all.into_iter().map(pick).collect::<SqlResult<_>>()?, run)?;
+            let rows = rows_of(node, run).await?;
+            self.keep(rows, run)?;
         }
         let types = node.types();
         while let Some(batch) = self.take(&types, run)? {
             run.step().await?;
-            let batch = match filter {
+            let batch = match &node.filter {
                 Some(filter) => run.select(filter, batch).await?,
                 None => Some(batch),
             };
@@ -83,45 +65,83 @@ impl VirtualScan {
     }
 }
 
-/// The slots that a condition compares with something that is the same for all rows.
-fn equalities(filter: &Expr) -> Vec<(usize, &Expr)> {
-    let is_fixed = |expr: &Expr| expr.slots().is_empty() && !expr.waits() && !expr.is_volatile();
-    let parts = match filter {
-        Expr::And(parts) => parts.as_slice(),
-        part => std::slice::from_ref(part),
-    };
-    let sides = parts.iter().filter_map(|part| match part {
-        Expr::Call { function, args, .. } if function.kernel == Some(Kernel::Equal) => {
-            match args.as_slice() {
-                [Expr::Slot(slot, _), value] | [value, Expr::Slot(slot, _)] if is_fixed(value) => {
-                    Some((*slot, value))
-                }
-                _ => None,
-            }
-        }
-        _ => None,
-    });
-    sides.collect()
-}
-
-/// The rows, with all columns.
-async fn rows_of(
-    table: &TableDescriptor,
-    wanted: &Wanted,
-    run: &mut Run<'_>,
-) -> SqlResult<Vec<Row>> {
-    match table.kind {
+/// Returns the scan's columns of at least the rows that pass its filter.
+async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<Row>> {
+    match node.table.kind {
         TableKind::Sequence(_) => {
-            let state = run.ctx.sequences.state(run.txn, table.id).await?;
+            let state = run.ctx.sequences.state(run.txn, node.table.id).await?;
             // PostgreSQL's log_cnt counts values that are logged ahead: none are here.
             let row = [Datum::Int8(state.last_value), Datum::Int8(0), Datum::Bool(state.is_called)];
-            Ok(vec![row.into()])
+            Ok(vec![pick(&row, &positions(node)?)?])
         }
         TableKind::View => Err(SqlError::internal("the rows of a view are its query's")),
         TableKind::Virtual
         | TableKind::Stored
         | TableKind::Type(_)
         | TableKind::Routines
-        | TableKind::Collation(_) => run.ctx.virtual_tables.rows(table, wanted, &run.ctx.eval),
+        | TableKind::Collation(_) => system_rows(node, run).await,
     }
+}
+
+async fn system_rows(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<Row>> {
+    let types = node.types();
+    let (mut constant, mut varying) = (Vec::new(), Vec::new());
+    for (slot, expr) in node.equalities() {
+        // The filter reports the error, if a row gets that far.
+        let Ok(value) = run.eval(expr, &[]).await else { return generate(node, &[], run.ctx) };
+        if value.is_null() {
+            return Ok(Vec::new());
+        } else if is_invariant(expr) {
+            constant.push((slot, value));
+        } else if hash_alike(types[slot], expr.ty()) {
+            varying.push((slot, value));
+        }
+    }
+    let build = || {
+        let keys = KeyTable::new(varying.iter().map(|(slot, _)| types[*slot].base()).collect());
+        let mut index = RowIndex { keys, rows: Vec::new(), held: run.shared.pool.reserve() };
+        for row in generate(node, &constant, run.ctx).ok()? {
+            let key = varying.iter().map(|(slot, _)| row[*slot].clone()).collect();
+            let (number, is_new) = index.keys.insert(key, &mut index.held).ok()?;
+            index.held.grow_row(&row).ok()?;
+            index.rows.extend(is_new.then(Vec::new));
+            index.rows[number].push(row);
+        }
+        Some(index)
+    };
+    let Some(index) = run.shared.row_indexes.get(node, build) else {
+        return generate(node, &[constant, varying].concat(), run.ctx);
+    };
+    let key: Row = varying.into_iter().map(|(_, value)| value).collect();
+    Ok(index.keys.find(&key).map(|number| index.rows[number].clone()).unwrap_or_default())
+}
+
+/// Makes at least the rows whose slots have the given values.
+fn generate(
+    node: &node::VirtualScan,
+    equal: &[(usize, Datum)],
+    ctx: &ExecContext<'_>,
+) -> SqlResult<Vec<Row>> {
+    let (table, positions) = (&node.table, positions(node)?);
+    let name = |slot: usize| table.columns[positions[slot]].name.clone();
+    let wanted = Wanted {
+        reads: (0..table.columns.len()).map(|at| positions.contains(&at)).collect(),
+        equal: equal.iter().map(|(slot, value)| (name(*slot), value.clone())).collect(),
+    };
+    let rows = ctx.virtual_tables.rows(table, &wanted, &ctx.eval)?;
+    rows.into_iter().map(|row| pick(&row, &positions)).collect()
+}
+
+/// Returns the position in the table of each slot.
+fn positions(node: &node::VirtualScan) -> SqlResult<Vec<usize>> {
+    let position = |id: &ColumnId| {
+        let missing = || SqlError::internal(format!("{} has no column {}", node.table.name, id.0));
+        node.table.position(*id).ok_or_else(missing)
+    };
+    node.columns.iter().map(position).collect()
+}
+
+fn pick(row: &[Datum], positions: &[usize]) -> SqlResult<Row> {
+    let row: Option<Row> = positions.iter().map(|at| row.get(*at).cloned()).collect();
+    row.ok_or_else(|| SqlError::internal("a row of a system table lacks a column"))
 }

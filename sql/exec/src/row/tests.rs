@@ -277,7 +277,8 @@ fn spans_hold_what_their_bounds_say() {
             assert_eq!(found, *expected, "{lower:?} {upper:?} {descending}");
         }
     }
-    let none = bounded_span(&table, &table.indexes[0], &[Datum::Null], None, None).unwrap();
+    let none =
+        bounded_span(&table, &table.indexes[0], &[], Some((&Datum::Null, true)), None).unwrap();
     assert_eq!(none, None);
 }
 

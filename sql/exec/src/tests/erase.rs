@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kv::keys::Space;
 use sql_catalog::descriptor::{IndexId, TableDescriptor};
-use sql_plan::{IndexSpan, Node, Rules, node};
+use sql_plan::{IndexSpan, KeyBound, Node, Rules, node};
 use sql_values::error::SqlState;
 use txn::db::{Config, Db, Txn, TxnOptions};
 use txn::testing::LocalCluster;
@@ -62,7 +62,7 @@ fn plain(input: Node, change: impl FnOnce(&mut node::Scan)) -> Node {
 }
 
 fn above(id: i32) -> Node {
-    let span = IndexSpan { lower: Some((int(id), false)), ..IndexSpan::default() };
+    let span = IndexSpan { bounds: vec![KeyBound::Lower(int(id), false)], ..IndexSpan::default() };
     scan(IndexId(1), vec![span])
 }
 

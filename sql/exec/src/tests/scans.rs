@@ -2,7 +2,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::{ColumnId, FIRST_INDEX, IndexId};
 use sql_plan::RowLock;
-use sql_plan::{Expr, IndexSpan, JoinKind, Node, OutputColumn, node};
+use sql_plan::{Expr, IndexSpan, JoinKind, KeyBound, Node, OutputColumn, node};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, SqlType};
 use txn::db::Txn;
@@ -38,8 +38,8 @@ async fn ids(txn: &mut Txn, node: Node) -> Vec<i32> {
 }
 
 fn between(low: (i32, bool), high: (i32, bool)) -> IndexSpan {
-    let bound = |(value, inclusive)| Some((int(value), inclusive));
-    IndexSpan { lower: bound(low), upper: bound(high), ..IndexSpan::default() }
+    let bounds = vec![KeyBound::Lower(int(low.0), low.1), KeyBound::Upper(int(high.0), high.1)];
+    IndexSpan { bounds, ..IndexSpan::default() }
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,7 +63,7 @@ async fn spans_have_bounds_and_come_in_order() {
     assert_eq!(ids(&mut txn, back).await, [20, 11, 10, 5, 4, 3]);
     let empty = vec![equal(null()), between((6, true), (3, true))];
     assert_eq!(ids(&mut txn, scan(FIRST_INDEX, empty)).await, [0; 0]);
-    let below = IndexSpan { upper: Some((int(2), false)), ..IndexSpan::default() };
+    let below = IndexSpan { bounds: vec![KeyBound::Upper(int(2), false)], ..IndexSpan::default() };
     assert_eq!(ids(&mut txn, scan(FIRST_INDEX, vec![below])).await, [0, 1]);
 }
 
@@ -137,8 +137,8 @@ async fn a_lookup_for_each_row_finds_its_row_or_none() {
     let by_id = || scan(FIRST_INDEX, vec![equal(outer(0, 0))]);
     // The second way reads the same span with a bound, which is no point.
     let at_id = || {
-        let bound = || Some((outer(0, 0), true));
-        let span = IndexSpan { lower: bound(), upper: bound(), ..IndexSpan::default() };
+        let bounds = vec![KeyBound::Lower(outer(0, 0), true), KeyBound::Upper(outer(0, 0), true)];
+        let span = IndexSpan { bounds, ..IndexSpan::default() };
         scan(FIRST_INDEX, vec![span])
     };
     for kind in [JoinKind::Inner, JoinKind::Left, JoinKind::Semi, JoinKind::Anti] {

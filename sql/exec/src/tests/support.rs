@@ -8,7 +8,7 @@ use sql_catalog::descriptor::{
     TableKind,
 };
 use sql_catalog::function::{EvalContext, Function, NoSession};
-use sql_plan::{Expr, IndexSpan, Node, Plan, Rules, node};
+use sql_plan::{Expr, IndexSpan, KeyValues, Node, Plan, Rules, node};
 use sql_values::error::SqlResult;
 use sql_values::interrupt::Interrupt;
 use sql_values::memory::{DEFAULT_STATEMENT_BYTES, Pool};
@@ -285,7 +285,7 @@ pub(crate) fn all() -> Node {
 }
 
 pub(crate) fn equal(value: Expr) -> IndexSpan {
-    IndexSpan { equal: vec![value], ..IndexSpan::default() }
+    IndexSpan { prefix: vec![KeyValues::One(value)], ..IndexSpan::default() }
 }
 
 pub(crate) fn point(id: i32) -> Node {

@@ -9,6 +9,7 @@ use sql_values::types::SqlType;
 use super::Node;
 use crate::IndexSpan;
 use crate::show::Show;
+use crate::span::span_exprs;
 
 /// The rows of all inputs, one after the other (UNION ALL; with Distinct above it, UNION; the partitions of a table).
 #[derive(Clone, Debug, PartialEq)]
@@ -35,10 +36,16 @@ shape! {
     inputs |visit| { inputs.into_iter().for_each(|input| visit(input, 0)) }
     exprs |visit| {
         let spans = choice.into_iter().flat_map(|Choice { spans, .. }| spans);
-        for IndexSpan { equal, lower, upper, not_null: _ } in spans {
-            equal.into_iter().for_each(&mut *visit);
-            lower.into_iter().chain(upper).for_each(|(bound, _)| visit(bound));
+        for span in spans {
+            span_exprs!(span, visit);
         }
+    }
+}
+
+impl Choice {
+    /// Returns the types of the partition key.
+    pub fn key_types(&self) -> Vec<SqlType> {
+        self.table.family.partitioning.iter().flat_map(|by| &by.key).map(|part| part.ty).collect()
     }
 }
 
@@ -52,7 +59,7 @@ impl Append {
     pub fn is_single(&self) -> bool {
         let Some(Choice { table, spans, .. }) = &self.choice else { return false };
         let parts = table.family.partitioning.as_ref().map_or(0, |by| by.key.len());
-        matches!(spans.as_slice(), [span] if span.equal.len() == parts)
+        matches!(spans.as_slice(), [span] if span.is_point(parts))
     }
 
     pub(super) fn slot_types(&self) -> Vec<SqlType> {

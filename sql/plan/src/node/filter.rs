@@ -22,6 +22,11 @@ shape! {
 }
 
 impl Filter {
+    /// True if the condition can be tested before any row is read.
+    pub fn is_one_time(condition: &Expr) -> bool {
+        condition.slots().is_empty() && !condition.is_volatile() && !condition.waits()
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         self.input.types()
     }

@@ -8,6 +8,7 @@ use sql_values::types::SqlType;
 
 use super::column_types;
 use crate::show::{Show, names};
+use crate::span::span_exprs;
 use crate::{Expr, IndexSpan, RowLock};
 
 /// Rows of a stored table. Yields the given columns.
@@ -17,7 +18,7 @@ pub struct Scan {
     pub table: Arc<TableDescriptor>,
     /// The index to read by. Another than the primary fetches the rows.
     pub index: IndexId,
-    /// Which parts of the index; empty means all of it. Disjoint, in order.
+    /// The union of these is read, in index order. Empty means the whole index.
     pub spans: Vec<IndexSpan>,
     /// Columns to yield, as slots.
     pub columns: Vec<ColumnId>,
@@ -38,9 +39,8 @@ shape! {
     Scan { spans, filter }
     inputs |_visit| {}
     exprs |visit| {
-        for IndexSpan { equal, lower, upper, not_null: _ } in spans {
-            equal.into_iter().for_each(&mut *visit);
-            lower.into_iter().chain(upper).for_each(|(bound, _)| visit(bound));
+        for span in spans {
+            span_exprs!(span, visit);
         }
         filter.into_iter().for_each(visit);
     }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
-use sql_values::types::SqlType;
+use sql_catalog::function::Kernel;
+use sql_values::types::{Form, SqlType};
 
 use super::column_types;
 use crate::Expr;
@@ -26,7 +27,46 @@ shape! {
     exprs |visit| { filter.into_iter().for_each(visit) }
 }
 
+/// Returns the slot that an expression reads, also under a cast that keeps its value.
+fn plain_slot(mut expr: &Expr) -> Option<usize> {
+    loop {
+        expr = match expr {
+            Expr::Slot(slot, _) => return Some(*slot),
+            Expr::Checked { input, rule: None, .. } => input,
+            Expr::Cast { input, ty, .. }
+                if ty.form() == Form::Oid && input.ty().form() == Form::Oid =>
+            {
+                input
+            }
+            _ => return None,
+        }
+    }
+}
+
 impl VirtualScan {
+    /// Returns the slots that the filter equates with a value that is the same for all rows.
+    pub fn equalities(&self) -> Vec<(usize, &Expr)> {
+        // nameeq, nameeqtext and texteqname, which have no kernel.
+        const NAME_EQUALITIES: [u32; 3] = [62, 240, 247];
+        let parts = match &self.filter {
+            Some(Expr::And(parts)) => parts.as_slice(),
+            filter => filter.as_slice(),
+        };
+        let sides = parts.iter().filter_map(|part| match part {
+            Expr::Call { function, args, .. }
+                if function.kernel == Some(Kernel::Equal)
+                    || NAME_EQUALITIES.contains(&function.oid) =>
+            {
+                Some((args.first()?, args.last()?))
+            }
+            Expr::InList { input, list, .. } if list.len() == 1 => Some((&**input, &list[0])),
+            _ => None,
+        });
+        let both_ways = sides.flat_map(|(left, right)| [(left, right), (right, left)]);
+        let fixed = both_ways.filter(|(_, value)| super::Filter::is_one_time(value));
+        fixed.filter_map(|(column, value)| Some((plain_slot(column)?, value))).collect()
+    }
+
     pub(super) fn slot_types(&self) -> Vec<SqlType> {
         column_types(&self.table, &self.columns)
     }

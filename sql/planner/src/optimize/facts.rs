@@ -65,6 +65,18 @@ impl Facts<'_> {
         all.get(&function.oid).copied()
     }
 
+    /// Returns the comparison that is true exactly when `function` is false.
+    pub(crate) fn negated_comparison(&self, function: &Function) -> Option<Comparison> {
+        match self.comparison(function) {
+            None => self.is_comparison(function).then_some(Comparison::Equal),
+            Some(Comparison::Equal) => None,
+            Some(Comparison::Less) => Some(Comparison::GreaterEqual),
+            Some(Comparison::LessEqual) => Some(Comparison::Greater),
+            Some(Comparison::Greater) => Some(Comparison::LessEqual),
+            Some(Comparison::GreaterEqual) => Some(Comparison::Less),
+        }
+    }
+
     /// The function that compares two types.
     pub(crate) fn equality(&self, ty: SqlType) -> Option<&'static Function> {
         let exact = ParamType::Exact(ty.base());
@@ -195,6 +207,24 @@ fn slot_never_null(slot: usize, node: &Node) -> bool {
         },
         _ => false,
     })
+}
+
+/// Integers by width.
+pub(crate) fn rank(ty: SqlType) -> Option<u8> {
+    match ty {
+        SqlType::Int2 => Some(2),
+        SqlType::Int4 => Some(4),
+        SqlType::Int8 => Some(8),
+        _ => None,
+    }
+}
+
+/// Returns the operands of an AND, or else the condition itself.
+pub(crate) fn conjuncts_of(condition: &Expr) -> &[Expr] {
+    match condition {
+        Expr::And(parts) => parts,
+        condition => std::slice::from_ref(condition),
+    }
 }
 
 /// All of them as one condition.

@@ -103,7 +103,11 @@ fn is_looked_up(subquery: &Expr, rows: &Node, facts: &Facts<'_>) -> bool {
 /// True iff a scan within reads by an index what equals something outside.
 fn has_lookup(node: &mut Node) -> bool {
     if let Node::Scan(node::Scan { spans, .. }) = node {
-        return spans.iter().any(|span| span.equal.iter().any(refers_out));
+        return spans
+            .iter()
+            .flat_map(|span| &span.prefix)
+            .flat_map(|key| key.exprs())
+            .any(refers_out);
     }
     grow_stack(|| node.inputs_mut().into_iter().any(|(input, _)| has_lookup(input)))
 }

@@ -2,7 +2,7 @@
 //! gives in order are not sorted at all.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
-use sql_plan::{Expr, IndexSpan, Node, SortKey, node};
+use sql_plan::{Expr, IndexSpan, KeyValues, Node, SortKey, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
@@ -98,11 +98,16 @@ pub(super) fn direction(
     columns: &[ColumnId],
     keys: &[SortKey],
 ) -> Option<bool> {
-    if spans.len() > 1 {
-        return None;
-    }
-    let span = spans.first();
-    let given = span.map_or(0, |span| span.equal.len());
+    // Leading columns with the same single value in all spans. The executor reads spans in order.
+    let is_given = |(at, values): &(usize, &KeyValues)| {
+        !values.is_multiple() && spans.iter().all(|span| span.prefix.get(*at) == Some(values))
+    };
+    let given =
+        spans.first().map_or(0, |span| span.prefix.iter().enumerate().take_while(is_given).count());
+    let excludes_null = |span: &IndexSpan| match span.prefix.get(given) {
+        Some(values) => *values != KeyValues::Null,
+        None => !span.bounds.is_empty(),
+    };
     let never_null = |column: &ColumnId| {
         table.position(*column).is_some_and(|position| table.columns[position].not_null)
     };
@@ -128,8 +133,8 @@ pub(super) fn direction(
             break;
         };
         // NULLs lie behind all values, and before them where the index or the scan goes down.
-        let without_nulls = never_null(column)
-            || first && span.is_some_and(|s| s.not_null || s.lower.is_some() || s.upper.is_some());
+        let without_nulls =
+            never_null(column) || first && !spans.is_empty() && spans.iter().all(excludes_null);
         let is_alike = table
             .position(*column)
             .is_some_and(|at| table.columns[at].ty.orders_like(key.expr.ty()));

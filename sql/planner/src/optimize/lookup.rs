@@ -1,18 +1,50 @@
 //! A join whose left side is a row or a few looks up its right side by an index, row by row, where hashing would read
 //! all of the right side first.
 
-use sql_plan::{Expr, JoinKind, Node, node};
+use sql_plan::{Expr, IndexSpan, JoinKind, KeyValues, Node, node};
 use sql_values::stack::grow_stack;
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
-use super::facts::{Facts, to_inner};
+use super::facts::{Facts, conjuncts, to_inner};
 
 /// Left sides of at most this many rows are few.
 const FEW: usize = 32;
 
-/// Turns such joins into an Apply over a scan by spans.
+/// Columns of system tables that identify one object, or a few with the same name.
+const OBJECT_KEYS: [&str; 10] = [
+    "oid",
+    "relname",
+    "reltype",
+    "typname",
+    "attrelid",
+    "adrelid",
+    "indrelid",
+    "indexrelid",
+    "conrelid",
+    "tgrelid",
+];
+
+/// System tables that are large enough for a lookup by such a column to pay.
+const LARGE_SYSTEM_TABLES: [&str; 7] = [
+    "pg_class",
+    "pg_type",
+    "pg_attribute",
+    "pg_attrdef",
+    "pg_index",
+    "pg_constraint",
+    "pg_trigger",
+];
+
+/// Turns such joins into an Apply. The final choice of indexes must follow.
 pub(crate) fn join_by_index(node: Node, facts: &Facts<'_>) -> Node {
-    let node = super::over_inputs(node, &mut |input| join_by_index(input, facts));
+    match node {
+        Node::Join(_) => rewrite(super::spans::choose_tentatively(node, facts), facts),
+        node => super::over_inputs(node, &mut |input| join_by_index(input, facts)),
+    }
+}
+
+fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
+    let node = super::over_inputs(node, &mut |input| rewrite(input, facts));
     let Node::Join(node::Join { kind, left, right, equal, condition }) = node else { return node };
     if few(&left).is_some()
         && kind != JoinKind::Full
@@ -46,7 +78,7 @@ fn looked_up(
     condition: Option<&Expr>,
     facts: &Facts<'_>,
 ) -> Option<Node> {
-    if equal.is_empty() || !is_whole(right) {
+    if equal.is_empty() && condition.is_none() || !is_table(right) {
         return None;
     }
     let mut inner = right.clone();
@@ -68,45 +100,81 @@ fn looked_up(
         let args = vec![other, one.clone()];
         parts.push(Expr::Call { function, args, ty: SqlType::Bool });
     }
-    parts.extend(condition.cloned());
+    parts.extend(condition.cloned().map(conjuncts).unwrap_or_default());
     let parts = parts.into_iter().map(|part| to_inner(part, width)).collect();
     let inner = super::pushdown::push(inner, parts, facts);
-    let inner = super::spans::choose(inner, facts);
-    if !is_by_index(&inner) {
+    let inner = super::spans::choose_tentatively(inner, facts);
+    // Ranges of several left rows could each cover most of the index.
+    if !is_by_index(&inner, equal.is_empty() && few(left) == Some(1)) {
         return None;
     }
     let (input, inner) = (Box::new(left.clone()), Box::new(inner));
     Some(Node::Apply(node::Apply { kind, input, inner, condition: None }))
 }
 
-/// True iff it reads tables, or all partitions of one, and not by any index yet.
-fn is_whole(node: &Node) -> bool {
+/// True iff it reads one table, or its partitions.
+fn is_table(node: &Node) -> bool {
     grow_stack(|| match node {
-        Node::Scan(node::Scan { spans, .. }) => spans.is_empty(),
-        Node::Append(append) => append.choice.is_some() && append.inputs.iter().all(is_whole),
+        Node::Scan(_) | Node::VirtualScan(_) => true,
+        Node::Append(append) => append.choice.is_some() && append.inputs.iter().all(is_table),
         // A partition's rows as the table's.
         Node::Project(node::Project { input, .. }) => {
-            matches!(**input, Node::Scan(_) | Node::Append(_) | Node::Project(_)) && is_whole(input)
+            matches!(**input, Node::Scan(_) | Node::Append(_) | Node::Project(_)) && is_table(input)
         }
         _ => false,
     })
 }
 
-/// True iff its rows are found by values of an index.
-fn is_by_index(node: &Node) -> bool {
+/// True if the left row decides which index entries are read.
+fn is_by_index(node: &Node, allow_ranges: bool) -> bool {
+    let reads_left = |expr: &Expr| {
+        let mut found = false;
+        expr.look(&mut |part, depth| {
+            found |= matches!(part, Expr::Outer { level, .. } if *level == depth)
+        });
+        found
+    };
+    let is_lookup = |span: &IndexSpan| match allow_ranges {
+        true => span.exprs().into_iter().any(reads_left),
+        false => span.prefix.iter().flat_map(KeyValues::exprs).any(reads_left),
+    };
     grow_stack(|| match node {
-        Node::Scan(node::Scan { spans, .. }) => spans.iter().any(|span| !span.equal.is_empty()),
-        Node::Append(node::Append { inputs, .. }) => inputs.iter().all(is_by_index),
+        Node::Scan(node::Scan { spans, .. }) => !spans.is_empty() && spans.iter().all(is_lookup),
+        Node::VirtualScan(scan) => object_keys(scan).any(reads_left),
+        Node::Append(append) => append.inputs.iter().all(|input| is_by_index(input, allow_ranges)),
         Node::Project(node::Project { input, .. }) | Node::Filter(node::Filter { input, .. }) => {
-            is_by_index(input)
+            is_by_index(input, allow_ranges)
         }
         _ => false,
     })
 }
 
-/// True iff reading a row locks it: a row that does not match should not be read.
+/// Returns the names and OIDs by which a large system table is searched.
+fn object_keys(scan: &node::VirtualScan) -> impl Iterator<Item = &Expr> {
+    scan.equalities().into_iter().filter_map(|(slot, value)| {
+        let column = &scan.table.columns[scan.table.position(*scan.columns.get(slot)?)?];
+        let is_large = LARGE_SYSTEM_TABLES.contains(&scan.table.name.as_str());
+        (is_large && OBJECT_KEYS.contains(&column.name.as_str())).then_some(value)
+    })
+}
+
+/// True if it locks the rows of an open-ended scan: a row that does not match should not be read.
 fn is_locked(node: &Node) -> bool {
-    matches!(node, Node::Scan(node::Scan { lock: Some(_), .. }))
+    matches!(node, Node::Scan(node::Scan { lock: Some(_), spans, .. })
+        if spans.iter().all(|span| span.equalities() == 0 && span.bounds.len() < 2))
+}
+
+/// Counts the keys of a span that lists values for all columns of a key.
+fn points(span: &IndexSpan, columns: usize) -> Option<usize> {
+    let count = span.prefix.iter().try_fold(1usize, |count, values| match values {
+        KeyValues::One(_) => Some(count),
+        KeyValues::List(list) | KeyValues::Elements(Expr::Array(list, _)) => {
+            count.checked_mul(list.len())
+        }
+        KeyValues::Elements(Expr::Const(Datum::Array(list), _)) => count.checked_mul(list.len()),
+        KeyValues::Elements(_) | KeyValues::Null => None,
+    });
+    count.filter(|count| span.prefix.len() == columns && *count <= FEW)
 }
 
 /// A semi join by equalities alone: every distinct right key looks up its left rows.
@@ -160,7 +228,7 @@ pub(super) fn is_narrow(node: &Node) -> bool {
     grow_stack(|| match node {
         node if few(node).is_some() => true,
         Node::Scan(node::Scan { spans, .. }) => {
-            !spans.is_empty() && spans.iter().all(|span| !span.equal.is_empty())
+            !spans.is_empty() && spans.iter().all(|span| span.equalities() > 0)
         }
         Node::Filter(node::Filter { input, .. }) | Node::Project(node::Project { input, .. }) => {
             is_narrow(input)
@@ -188,14 +256,23 @@ fn few_here(node: &Node) -> Option<usize> {
         }
         Node::Scan(node::Scan { table, index, spans, limit, .. }) => {
             let key = table.index(*index).filter(|index| index.unique).map(|index| index.key.len());
-            let points = !spans.is_empty()
-                && key.is_some_and(|key| spans.iter().all(|span| span.equal.len() == key));
-            match (points, limit) {
-                (true, _) => spans.len(),
-                (false, Some(limit)) => usize::try_from(*limit).ok()?,
-                (false, None) => return None,
+            let key = key.filter(|_| !spans.is_empty());
+            match key
+                .and_then(|key| spans.iter().map(|span| points(span, key)).sum::<Option<usize>>())
+            {
+                Some(points) => points,
+                None => usize::try_from((*limit)?).ok()?,
             }
         }
+        // A guess that is cheap when wrong: the executor hashes a system table that it rescans.
+        Node::VirtualScan(scan) if object_keys(scan).next().is_some() => 1,
+        Node::Join(node::Join {
+            kind: JoinKind::Inner | JoinKind::Left,
+            left,
+            right,
+            equal,
+            ..
+        }) if !equal.is_empty() && matches!(**right, Node::VirtualScan(_)) => few(left)?,
         Node::Filter(node::Filter { input, .. })
         | Node::Project(node::Project { input, .. })
         | Node::Distinct(node::Distinct { input, .. })

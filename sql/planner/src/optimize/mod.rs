@@ -1,14 +1,18 @@
 //! Rules that make plans cheaper without changing what they mean. Each is a file with its reason.
 
+mod access_path;
 mod asking;
 mod computed;
-mod elements;
+mod constraint;
+mod defer;
+mod disjunction;
 mod extremes;
 mod facts;
 mod grouped;
 mod late;
 mod limit;
 mod lookup;
+mod one_time;
 mod order;
 mod partition;
 mod prune;
@@ -19,6 +23,7 @@ mod span;
 mod spans;
 mod subquery;
 mod tidy;
+mod unmapped;
 mod with;
 
 use sql_plan::{Expr, Node, Plan, node};
@@ -43,24 +48,23 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
         plan.root = whole(take(&mut plan.root), &facts);
         plan.ctes.iter_mut().chain([&mut plan.root]).for_each(repeated::once);
     });
-    Ok(())
+    plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)
 }
 
 /// All rules over one plan.
 fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = subquery::decorrelate(node, facts);
     let node = grouped::join_groups(node, facts);
-    let mut node = pushdown::push(node, Vec::new(), facts);
+    let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
     inner_plans(&mut node, facts);
     let node = order::inner_joins(node, facts);
     let node = extremes::first_and_last(node, facts);
     let node = computed::read_columns(node, facts);
     let node = late::locks(node, facts);
-    let node = spans::choose(node, facts);
     let node = lookup::join_by_index(node, facts);
-    let node = elements::scan_by_elements(node, facts);
+    let node = spans::choose(node, facts);
     let node = limit::bound(asking::last(node));
-    let node = tidy::projections(node);
+    let node = tidy::projections(one_time::filters(node));
     tidy::projections(prune::columns(node))
 }
 
@@ -89,7 +93,7 @@ fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
 
 /// A copy of the node as it will read its tables, with conditions over its rows.
 fn narrowed(node: &Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
-    spans::choose(pushdown::push(node.clone(), parts, facts), facts)
+    spans::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
 }
 
 /// The node, leaving nothing in its place for the moment.

@@ -19,7 +19,7 @@
 //!
 //! Not done: sizes are not known, so among orders without a product, the one that was written is the best there is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use sql_catalog::function::Function;
 use sql_plan::{Expr, JoinKind, Node, node};
@@ -100,8 +100,8 @@ impl Part {
     /// An expression over the tree's rows as one over its own.
     fn own(&self, expr: &Expr) -> Expr {
         let mut expr = expr.clone();
-        let place = |slot: usize| self.slots.iter().position(|own| *own == slot).unwrap_or(slot);
-        expr.map_slots(&mut |slot, ty| Expr::Slot(place(slot), ty));
+        let place = |slot: usize| self.slots.iter().position(|own| *own == slot);
+        expr.map_slots(&mut |slot, ty| super::unmapped::slot(place(slot), ty));
         expr
     }
 }
@@ -140,14 +140,17 @@ impl Tree {
 
     fn join(mut self, types: Vec<SqlType>, facts: &Facts<'_>) -> Node {
         let mut groups: Vec<Part> = Vec::new();
-        while !self.inputs.is_empty() {
-            let first = self.inputs.iter().position(|part| is_small(part, facts)).unwrap_or(0);
-            let mut group = self.inputs.remove(first);
-            while let Some(next) = self.inputs.iter().position(|part| self.is_tied(&group, part)) {
-                let next = self.inputs.remove(next);
-                group = self.joined(group, next);
+        for order in self.order(facts) {
+            let mut group = None;
+            for at in order {
+                let Part { node, slots } = &mut self.inputs[at];
+                let next = Part { node: super::take(node), slots: std::mem::take(slots) };
+                group = Some(match group {
+                    Some(group) => self.joined(group, next),
+                    None => next,
+                });
             }
-            groups.push(group);
+            groups.extend(group);
         }
         let mut groups = groups.into_iter();
         let Some(mut whole) = groups.next() else {
@@ -164,15 +167,41 @@ impl Tree {
         Node::Project(node::Project { input: Box::new(whole.node), exprs })
     }
 
-    /// An equality has one side here, and one side there.
-    fn is_tied(&self, group: &Part, next: &Part) -> bool {
-        self.conditions.iter().any(|condition| match condition {
-            Condition::Equal(one, other, _) => {
-                let (one, other) = (one.slots(), other.slots());
-                (group.has(&one) && next.has(&other)) || (group.has(&other) && next.has(&one))
+    /// Returns groups of inputs in which an equality ties each input to those before it.
+    fn order(&self, facts: &Facts<'_>) -> Vec<Vec<usize>> {
+        let inputs = self.inputs.iter().enumerate();
+        let owners: BTreeMap<usize, usize> =
+            inputs.flat_map(|(at, part)| part.slots.iter().map(move |slot| (*slot, at))).collect();
+        let read = |expr: &Expr| -> BTreeSet<usize> {
+            expr.slots().iter().filter_map(|slot| owners.get(slot)).copied().collect()
+        };
+        // For each side of an equality that reads one input: that input, and the other side's.
+        let mut ties: Vec<(usize, BTreeSet<usize>)> = Vec::new();
+        for condition in &self.conditions {
+            let Condition::Equal(one, other, _) = condition else { continue };
+            for (own, needed) in [(read(one), read(other)), (read(other), read(one))] {
+                ties.extend(own.first().filter(|_| own.len() == 1).map(|at| (*at, needed)));
             }
-            Condition::Other(_) => false,
-        })
+        }
+        ties.sort();
+        let mut starts: Vec<usize> = (0..self.inputs.len()).collect();
+        starts.sort_by_cached_key(|at| !is_small(&self.inputs[*at], facts));
+        let mut group_of = vec![None; self.inputs.len()];
+        let mut groups = Vec::new();
+        for start in starts {
+            let mut next = group_of[start].is_none().then_some(start);
+            let mut group = Vec::new();
+            while let Some(at) = next {
+                group_of[at] = Some(start);
+                group.push(at);
+                next = ties.iter().find_map(|(at, needed)| {
+                    let is_tied = || needed.iter().all(|other| group_of[*other] == Some(start));
+                    (group_of[*at].is_none() && is_tied()).then_some(*at)
+                });
+            }
+            groups.extend((!group.is_empty()).then_some(group));
+        }
+        groups
     }
 
     fn joined(&mut self, left: Part, right: Part) -> Part {
@@ -211,7 +240,7 @@ impl Tree {
     }
 }
 
-/// A few rows of a stored table, found by their keys: whoever begins with them looks the others up.
+/// A few rows of a table, found by their keys: whoever begins with them looks the others up.
 fn is_small(part: &Part, facts: &Facts<'_>) -> bool {
     let mut node = &part.node;
     while let Node::Filter(node::Filter { input, .. })
@@ -219,5 +248,6 @@ fn is_small(part: &Part, facts: &Facts<'_>) -> bool {
     {
         node = input;
     }
-    matches!(node, Node::Scan(_)) && few(&super::narrowed(&part.node, Vec::new(), facts)).is_some()
+    matches!(node, Node::Scan(_) | Node::VirtualScan(_))
+        && few(&super::narrowed(&part.node, Vec::new(), facts)).is_some()
 }

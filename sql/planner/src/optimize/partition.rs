@@ -1,13 +1,15 @@
 //! Partitions that cannot have what is asked for are not read: those that constants leave out are no part of the plan, those
 //! that parameters or outer rows do are left out when the rows are asked for.
 
+use std::cell::Cell;
+
 use sql_catalog::descriptor::family::{Asked, KeyOf};
 use sql_plan::node::Choice;
 use sql_plan::{Expr, IndexSpan, Node, node};
-use sql_values::types::Datum;
+use sql_values::types::{SqlType, Zone};
 
+use super::constraint::KeyColumn;
 use super::facts::Facts;
-use super::span::{MAX_SPANS, Says, says};
 use crate::bind::{self, Environment};
 
 /// Slots that stand for parts of the key which are expressions.
@@ -19,7 +21,7 @@ pub(super) fn choose(mut append: node::Append, parts: &[Expr], facts: &Facts<'_>
         return append;
     };
     let Some(spans) = spans_of(choice, parts, facts) else { return append };
-    let Some(asked) = spans.iter().map(constant).collect::<Option<Vec<Asked>>>() else {
+    let Some(asked) = constant(&spans, &choice.key_types()) else {
         choice.spans = spans;
         return append;
     };
@@ -38,7 +40,7 @@ pub(super) fn choose(mut append: node::Append, parts: &[Expr], facts: &Facts<'_>
 }
 
 /// An Append as it is left: of one input that input, of none no rows.
-pub(super) fn tidy(mut append: node::Append, types: Vec<sql_values::types::SqlType>) -> Node {
+pub(super) fn tidy(mut append: node::Append, types: Vec<SqlType>) -> Node {
     match (append.inputs.len(), &append.choice) {
         (0, _) => Node::Values(node::Values { rows: Vec::new(), types }),
         // What an only input has to be asked for is asked there too.
@@ -47,27 +49,31 @@ pub(super) fn tidy(mut append: node::Append, types: Vec<sql_values::types::SqlTy
     }
 }
 
-fn constant(span: &IndexSpan) -> Option<Asked> {
+/// Evaluates the spans, unless they depend on parameters, outer rows or the time zone.
+fn constant(spans: &[IndexSpan], key: &[SqlType]) -> Option<Vec<Asked>> {
     let value = |expr: &Expr| match expr {
         Expr::Const(value, _) => Some(value.clone()),
         _ => None,
     };
-    let bound = |bound: &Option<(Expr, bool)>| match bound {
-        None => Some(None),
-        Some((expr, included)) => Some(Some((value(expr)?, *included))),
+    let needs_zone = Cell::new(false);
+    let zone = || {
+        needs_zone.set(true);
+        Zone::UTC
     };
-    Some(Asked {
-        equal: span.equal.iter().map(value).collect::<Option<_>>()?,
-        lower: bound(&span.lower)?,
-        upper: bound(&span.upper)?,
-    })
+    let mut asked = Vec::new();
+    for span in spans {
+        let values = span.exprs().into_iter().map(value).collect::<Option<_>>()?;
+        asked.extend(span.ranges(values, key, &zone).into_iter().map(Asked::from));
+    }
+    (!needs_zone.get()).then_some(asked)
 }
 
 /// What the conditions say of the partition key; none if nothing.
 fn spans_of(choice: &Choice, parts: &[Expr], facts: &Facts<'_>) -> Option<Vec<IndexSpan>> {
     let table = &choice.table;
     let key = &table.family.partitioning.as_ref()?.key;
-    let mut parts = parts.to_vec();
+    // Their subqueries have not been optimized yet.
+    let mut parts: Vec<Expr> = parts.iter().filter(|part| !part.has_subquery()).cloned().collect();
     let mut slots = Vec::with_capacity(key.len());
     for (number, part) in key.iter().enumerate() {
         slots.push(match &part.of {
@@ -97,44 +103,9 @@ fn spans_of(choice: &Choice, parts: &[Expr], facts: &Facts<'_>) -> Option<Vec<In
             }
         });
     }
-    let mut spans = vec![IndexSpan::default()];
-    for (slot, part) in slots.into_iter().zip(key) {
-        let all: Vec<Says> =
-            parts.iter().filter_map(|expr| says(expr, slot, part.ty, facts)).collect();
-        let values = all.iter().find_map(|says| match says {
-            Says::Equal(values) if values.len() * spans.len() <= MAX_SPANS => Some(values),
-            _ => None,
-        });
-        if let Some(values) = values {
-            let with = |span: &IndexSpan, value: &Expr| {
-                let mut span = span.clone();
-                span.equal.push(value.clone());
-                span
-            };
-            let one =
-                |span: &IndexSpan| values.iter().map(|value| with(span, value)).collect::<Vec<_>>();
-            spans = spans.iter().flat_map(one).collect();
-            if spans.is_empty() {
-                // Equal to NULLs alone: no row is.
-                let nothing = Expr::Const(Datum::Null, part.ty);
-                return Some(vec![IndexSpan { equal: vec![nothing], ..IndexSpan::default() }]);
-            }
-            continue;
-        }
-        for says in all {
-            for span in &mut spans {
-                match &says {
-                    Says::Above(value, included) if span.lower.is_none() => {
-                        span.lower = Some((value.clone(), *included));
-                    }
-                    Says::Below(value, included) if span.upper.is_none() => {
-                        span.upper = Some((value.clone(), *included));
-                    }
-                    _ => {}
-                }
-            }
-        }
-        break;
-    }
-    (spans != [IndexSpan::default()]).then_some(spans)
+    let columns = slots.into_iter().zip(key);
+    let columns =
+        columns.map(|(slot, part)| KeyColumn { slot, ty: part.ty, is_partition_key: true });
+    let spans = super::span::spans_of(&columns.collect::<Vec<_>>(), &parts, facts).spans;
+    (!spans.is_empty()).then_some(spans)
 }

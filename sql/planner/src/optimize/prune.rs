@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, MORE_SLOTS, Node, node};
 
+use super::unmapped;
+
 /// Where the slots of a node went: by old number, the new one.
 type Moved = Vec<Option<usize>>;
 
@@ -18,10 +20,8 @@ pub(crate) fn columns(node: Node) -> Node {
 fn exactly(node: Node, wanted: &BTreeSet<usize>) -> Node {
     let types = node.types();
     let (node, moved) = prune(node, wanted);
-    let slots: Vec<usize> =
-        wanted.iter().map(|slot| moved.get(*slot).copied().flatten().unwrap_or(0)).collect();
-    let same =
-        slots.iter().enumerate().all(|(at, slot)| at == *slot) && node.types().len() == slots.len();
+    let slots: Moved = wanted.iter().map(|slot| moved.get(*slot).copied().flatten()).collect();
+    let same = slots == identity(node.types().len());
     if same {
         return node;
     }
@@ -29,7 +29,7 @@ fn exactly(node: Node, wanted: &BTreeSet<usize>) -> Node {
         .iter()
         .zip(slots)
         .map(|(old, slot)| {
-            Expr::Slot(
+            unmapped::slot(
                 slot,
                 types.get(*old).copied().unwrap_or(sql_values::types::SqlType::Unknown),
             )
@@ -51,9 +51,7 @@ fn add(expr: &Expr, wanted: &mut BTreeSet<usize>) {
 }
 
 fn renumber(expr: &mut Expr, moved: &Moved) {
-    expr.map_slots(&mut |slot, ty| {
-        Expr::Slot(moved.get(slot).copied().flatten().unwrap_or(slot), ty)
-    });
+    expr.map_slots(&mut |slot, ty| unmapped::slot(moved.get(slot).copied().flatten(), ty));
 }
 
 /// It does something for every row, whether somebody reads what it gives or not: of a call that may write.
@@ -365,8 +363,9 @@ fn apply(
     });
     let (input, moved) = prune(input, &of_left);
     inner.change(1, &mut |expr, depth| {
-        if let (Some((slot, _)), Expr::Outer { slot: place, .. }) = (own_slot(expr, depth), expr) {
-            *place = moved.get(slot).copied().flatten().unwrap_or(slot);
+        if let Some((slot, ty)) = own_slot(expr, depth) {
+            *expr = unmapped::slot(moved.get(slot).copied().flatten(), ty);
+            expr.lift(depth);
         }
         true
     });

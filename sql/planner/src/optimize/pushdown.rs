@@ -5,10 +5,10 @@
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
 
+use super::disjunction::{factored, implied_for};
 use super::facts::{
-    Comparison, Facts, Side, conjunction, conjuncts, filtered, side, to_inner, to_right,
+    Comparison, Facts, Side, conjunction, conjuncts, filtered, rank, side, to_inner, to_right,
 };
-use super::span::rank;
 
 /// Pushes conditions over a node's rows into it.
 pub(crate) fn push(node: Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
@@ -18,7 +18,7 @@ pub(crate) fn push(node: Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
 fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
     match node {
         Node::Filter(node::Filter { input, predicate }) => {
-            let mut all = conjuncts(predicate);
+            let mut all = factored(predicate, facts);
             all.append(&mut parts);
             push(*input, all, facts)
         }
@@ -136,7 +136,9 @@ fn size_over(part: &Expr, exprs: &[Expr]) -> usize {
 }
 
 pub(super) fn substitute(mut part: Expr, exprs: &[Expr]) -> Expr {
-    part.map_slots(&mut |slot, ty| exprs.get(slot).cloned().unwrap_or(Expr::Slot(slot, ty)));
+    part.map_slots(&mut |slot, ty| {
+        exprs.get(slot).cloned().unwrap_or_else(|| super::unmapped::marker(ty))
+    });
     part
 }
 
@@ -167,7 +169,7 @@ fn join(
     if kind == JoinKind::Left && rejects_right(&parts, width, facts) {
         kind = JoinKind::Inner;
     }
-    let mut conditions = condition.map(conjuncts).unwrap_or_default();
+    let mut conditions = condition.map(|condition| factored(condition, facts)).unwrap_or_default();
     let (mut parts, mut above) = steady(parts);
     if kind == JoinKind::Inner {
         conditions.append(&mut parts);
@@ -184,7 +186,16 @@ fn join(
             }
             Side::Both => match equality(&part, width, facts) {
                 Some(pair) => equal.push(pair),
-                None => kept.push(part),
+                None => {
+                    if matches!(kind, JoinKind::Inner | JoinKind::Semi) {
+                        to_left.extend(implied_for(Side::Left, &part, width, facts));
+                    }
+                    if kind != JoinKind::Full {
+                        let implied = implied_for(Side::Right, &part, width, facts);
+                        into_right.extend(implied.map(|part| to_right(part, width)));
+                    }
+                    kept.push(part);
+                }
             },
             _ => kept.push(part),
         }
@@ -198,10 +209,39 @@ fn join(
             above.push(part);
         }
     }
+    for (left_key, right_key) in &equal {
+        transfer((&to_left, left_key), (&mut into_right, right_key), facts);
+        if matches!(kind, JoinKind::Inner | JoinKind::Semi) {
+            transfer((&into_right, right_key), (&mut to_left, left_key), facts);
+        }
+    }
     let left = Box::new(push(left, to_left, facts));
     let right = Box::new(push(right, into_right, facts));
     let node = Node::Join(node::Join { kind, left, right, equal, condition: conjunction(kept) });
     filtered(node, above)
+}
+
+/// Given `key = value` on one side of a join on `key = other`, adds `other = value` to the other.
+fn transfer(
+    (from, key): (&[Expr], &Expr),
+    (to, other): (&mut Vec<Expr>, &Expr),
+    facts: &Facts<'_>,
+) {
+    for part in from {
+        let Expr::Call { function, args, ty } = part else { continue };
+        let Some(at) = args.iter().position(|arg| arg == key) else { continue };
+        if facts.comparison(function) == Some(Comparison::Equal)
+            && args.iter().any(node::Filter::is_one_time)
+            && facts.never_fails(other)
+        {
+            let mut args = args.clone();
+            args[at] = other.clone();
+            let implied = Expr::Call { function, args, ty: *ty };
+            if !to.contains(&implied) {
+                to.push(implied);
+            }
+        }
+    }
 }
 
 /// True iff a row whose right side is all NULL cannot pass.

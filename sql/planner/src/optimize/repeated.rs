@@ -142,10 +142,7 @@ fn of_itself(node: &Node) -> Source {
 
 /// True iff outer rows say which part of an index is read.
 fn is_lookup(scan: &node::Scan) -> bool {
-    scan.spans.iter().any(|span| {
-        let bounds = span.lower.iter().chain(&span.upper).map(|(bound, _)| bound);
-        span.equal.iter().chain(bounds).any(refers_out)
-    })
+    scan.spans.iter().flat_map(|span| span.exprs()).any(refers_out)
 }
 
 /// Of a scan that reads the same rows each time, and wants other ones of them: the condition stands above it.

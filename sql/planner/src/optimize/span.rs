@@ -1,241 +1,121 @@
-//! What a condition says about one column of an index: values that it may be equal to, or bounds.
+//! Turns conditions into spans of a key.
+//!
+//! A conjunction gives one span. An OR whose arms each narrow that span is replaced by one span
+//! per arm. This also covers row comparisons, which the binder expands into ORs.
 
-use sql_plan::Expr;
+use sql_plan::{Expr, IndexSpan, KeyMatch, KeyValues};
 use sql_values::stack::grow_stack;
-use sql_values::types::{Datum, Form, SqlType};
 
-use super::facts::{Comparison, Facts};
-use crate::bind::KEY;
+use super::constraint::{Constraint, KeyColumn};
+use super::facts::{Facts, conjuncts_of};
+use super::subquery::refers_out;
 
-/// The most spans that a scan has.
-pub(crate) const MAX_SPANS: usize = 1000;
+/// Limit on the conditions and values that are copied while expanding ORs for one key.
+const MAX_EXPANSION: usize = 200_000;
+/// An OR is not expanded within another if that would give more spans than this.
+const MAX_NESTED_SPANS: usize = 256;
 
-/// The most values that are made disjoint while the statement runs.
-const MAX_OPEN_VALUES: usize = 16;
-
-/// What a condition says about a slot.
-#[derive(Clone, Debug)]
-pub(crate) enum Says {
-    /// One of these; no two are equal.
-    Equal(Vec<Expr>),
-    /// Greater, or equal if included.
-    Above(Expr, bool),
-    /// Less, or equal if included.
-    Below(Expr, bool),
+/// Spans that together contain all matching rows.
+pub(super) struct Found {
+    /// Empty if the conditions do not restrict the key.
+    pub(super) spans: Vec<IndexSpan>,
+    /// For each condition, whether all rows in the spans satisfy it.
+    pub(super) enforced: Vec<bool>,
 }
 
-/// What a condition over a scan's slots says about one of them, of the column's type.
-pub(crate) fn says(part: &Expr, slot: usize, ty: SqlType, facts: &Facts<'_>) -> Option<Says> {
-    if !spannable(ty) {
-        return None;
+/// A condition, and the number of the top-level condition that it is part of.
+type Term<'e> = (usize, &'e Expr);
+
+/// The span of a conjunction.
+struct Conjunction<'e> {
+    terms: Vec<Term<'e>>,
+    span: IndexSpan,
+    /// For each term, whether the span enforces it.
+    enforced: Vec<bool>,
+}
+
+/// Returns the spans of `key` for conditions that must all hold.
+pub(super) fn spans_of(key: &[KeyColumn], conditions: &[Expr], facts: &Facts<'_>) -> Found {
+    let found = Found { spans: Vec::new(), enforced: vec![true; conditions.len()] };
+    let mut builder = Builder { key, facts, budget: MAX_EXPANSION, found };
+    builder.expand(builder.conjunction(conditions.iter().enumerate().collect()), 1);
+    builder.found
+}
+
+struct Builder<'a> {
+    key: &'a [KeyColumn],
+    facts: &'a Facts<'a>,
+    budget: usize,
+    found: Found,
+}
+
+impl Builder<'_> {
+    /// Adds the spans of one of about `siblings` alternatives.
+    fn expand(&mut self, whole: Conjunction<'_>, siblings: usize) {
+        if let Some(arms) = (0..whole.terms.len()).find_map(|at| self.split(&whole, at, siblings)) {
+            let siblings = siblings * arms.len();
+            return arms.into_iter().for_each(|arm| grow_stack(|| self.expand(arm, siblings)));
+        }
+        for ((origin, _), enforced) in whole.terms.iter().zip(whole.enforced) {
+            self.found.enforced[*origin] &= enforced;
+        }
+        if whole.span != IndexSpan::default() {
+            self.found.spans.push(whole.span);
+        }
     }
-    match part {
-        Expr::Call { function, args, .. } => {
-            let comparison = facts.comparison(function)?;
-            let [one, other] = args.as_slice() else { return None };
-            let is_column = |expr| is_compared(expr, slot, ty, comparison == Comparison::Equal);
-            let (comparison, value) = if is_column(one) {
-                (comparison, other)
-            } else if is_column(other) {
-                (comparison.reversed(), one)
-            } else {
-                return None;
-            };
-            let fixed = fixed(value)?;
-            match comparison {
-                Comparison::Equal => Some(Says::Equal(vec![fit(fixed, ty, true, facts)?])),
-                Comparison::Less => Some(Says::Below(fit(fixed, ty, false, facts)?, false)),
-                Comparison::LessEqual => Some(Says::Below(fit(fixed, ty, false, facts)?, true)),
-                Comparison::Greater => Some(Says::Above(fit(fixed, ty, false, facts)?, false)),
-                Comparison::GreaterEqual => Some(Says::Above(fit(fixed, ty, false, facts)?, true)),
-            }
+
+    /// Replaces the term at `at` by each of its arms, if it is an OR that narrows the span.
+    fn split<'e>(
+        &mut self,
+        whole: &Conjunction<'e>,
+        at: usize,
+        siblings: usize,
+    ) -> Option<Vec<Conjunction<'e>>> {
+        let (origin, Expr::Or(arms)) = whole.terms[at] else { return None };
+        if arms.is_empty() || siblings > 1 && siblings * arms.len() > MAX_NESTED_SPANS {
+            return None;
         }
-        Expr::InList { input, list, .. } if is_compared(input, slot, ty, true) => {
-            let values = list
-                .iter()
-                .map(|value| fit(fixed(value)?, ty, true, facts))
-                .collect::<Option<Vec<_>>>()?;
-            Some(Says::Equal(disjoint(values, ty, facts)?))
-        }
-        Expr::Quantified { input, array, function, all: false }
-            if is_compared(input, slot, ty, true)
-                && facts.comparison(function) == Some(Comparison::Equal) =>
-        {
-            let values = elements(array)?
-                .iter()
-                .map(|value| fit(fixed(value)?, ty, true, facts))
-                .collect::<Option<Vec<_>>>()?;
-            Some(Says::Equal(disjoint(values, ty, facts)?))
-        }
-        // A column of type boolean is a condition itself
-        Expr::Slot(s, SqlType::Bool) if *s == slot => Some(Says::Equal(vec![truth(true)])),
-        Expr::Not(inner) if matches!(**inner, Expr::Slot(s, SqlType::Bool) if s == slot) => {
-            Some(Says::Equal(vec![truth(false)]))
-        }
-        Expr::Or(parts) => {
-            let mut values = Vec::new();
-            for part in parts {
-                match grow_stack(|| says(part, slot, ty, facts))? {
-                    Says::Equal(more) => values.extend(more),
-                    _ => return None,
+        let narrowed = arms.iter().map(|arm| {
+            self.budget = self.budget.checked_sub(whole.terms.len())?;
+            let mut terms = whole.terms.clone();
+            terms.remove(at);
+            terms.extend(conjuncts_of(arm).iter().map(|term| (origin, term)));
+            let arm = self.conjunction(terms);
+            self.budget = self.budget.saturating_sub(arm.span.exprs().len());
+            (arm.span != whole.span).then_some(arm)
+        });
+        narrowed.collect()
+    }
+
+    fn conjunction<'e>(&self, terms: Vec<Term<'e>>) -> Conjunction<'e> {
+        let mut span = IndexSpan::default();
+        let mut enforced = vec![false; terms.len()];
+        let mut lists = 0;
+        for column in self.key {
+            let (mut values, mut bounds) = (Vec::new(), Vec::new());
+            for (at, (_, term)) in terms.iter().enumerate() {
+                match column.constraint(term, self.facts) {
+                    Some((Constraint::Values(found), fit)) => values.push((found, at, fit)),
+                    Some((Constraint::Bound(found), fit)) => bounds.push((found, at, fit)),
+                    None => {}
                 }
             }
-            Some(Says::Equal(disjoint(values, ty, facts)?))
+            // Prefer a single value, and then a join key.
+            let cost =
+                |values: &KeyValues| (values.is_multiple(), !values.exprs().iter().any(refers_out));
+            // The executor may drop everything from the second list on (see `IndexSpan`).
+            if let Some((values, at, fit)) = values.into_iter().min_by_key(|found| cost(&found.0)) {
+                lists += usize::from(values.is_multiple());
+                enforced[at] = fit == KeyMatch::Exact && lists < 2;
+                span.prefix.push(values);
+                continue;
+            }
+            for (bound, at, fit) in bounds {
+                enforced[at] = fit == KeyMatch::Exact && lists < 2;
+                span.bounds.push(bound);
+            }
+            break;
         }
-        _ => None,
-    }
-}
-
-/// The elements of an array whose elements are known.
-fn elements(array: &Expr) -> Option<Vec<Expr>> {
-    match array {
-        // Arrays of arrays have other elements than these.
-        Expr::Array(parts, _) if parts.iter().all(|part| part.ty().element().is_none()) => {
-            Some(parts.clone())
-        }
-        Expr::Const(Datum::Array(values), ty) => {
-            let element = ty.element()?;
-            Some(values.iter().map(|value| Expr::Const(value.clone(), element)).collect())
-        }
-        _ => None,
-    }
-}
-
-fn truth(value: bool) -> Expr {
-    Expr::Const(Datum::Bool(value), SqlType::Bool)
-}
-
-/// Types whose values are compared as their keys are, whatever their modifiers. Keys have neither the blanks at the end of a padded string
-/// nor the sign of a zero.
-fn spannable(ty: SqlType) -> bool {
-    !matches!(ty.form(), Form::Record | Form::Array)
-}
-
-/// What is compared plainly, for equality or for order, is the column as an index has it. Of one in an order of ICU's that is its sort key; and
-/// for equality also its text, if only the same texts are equal.
-fn is_compared(expr: &Expr, slot: usize, ty: SqlType, is_equality: bool) -> bool {
-    match (ty.text_order(), expr) {
-        (Some(order), Expr::Call { function, args, .. }) if function.name == KEY => {
-            matches!(args.as_slice(), [text, Expr::Const(Datum::Text(of), _)] if **of == *order.text() && is_column(text, slot))
-        }
-        (order, _) => {
-            order.is_none_or(|order| is_equality && order.is_deterministic) && is_column(expr, slot)
-        }
-    }
-}
-
-/// The column itself, or as text where its representation is text already, or widened from a narrower integer.
-fn is_column(expr: &Expr, slot: usize) -> bool {
-    match expr {
-        Expr::Slot(s, _) => *s == slot,
-        Expr::Cast { input, ty: SqlType::Text, .. } => {
-            matches!(input.ty().uncollated(), SqlType::Varchar(_)) && is_column(input, slot)
-        }
-        Expr::Checked { input, rule: None, ty: SqlType::Collated(_) } => is_column(input, slot),
-        _ => false,
-    }
-}
-
-/// A value that is the same for all rows.
-fn fixed(expr: &Expr) -> Option<Expr> {
-    let reads = !expr.slots().is_empty();
-    let plans = expr.has_subquery();
-    if reads || plans || expr.is_volatile() { None } else { Some(expr.clone()) }
-}
-
-/// The value as one of the column's type, if that says the same.
-fn fit(value: Expr, ty: SqlType, equal: bool, facts: &Facts<'_>) -> Option<Expr> {
-    let (from, to) = (value.ty().base(), ty.base());
-    let texts = matches!(from, SqlType::Text | SqlType::Varchar(_))
-        && matches!(to, SqlType::Text | SqlType::Varchar(_));
-    let is_key = from == SqlType::Bytea && ty.text_order().is_some();
-    if from == to || texts || is_key {
-        return Some(value);
-    }
-    let (narrow, wide) = (rank(to)?, rank(from)?);
-    if wide < narrow {
-        return facts.cast(value, to);
-    }
-    if let Expr::Const(number, _) = &value {
-        let number = number.as_i64()?;
-        return match to {
-            SqlType::Int2 => i16::try_from(number).ok().map(Datum::Int2),
-            SqlType::Int4 => i32::try_from(number).ok().map(Datum::Int4),
-            _ => None,
-        }
-        .map(|datum| Expr::Const(datum, to));
-    }
-    // A parameter of a wider type: beyond the column's range it equals nothing, which NULL does neither.
-    if !equal {
-        return None;
-    }
-    let (low, high) = match to {
-        SqlType::Int2 => (i64::from(i16::MIN), i64::from(i16::MAX)),
-        _ => (i64::from(i32::MIN), i64::from(i32::MAX)),
-    };
-    let bound = |bound: i64| match from {
-        SqlType::Int4 => i32::try_from(bound).ok().map(|b| Expr::Const(Datum::Int4(b), from)),
-        _ => Some(Expr::Const(Datum::Int8(bound), from)),
-    };
-    let compare = |name: &str, bound: Expr| {
-        let exact = sql_catalog::function::ParamType::Exact(from);
-        let operators = facts.functions.operators(name);
-        let found = operators.iter().find(|o| o.left == Some(exact) && o.right == exact)?;
-        let args = vec![value.clone(), bound];
-        let function = facts.functions.function_of(found).ok()?;
-        Some(Expr::Call { function, args, ty: SqlType::Bool })
-    };
-    let within = Expr::And(vec![compare(">=", bound(low)?)?, compare("<=", bound(high)?)?]);
-    let cast = facts.cast(value.clone(), to)?;
-    Some(Expr::Case { branches: vec![(within, cast)], otherwise: None, ty: to })
-}
-
-/// The values without repetitions, in order if they are known. Of those that are not, a later one that turns out equal
-/// to an earlier one becomes NULL, which makes its span empty.
-fn disjoint(values: Vec<Expr>, ty: SqlType, facts: &Facts<'_>) -> Option<Vec<Expr>> {
-    let mut values: Vec<Expr> =
-        values.into_iter().filter(|v| !matches!(v, Expr::Const(Datum::Null, _))).collect();
-    if values.len() > MAX_SPANS {
-        return None;
-    }
-    if values.iter().all(|value| matches!(value, Expr::Const(..))) {
-        let order = |a: &Expr, b: &Expr| match (a, b) {
-            (Expr::Const(a, _), Expr::Const(b, _)) => ty.compare(a, b),
-            _ => std::cmp::Ordering::Equal,
-        };
-        values.sort_by(order);
-        values.dedup_by(|a, b| order(a, b).is_eq());
-        return Some(values);
-    }
-    if values.len() > MAX_OPEN_VALUES {
-        return None;
-    }
-    let equals = facts.equality(values.first()?.ty())?;
-    let all = values.clone();
-    for (index, value) in values.iter_mut().enumerate().skip(1) {
-        let before = all[..index]
-            .iter()
-            .map(|earlier| {
-                let args = vec![value.clone(), earlier.clone()];
-                Expr::Call { function: equals, args, ty: SqlType::Bool }
-            })
-            .collect();
-        let null = Expr::Const(Datum::Null, value.ty());
-        *value = Expr::Case {
-            branches: vec![(Expr::Or(before), null)],
-            ty: value.ty(),
-            otherwise: Some(Box::new(value.clone())),
-        };
-    }
-    Some(values)
-}
-
-/// Integers by width.
-pub(crate) fn rank(ty: SqlType) -> Option<u8> {
-    match ty {
-        SqlType::Int2 => Some(2),
-        SqlType::Int4 => Some(4),
-        SqlType::Int8 => Some(8),
-        _ => None,
+        Conjunction { terms, span, enforced }
     }
 }

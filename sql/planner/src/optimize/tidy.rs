@@ -12,7 +12,7 @@ pub(crate) fn projections(node: Node) -> Node {
         {
             let exprs = exprs.into_iter().map(|mut expr| {
                 expr.map_slots(&mut |slot, ty| {
-                    inner.get(slot).cloned().unwrap_or(Expr::Slot(slot, ty))
+                    inner.get(slot).cloned().unwrap_or_else(|| super::unmapped::marker(ty))
                 });
                 expr
             });

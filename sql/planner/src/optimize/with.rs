@@ -80,7 +80,7 @@ fn writes(node: &Node) -> bool {
 }
 
 /// True iff it may be run elsewhere.
-fn is_free(node: &Node) -> bool {
+pub(super) fn is_free(node: &Node) -> bool {
     let mut free = !matches!(
         node,
         Node::Insert(_)

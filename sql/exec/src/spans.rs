@@ -1,0 +1,126 @@
+//! Evaluates the index conditions of a plan: which keys a scan reads, and which partitions.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_catalog::descriptor::family::Asked;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
+use sql_plan::{IndexSpan, KeyRange, node};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, SqlType};
+
+use crate::context::Run;
+use crate::row;
+
+/// A part of an index, as keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Keys {
+    /// One key that may be there.
+    Point(Bytes),
+    /// `[start, end)`, not empty.
+    Span(Bytes, Bytes),
+    /// One span in all buckets of an index, and where its keys' columns begin.
+    Buckets(Vec<Range<Bytes>>, usize),
+}
+
+async fn ranges(
+    spans: &[IndexSpan],
+    key: &[SqlType],
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<KeyRange>> {
+    let mut ranges = Vec::new();
+    let mut held = run.shared.pool.reserve();
+    for span in spans {
+        let mut values = Vec::new();
+        for expr in span.exprs() {
+            values.push(run.eval(expr, &[]).await?);
+        }
+        let more = span.ranges(values, key, &|| run.ctx.eval.zone());
+        if spans.len() == 1 {
+            return Ok(more);
+        }
+        // Many spans that each expand an array can be far larger than the statement.
+        held.grow(more.len() * size_of::<KeyRange>())?;
+        ranges.extend(more);
+    }
+    Ok(ranges)
+}
+
+/// Returns the union of the spans as disjoint keys in index order. No spans means the whole index.
+pub(crate) async fn keys(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    spans: &[IndexSpan],
+    run: &mut Run<'_>,
+) -> SqlResult<Vec<Keys>> {
+    let types = (0..index.key.len()).map(|at| Ok(row::key_column(table, index, at)?.0));
+    let types = types.collect::<SqlResult<Vec<_>>>()?;
+    let ranges = match spans {
+        [] => vec![KeyRange::default()],
+        spans => ranges(spans, &types, run).await?,
+    };
+    let is_point = |equal: &[Datum]| {
+        index.unique && equal.len() == types.len() && !equal.iter().any(Datum::is_null)
+    };
+    if let [only] = ranges.as_slice()
+        && is_point(&only.equal)
+    {
+        return Ok(vec![Keys::Point(row::point_key(table, index, &only.equal)?)]);
+    }
+    let mut parts: Vec<(Range<Bytes>, Vec<Datum>)> = Vec::with_capacity(ranges.len());
+    for range in ranges {
+        run.ctx.eval.interrupt.spend(1)?;
+        parts.extend(encode(table, index, &range)?.map(|span| (span, range.equal)));
+    }
+    parts.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start).then_with(|| b.end.cmp(&a.end)));
+    parts.dedup_by(|(next, _), (kept, equal)| {
+        let overlaps = next.start < kept.end;
+        if overlaps && next.end > kept.end {
+            kept.end = next.end.clone();
+            equal.clear();
+        }
+        overlaps
+    });
+    let keys = parts.into_iter().map(|(span, equal)| {
+        if is_point(&equal) {
+            return row::point_key(table, index, &equal).map(Keys::Point);
+        }
+        if index.buckets == 0 {
+            return Ok(Keys::Span(span.start, span.end));
+        }
+        let spans = row::in_buckets(table, index, &span, equal.len() == types.len());
+        Ok(match spans.as_slice() {
+            [only] => Keys::Span(only.start.clone(), only.end.clone()),
+            _ => Keys::Buckets(spans, row::index_prefix(table.place(), index.id).len() + 1),
+        })
+    });
+    keys.collect()
+}
+
+/// Encodes a range without its bucket. Returns `None` if it is empty.
+fn encode(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    range: &KeyRange,
+) -> SqlResult<Option<Range<Bytes>>> {
+    let lower = range.lower.as_ref().map(|(value, inclusive)| (value, *inclusive));
+    let upper = range.upper.as_ref().map(|(value, inclusive)| (value, *inclusive));
+    if range.not_null && lower.is_none() && upper.is_none() {
+        return row::not_null_span(table, index, &range.equal).map(Some);
+    }
+    row::bounded_span(table, index, &range.equal, lower, upper)
+}
+
+/// Returns the inputs of an Append that can have rows, in order.
+pub(crate) async fn inputs(node: &node::Append, run: &mut Run<'_>) -> SqlResult<Vec<usize>> {
+    let all = 0..node.inputs.len();
+    let Some(choice) = node.choice.as_ref().filter(|choice| !choice.spans.is_empty()) else {
+        return Ok(all.collect());
+    };
+    let ranges = ranges(&choice.spans, &choice.key_types(), run).await?;
+    let asked: Vec<Asked> = ranges.into_iter().map(Asked::from).collect();
+    let family = &choice.table.family;
+    let may_have =
+        |input: &usize| asked.iter().any(|asked| family.may_have(choice.places[*input], asked));
+    Ok(all.filter(may_have).collect())
+}
