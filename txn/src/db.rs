@@ -18,11 +18,11 @@ pub use crate::api::{LockStrength, ShownLock, TxnMeta, WaitPolicy};
 use crate::coordinator::cleanup::Unresolved;
 pub use crate::coordinator::config::{Config, TxnOptions};
 use crate::coordinator::sender::Sender;
-use crate::coordinator::shown_locks;
 pub use crate::coordinator::{
-    BodyError, CommitDeadline, Isolation, Released, RowLock, Savepoint, SessionLocks, Suspended,
-    Txn, TxnError,
+    BodyError, CommitDeadline, Isolation, LockWaitObserver, Released, RowLock, Savepoint,
+    SessionLocks, Suspended, Txn, TxnError,
 };
+use crate::coordinator::{report_wait, shown_locks};
 use crate::feed::{Feed, FeedOptions};
 
 /// A range, for people to look at.
@@ -88,6 +88,12 @@ impl Db {
     /// [`Txn::set_connection`] was told.
     pub fn blockers(&self, connection: i32) -> BTreeSet<i32> {
         self.sender.here().map(|here| here.blockers(connection)).unwrap_or_default()
+    }
+
+    /// Tells the deadlock detector, in the background, that `waiter` waits for `holder` outside the
+    /// lock table. Only a transaction that waits for a lock can become the victim.
+    pub fn report_wait(&self, waiter: &TxnMeta, holder: &TxnMeta) {
+        report_wait(&self.sender, waiter, holder);
     }
 
     /// Begins a transaction, now. Sends nothing.

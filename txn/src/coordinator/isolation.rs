@@ -93,7 +93,7 @@ impl Txn {
             return Ok(());
         }
         self.ensure_open()?;
-        self.relies = false;
+        (self.relies, self.repeats) = (false, 0);
         // Of what earlier ones have read only that counts.
         self.state.reads = self.firm.clone();
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
@@ -110,6 +110,11 @@ impl Txn {
         self.isolation == Isolation::ReadCommitted && matches!(self.phase, Phase::Open)
     }
 
+    /// How many attempts of the transaction, or of its present statement, have failed before this one.
+    pub fn failed_attempts(&self) -> u32 {
+        self.state.meta.priority.saturating_add(self.repeats)
+    }
+
     /// Begins a statement of READ COMMITTED anew: what it has written since the savepoint is undone, what it has locked stays
     /// locked.
     pub async fn repeat_statement(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
@@ -118,6 +123,7 @@ impl Txn {
             self.state.ignore(undone);
         }
         self.lock_numbers.keep_since(savepoint);
+        self.repeats += 1;
         (self.pinned, self.relies) = (None, false);
         self.firm = self.firm_before.clone();
         self.state.reads = self.firm.clone();

@@ -50,6 +50,7 @@ mod error;
 mod flush;
 mod heartbeat;
 mod isolation;
+mod peek;
 mod pipeline;
 mod read;
 mod refresh;
@@ -57,6 +58,7 @@ mod row_lock;
 mod running;
 pub(crate) mod sender;
 mod session;
+mod shared_snapshot;
 mod signs;
 mod size;
 mod spans;
@@ -67,6 +69,7 @@ mod tests;
 mod wait;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -84,7 +87,8 @@ pub use session::SessionLocks;
 pub(crate) use session::shown as shown_locks;
 pub(crate) use state::new_id;
 use tokio::sync::oneshot;
-pub use wait::Released;
+pub(crate) use wait::tell as report_wait;
+pub use wait::{LockWaitObserver, Released};
 
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Row, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
@@ -127,11 +131,14 @@ pub struct Txn {
     lock_timeout: Option<Duration>,
     /// Whose the locks of its session are.
     session: Option<TxnMeta>,
+    wait_observer: Option<Arc<dyn LockWaitObserver>>,
     isolation: Isolation,
     /// What the commit depends on at a level below SERIALIZABLE (`isolation`).
     firm: SpanSet,
     /// The same when the present statement began.
     firm_before: SpanSet,
+    /// How often the present statement has been repeated.
+    repeats: u32,
     /// What is read now is firm.
     relies: bool,
     /// Locks are replicated.
@@ -189,9 +196,11 @@ impl Txn {
             lock_numbers: NumberLine::new(),
             lock_timeout: Some(config.lock_timeout),
             session: None,
+            wait_observer: None,
             isolation,
             firm: SpanSet::default(),
             firm_before: SpanSet::default(),
+            repeats: 0,
             relies: false,
             replicates: false,
             reads_here: true,
@@ -265,6 +274,9 @@ impl Txn {
     /// A statement of READ COMMITTED, whose rows may have left, is uncertain of no more than before (V4 of `isolation`).
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
+        if self.state.is_shared {
+            return Ok(false);
+        }
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now.max(self.state.write_ts()), deadline).await;
         self.survives = false;
@@ -429,6 +441,7 @@ impl Txn {
 
     /// The rows that [`Txn::scan_rows`] would lock now, without those that others keep it from, for whoever locks some of them and reads
     /// them again: nothing is locked, nobody is waited for, and what was found does not have to hold at the commit, nor with the next page.
+    /// Rows are left out only if the lock's policy is to skip them; any other policy makes this a `peek`.
     pub async fn look_at_rows(
         &mut self,
         span: (Bytes, Bytes),

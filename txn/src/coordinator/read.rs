@@ -203,7 +203,7 @@ impl Txn {
         lock: Option<(RowLock, bool)>,
         look: Option<RowLock>,
     ) -> impl Fn(&RangeDescriptor) -> Vec<RequestKind> + use<> {
-        let look = look.map(|lock| lock.mode(0, false));
+        let look = look.and_then(RowLock::look_mode);
         let get = |key: &Bytes| {
             let number = self.locks.get(key).copied().unwrap_or_default();
             let mode = lock.map(|(lock, replicated)| lock.mode(number, replicated)).or(look);
@@ -265,7 +265,7 @@ impl Txn {
                     lock: lock.is_some(),
                     mode: locked
                         .map(|(lock, replicated)| lock.mode(number, replicated))
-                        .or(look.map(|lock| lock.mode(0, false))),
+                        .or(look.and_then(RowLock::look_mode)),
                     reverse: order == Order::Descending,
                 })]
             };
@@ -381,7 +381,9 @@ impl Txn {
                 }
                 return Ok((responses, range));
             };
-            if error.kind != ErrorKind::RetryAt as i32 || moves == self.sender.config.max_refreshes
+            if error.kind != ErrorKind::RetryAt as i32
+                || moves == self.sender.config.max_refreshes
+                || self.state.is_shared
             {
                 return Err(self.refusal(&error));
             }

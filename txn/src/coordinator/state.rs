@@ -24,6 +24,8 @@ pub(crate) struct TxnState {
     pub(crate) reads: SpanSet,
     /// It reads as of a time that was chosen for it, and never of another (T4).
     pub(crate) is_past: bool,
+    /// Other transactions read the same snapshot, so a read must not advance it.
+    pub(crate) is_shared: bool,
     observed: BTreeMap<NodeId, Timestamp>,
 }
 
@@ -51,7 +53,7 @@ impl TxnState {
         };
         // The read timestamp is a reading of this node's own clock.
         let observed = BTreeMap::from([(env.node_id, now)]);
-        TxnState { meta, reads: SpanSet::default(), is_past: false, observed }
+        TxnState { meta, reads: SpanSet::default(), is_past: false, is_shared: false, observed }
     }
 
     /// The same transaction under another id, for who holds nothing by the old one and cannot commit by it: it counts as
@@ -68,6 +70,13 @@ impl TxnState {
         self.is_past = true;
         let meta = &mut self.meta;
         (meta.read_ts, meta.write_ts, meta.global_limit) = (ts.raw(), ts.raw(), ts.raw());
+    }
+
+    /// Fixes the snapshot at `ts`, with no uncertainty interval.
+    pub(crate) fn share(&mut self, ts: Timestamp) {
+        self.is_shared = true;
+        (self.meta.read_ts, self.meta.global_limit) = (ts.raw(), ts.raw());
+        self.forward_writes(ts);
     }
 
     pub(crate) fn read_ts(&self) -> Timestamp {
@@ -90,7 +99,7 @@ impl TxnState {
 
     /// What is read from here on has all that was acknowledged before `now`, a reading of this node's clock. Not of the past (T4).
     pub(crate) fn renew_uncertainty(&mut self, env: &Env, now: Timestamp) {
-        if self.is_past {
+        if self.is_past || self.is_shared {
             return;
         }
         self.meta.global_limit = now.saturating_add(env.clock.max_offset()).raw();
@@ -141,7 +150,7 @@ impl TxnState {
         BatchRequest {
             txn: Some(self.meta.clone()),
             observed_ts: 0,
-            can_forward: self.reads.is_empty() && !self.is_past,
+            can_forward: self.reads.is_empty() && !self.is_past && !self.is_shared,
             packs_rows: true,
             of_past: self.is_past,
             requests,

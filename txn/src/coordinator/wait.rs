@@ -31,6 +31,13 @@ pub type Released = oneshot::Receiver<()>;
 /// Longest wait for a release that others are waiting for anyway.
 const RELEASE: Duration = Duration::from_secs(1);
 
+/// Lets a layer with waits of its own take part in deadlock detection.
+pub trait LockWaitObserver: Send + Sync {
+    /// Called a few times a second while `txn` waits for a lock. The observer reports the
+    /// transactions that wait for `txn` with [`crate::db::Db::report_wait`].
+    fn is_waiting(&self, txn: &TxnMeta);
+}
+
 /// What an operation waits for.
 #[derive(Debug, Default)]
 pub(super) struct LockWait {
@@ -123,8 +130,8 @@ pub(super) fn release(
     released
 }
 
-/// Tells the graph of waits that `waiter` goes on only when `holder`, of the same session, does.
-pub(super) fn tell(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
+/// Tells the graph of waits that `waiter` goes on only when `holder` does.
+pub(crate) fn tell(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
     if waiter.anchor.is_empty() || holder.anchor.is_empty() {
         return;
     }
@@ -150,7 +157,15 @@ impl Txn {
         if let Some(owner) = self.session.as_ref().filter(|_| !wait.last.is_empty()) {
             tell(&self.sender, owner, &self.state.meta);
         }
+        if let Some(observer) = self.wait_observer.as_ref().filter(|_| !wait.last.is_empty()) {
+            observer.is_waiting(&self.state.meta);
+        }
         wait.budget(&self.sender, self.lock_timeout, self.deadline)
+    }
+
+    /// Sets the observer of this transaction's lock waits.
+    pub fn observe_lock_waits(&mut self, observer: Arc<dyn LockWaitObserver>) {
+        self.wait_observer = Some(observer);
     }
 
     /// The transaction is of a session that has locks of its own ([`super::SessionLocks::owner`]): who waits for those waits

@@ -1,0 +1,48 @@
+//! Snapshots that several transactions share.
+//!
+//! A transaction normally advances its read timestamp when it meets a newer version. One that shares
+//! its snapshot does not: it ignores newer versions in plain reads, and fails if it locks one.
+
+use std::time::Duration;
+
+use kv::clock::Timestamp;
+
+use super::{Isolation, Txn, TxnError};
+
+impl Txn {
+    /// Fixes the read timestamp and returns it. At READ COMMITTED, later statements still see newer
+    /// data.
+    ///
+    /// The snapshot first advances past the uncertainty interval, so that it contains every commit
+    /// acknowledged before the transaction began. This waits for at most the maximum clock offset.
+    /// If earlier reads have changed by then, the snapshot stays where it is.
+    pub async fn export_snapshot(&mut self) -> Result<Timestamp, TxnError> {
+        self.ensure_open()?;
+        let limit = self.state.global_limit();
+        if self.read_ts() < limit && !(self.has_read() && self.reads_here) {
+            let clock = &self.sender.env.clock;
+            let left = (limit.wall_ms() + 1).saturating_sub(clock.now().wall_ms());
+            clock.sleep(Duration::from_millis(left)).await;
+            let advanced = self.refresh_reads(limit, self.op_deadline()).await;
+            self.survives = false;
+            advanced.or_else(|error| if error.is_retry() { Ok(()) } else { Err(error) })?;
+        }
+        if self.isolation != Isolation::ReadCommitted {
+            self.state.share(self.read_ts());
+        }
+        Ok(self.read_ts())
+    }
+
+    /// Reads at a timestamp that another transaction has exported. Allowed only before the first
+    /// read, lock or write.
+    pub async fn import_snapshot(&mut self, ts: Timestamp) -> Result<(), TxnError> {
+        self.ensure_open()?;
+        if self.has_read() || !self.buffer.is_empty() || self.heartbeater.is_some() {
+            return Err(TxnError::Invalid("a snapshot was imported after the first read".into()));
+        }
+        self.sender.env.clock.reach(ts).await;
+        self.runs = Some(self.sender.running.enter(ts));
+        self.state.share(ts);
+        Ok(())
+    }
+}
