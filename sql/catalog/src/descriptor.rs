@@ -1,6 +1,7 @@
 //! Descriptors: plain data, persisted as protobuf by the catalog's store.
 
 pub mod database;
+pub mod definition;
 pub mod family;
 pub mod foreign_key;
 pub mod layout;
@@ -10,6 +11,8 @@ pub mod routine;
 pub mod sequence;
 pub mod trigger;
 pub mod view;
+
+use std::borrow::Cow;
 
 use sql_values::types::{Datum, NamedCollation, SqlType, UserType};
 
@@ -38,6 +41,14 @@ pub struct ColumnId(pub u16);
 
 /// The number of a new table's primary index. Rows that a job gives another key move to another: see [`TableDescriptor::primary_id`].
 pub const FIRST_INDEX: IndexId = IndexId(1);
+
+/// Marks the OID of a row type, which is derived from its table's ID.
+pub(crate) const ROW_TYPE_BIT: u32 = 1 << 30;
+
+/// Returns the table that has a row type, and whether the OID is that of an array of its rows.
+pub fn table_of_row_type(oid: u32) -> Option<(u32, bool)> {
+    (oid / ROW_TYPE_BIT == 1).then_some(((oid & !ROW_TYPE_BIT) >> 1, oid & 1 == 1))
+}
 
 /// Where a table's rows come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -135,6 +146,10 @@ pub struct TableDescriptor {
     pub next_column: u16,
     /// Next index number.
     pub next_index: u32,
+    /// Storage parameters. They are recorded for dumps and have no effect.
+    pub options: Vec<(String, String)>,
+    /// True if it was created before descriptor version 17 and its definitions are not yet bound.
+    pub is_unbound: bool,
 }
 
 /// A column.
@@ -148,7 +163,7 @@ pub struct ColumnDescriptor {
     pub ty: SqlType,
     /// Takes no NULL.
     pub not_null: bool,
-    /// The default's expression as text that parses and binds again; none means NULL.
+    /// The default's expression as bound SQL; none means NULL.
     pub default: Option<String>,
     /// What rows have that were written before the column was added; none means NULL.
     pub missing: Option<Datum>,
@@ -206,6 +221,12 @@ pub struct IndexDescriptor {
     pub buckets: u8,
     /// Of a partition: the oid of the index that it is a part of.
     pub parent: Option<u32>,
+    /// Declared with USING hash. This and the next two fields do not affect the entries.
+    pub is_hash: bool,
+    /// The operator classes that are not the default, with their positions in the key.
+    pub classes: Vec<(usize, String)>,
+    /// Storage parameters.
+    pub options: Vec<(String, String)>,
 }
 
 /// Whether a constraint may be broken for a while.
@@ -225,7 +246,7 @@ pub enum Deferral {
 pub struct CheckDescriptor {
     /// Its name.
     pub name: String,
-    /// The condition as text that parses and binds again.
+    /// The condition as bound SQL.
     pub expr: String,
     /// The columns that it reads.
     pub columns: Vec<ColumnId>,
@@ -290,6 +311,9 @@ impl IndexDescriptor {
             nulls_equal: false,
             buckets: 0,
             parent: None,
+            is_hash: false,
+            classes: Vec::new(),
+            options: Vec::new(),
         }
     }
 
@@ -298,6 +322,11 @@ impl IndexDescriptor {
         self.key
             .get(at)
             .is_some_and(|(_, descending)| *descending != self.other_nulls.contains(&at))
+    }
+
+    /// Returns the operator class at a position of the key, unless it is the default.
+    pub fn class(&self, at: usize) -> Option<&str> {
+        self.classes.iter().find(|(position, _)| *position == at).map(|(_, name)| name.as_str())
     }
 
     /// The key columns that were declared.
@@ -343,6 +372,8 @@ impl TableDescriptor {
             roles: None,
             next_column: 1,
             next_index: FIRST_INDEX.0,
+            options: Vec::new(),
+            is_unbound: false,
         }
     }
 
@@ -363,11 +394,11 @@ impl TableDescriptor {
     }
 
     /// What a column is to users: its name; of a hidden one the expression that an index is over, or the column that it carries.
-    pub fn shown_name<'t>(&'t self, column: &'t ColumnDescriptor) -> &'t str {
+    pub fn shown_name<'t>(&'t self, column: &'t ColumnDescriptor) -> Cow<'t, str> {
         match (self.layout.carrier(column.id), &column.generated) {
-            (Some(carrier), _) => &carrier.shown,
-            (None, Some(expression)) if column.hidden => expression,
-            (None, _) => &column.name,
+            (Some(carrier), _) => Cow::Borrowed(&carrier.shown),
+            (None, Some(expression)) if column.hidden => definition::without_ids(expression),
+            (None, _) => Cow::Borrowed(&column.name),
         }
     }
 

@@ -133,6 +133,14 @@ pub trait CatalogView: Send + Sync {
     fn style(&self) -> TextStyle {
         TextStyle::DEFAULT
     }
+    /// The session's time zone.
+    fn time_zone(&self) -> &str {
+        "UTC"
+    }
+    /// Replaces the IDs in bound SQL with the names that the objects have for this session.
+    fn with_names(&self, text: &str) -> String {
+        descriptor::definition::without_ids(text).into_owned()
+    }
     /// The query of a view as people read it: with the names that its tables have now. If `pretty`, with no more parentheses than
     /// it needs.
     fn shown_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {

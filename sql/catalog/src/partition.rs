@@ -4,6 +4,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use crate::descriptor::TableDescriptor;
+use crate::descriptor::definition::{type_reference, without_ids};
 use crate::descriptor::family::{Bound, Edge, KeyOf, KeyPart, Partitioning};
 
 /// A value as a constant, without its type.
@@ -23,7 +24,7 @@ pub fn constant(value: &Datum, ty: SqlType) -> String {
 fn typed(value: &Datum, ty: SqlType) -> String {
     let text = constant(value, ty);
     let needs_none = matches!(ty, SqlType::Bool) || !text.starts_with('\'') && !value.is_null();
-    if needs_none { text } else { format!("{text}::{}", ty.base().name()) }
+    if needs_none { text } else { format!("{text}::{}", type_reference(ty)) }
 }
 
 fn list(parts: impl Iterator<Item = String>) -> String {
@@ -45,7 +46,7 @@ fn name_of(table: &TableDescriptor, part: &KeyPart) -> String {
 
 /// An expression that needs no parentheses around it.
 fn is_call(text: &str) -> bool {
-    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
+    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.".contains(byte);
     let name = text.bytes().take_while(is_word).count();
     let rest = &text[name..];
     let mut depth = 0;
@@ -56,17 +57,22 @@ fn is_call(text: &str) -> bool {
     name > 0 && closes == Some(rest.len().saturating_sub(1)) && rest.len() > 1
 }
 
-/// What stands behind PARTITION BY; none of a table that is not partitioned.
-pub fn key_text(table: &TableDescriptor) -> Option<String> {
+/// Returns the text after PARTITION BY, with its expressions printed by `show`.
+pub fn key_text(table: &TableDescriptor, show: impl Fn(&str) -> String) -> Option<String> {
     let by = table.family.partitioning.as_ref()?;
-    let key = list(by.key.iter().map(|part| name_of(table, part)));
+    let key = list(by.key.iter().map(|part| match &part.of {
+        KeyOf::Expression(text) => {
+            name_of(table, &KeyPart { of: KeyOf::Expression(show(text)), ty: part.ty })
+        }
+        KeyOf::Column(_) => name_of(table, part),
+    }));
     Some(format!("{} ({key})", by.strategy.keyword()))
 }
 
 /// The parts of a partition key, as errors show them.
 pub fn key_names(table: &TableDescriptor) -> String {
     let key = table.family.partitioning.iter().flat_map(|by| &by.key);
-    list(key.map(|part| name_of(table, part)))
+    without_ids(&list(key.map(|part| name_of(table, part)))).into_owned()
 }
 
 /// What stands behind the name of a partition's parent.

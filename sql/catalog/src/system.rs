@@ -7,7 +7,10 @@ use std::sync::{Arc, LazyLock};
 use sql_values::error::SqlResult;
 use sql_values::types::{CompositeType, Field, Identity as TypeIdentity, SqlType};
 
-use crate::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId, TableKind};
+pub use crate::descriptor::table_of_row_type;
+use crate::descriptor::{
+    ColumnDescriptor, ColumnId, ROW_TYPE_BIT, TableDescriptor, TableId, TableKind,
+};
 
 /// The system tables, by schema and name.
 type Tables = BTreeMap<(&'static str, &'static str), Arc<TableDescriptor>>;
@@ -121,12 +124,9 @@ const MADE: u32 = 1 << 31;
 /// Where the numbers of defaults begin.
 const DEFAULTS: usize = 512;
 
-/// OIDs of the types of tables' rows, and of arrays of them: made likewise.
-const ROWS: u32 = 1 << 30;
-
 /// The oid of the type of a table's rows.
 pub fn row_type(table: &TableDescriptor) -> u32 {
-    ROWS | (table.id.0 << 1)
+    ROW_TYPE_BIT | (table.id.0 << 1)
 }
 
 /// The type of a table's rows.
@@ -148,10 +148,8 @@ pub fn type_of_rows(table: &TableDescriptor) -> SqlResult<SqlType> {
     ty.kept().map(SqlType::Composite)
 }
 
-/// The table whose rows have this type, or arrays of them.
-pub fn table_of_row_type(oid: u32) -> Option<(u32, bool)> {
-    (oid & (MADE | ROWS) == ROWS).then_some(((oid & !ROWS) >> 1, oid & 1 == 1))
-}
+/// The column number under which an object's zone configuration is stored among its comments.
+pub const ZONE_LABEL: u16 = u16::MAX;
 
 /// The oid of a check in `pg_constraint`, by its number.
 pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {

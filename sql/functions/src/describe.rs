@@ -135,7 +135,13 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
         (false, true) => "UNIQUE NULLS NOT DISTINCT",
     };
     let deferral = deferral(index.deferral);
-    Ok(Datum::text(format!("{kind} ({}){deferral}", columns.join(", "))))
+    let include: Vec<String> = index.include.iter().map(|id| column_name(&table, *id)).collect();
+    let include = if include.is_empty() {
+        String::new()
+    } else {
+        format!(" INCLUDE ({})", include.join(", "))
+    };
+    Ok(Datum::text(format!("{kind} ({}){include}{deferral}", columns.join(", "))))
 }
 
 /// Whether the second argument asks for few parentheses: a width does.

@@ -106,7 +106,7 @@ mod registry;
 pub use cast::{cast, input, output, parsed_bytes};
 pub use registry::registry;
 pub use standard::{Sizes, specific_name};
-pub use system::{index_definition, predicate};
+pub use system::{index_definition, index_options};
 pub use trigger::trigger_parts;
 
 use sql_catalog::function::{

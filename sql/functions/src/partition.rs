@@ -18,7 +18,11 @@ fn table(ctx: &EvalContext<'_>, id: u32) -> SqlResult<Option<Arc<TableDescriptor
 }
 
 fn key_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let text = table(ctx, oid(args, 0)?)?.and_then(|table| key_text(&table));
+    let text = table(ctx, oid(args, 0)?)?.and_then(|table| {
+        key_text(&table, |text| {
+            ctx.catalog.printed(&table, text, false).unwrap_or_else(|| ctx.catalog.with_names(text))
+        })
+    });
     Ok(text.map_or(Datum::Null, Datum::text))
 }
 
@@ -43,6 +47,7 @@ fn constraint_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
     let levels = line.iter().zip(line.iter().skip(1)).rev();
     let conditions: Vec<String> = levels
         .filter_map(|(child, parent)| condition(parent, parent.family.bound_of(child.id)?))
+        .map(|text| ctx.catalog.with_names(&text))
         .collect();
     Ok(match conditions.as_slice() {
         [] => Datum::Null,

@@ -32,6 +32,10 @@ fn parameter(
     }
     text += &type_called(ctx, parameter.ty);
     if let Some(default) = parameter.default.as_ref().filter(|_| with_default) {
+        let default = ctx
+            .catalog
+            .shown_expression(default)
+            .unwrap_or_else(|_| ctx.catalog.with_names(default));
         text += &format!(" DEFAULT {default}");
     }
     text

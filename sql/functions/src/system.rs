@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::descriptor::sequence::with_names;
 use sql_catalog::descriptor::{
     ColumnId, IndexDescriptor, Persistence, TableDescriptor, TableId, TableKind,
 };
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::{CollationDef, Datum, SqlType};
+use sql_values::types::{CollationDef, Datum, SqlType, UserType};
 
 use super::io;
 use super::naming::{routine_called, schema_oid, split_name, type_oid, written_function};
@@ -40,7 +39,11 @@ pub(super) fn relation(
 }
 
 fn visible(ctx: &EvalContext<'_>, table: &TableDescriptor) -> SqlResult<bool> {
-    Ok(ctx.catalog.table(None, &table.name)?.is_some_and(|found| found.id == table.id))
+    let found = match table.is_type() {
+        true => ctx.catalog.type_descriptor(None, &table.name)?,
+        false => ctx.catalog.table(None, &table.name)?,
+    };
+    Ok(found.is_some_and(|found| found.id == table.id))
 }
 
 pub(super) fn qualified(
@@ -169,6 +172,10 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             let (schema, name) = split_name(ctx, bare)?;
             if let Some(table) = ctx.catalog.table(schema.as_deref(), &name)? {
                 return Ok(Some(table.id.0));
+            }
+            let ty = ctx.catalog.type_descriptor(schema.as_deref(), &name)?;
+            if let Some(UserType::Composite(ty)) = ty.and_then(|ty| ty.user_type()) {
+                return Ok(Some(ty.identity.oid));
             }
             let schemas = schema.map_or_else(|| ctx.catalog.search_path(), |schema| vec![schema]);
             for schema in schemas {
@@ -412,20 +419,14 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(ty.with_typmod(typmod).name()))
 }
 
-/// Expressions are kept as text already.
+/// Prints bound SQL with the names and settings of the session.
 fn get_expr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let text = text(args, 0)?;
     // What a partition holds is no expression.
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
-    // Defaults are kept as they are shown.
-    let is_default = |table: &TableDescriptor| {
-        let shown = |oid| ctx.output(SqlType::RegClass, &Datum::Oid(oid)).ok();
-        let mut defaults = table.columns.iter().filter_map(|column| column.default.as_deref());
-        defaults.any(|default| with_names(default, shown) == text)
-    };
-    let table = ctx.catalog.table_by_id(TableId(oid(args, 1)?))?.filter(|table| !is_default(table));
+    let table = ctx.catalog.table_by_id(TableId(oid(args, 1)?))?;
     let pretty = args.get(2) == Some(&Datum::Bool(true));
     let printed = table.and_then(|table| ctx.catalog.printed(&table, text, pretty));
     printed.map_or_else(|| ctx.catalog.shown_expression(text), Ok).map(Datum::text)
@@ -454,11 +455,11 @@ fn key_part(table: &TableDescriptor, id: ColumnId, show: Show<'_>) -> SqlResult<
     let Some(expr) = column.and_then(|column| column.generated.as_deref()) else {
         return Ok(column_name(table, id));
     };
+    let shown = show(expr)?;
     // A column with a collation needs no parentheses, nor does a call.
     if matches!(expr.split(' ').collect::<Vec<_>>()[..], [_, "COLLATE", _]) && !expr.contains('(') {
-        return Ok(expr.to_owned());
+        return Ok(shown.trim_start_matches('(').trim_end_matches(')').to_owned());
     }
-    let shown = show(expr)?;
     Ok(if is_call(&shown) { shown } else { format!("({shown})") })
 }
 
@@ -466,7 +467,7 @@ fn key_part(table: &TableDescriptor, id: ColumnId, show: Show<'_>) -> SqlResult<
 fn is_call(expr: &str) -> bool {
     let name = expr
         .bytes()
-        .take_while(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(byte))
+        .take_while(|byte| byte.is_ascii_alphanumeric() || b"_.\"".contains(byte))
         .count();
     let mut depth = 0;
     let mut ends = expr[name..].char_indices().filter_map(|(at, c)| {
@@ -484,6 +485,7 @@ fn is_call(expr: &str) -> bool {
 pub fn index_definition(
     table: &TableDescriptor,
     index: &IndexDescriptor,
+    zone: Option<String>,
     show: Show<'_>,
 ) -> SqlResult<String> {
     let part = |(at, (id, descending)): (usize, &(_, bool))| {
@@ -493,15 +495,17 @@ pub fn index_definition(
             (true, false) => " DESC NULLS LAST",
             (true, true) => " DESC",
         };
-        Ok(format!("{}{order}", key_part(table, *id, show)?))
+        let class = index.class(at).map_or(String::new(), |class| format!(" {class}"));
+        Ok(format!("{}{class}{order}", key_part(table, *id, show)?))
     };
     let mut text = format!(
-        "CREATE {}INDEX {} ON {}{}.{} USING btree ({})",
+        "CREATE {}INDEX {} ON {}{}.{} USING {} ({})",
         if index.demands_unique() { "UNIQUE " } else { "" },
         quoted_identifier(&index.name),
         if table.is_partitioned() { "ONLY " } else { "" },
         quoted_identifier(&table.schema),
         quoted_identifier(&table.name),
+        if index.is_hash { "hash" } else { "btree" },
         index.declared().iter().enumerate().map(part).collect::<SqlResult<Vec<_>>>()?.join(", ")
     );
     if !index.include.is_empty() {
@@ -511,20 +515,32 @@ pub fn index_definition(
     if index.nulls_equal {
         text.push_str(" NULLS NOT DISTINCT");
     }
-    if index.buckets > 0 {
-        text.push_str(&format!(" WITH (bucket_count='{}')", index.buckets));
+    let options =
+        index_options(index, zone).into_iter().map(|(name, value)| {
+            match quoted_identifier(&value) == value {
+                true => format!("{}={value}", quoted_identifier(&name)),
+                false => format!("{}='{}'", quoted_identifier(&name), value.replace('\'', "''")),
+            }
+        });
+    if options.len() > 0 {
+        text.push_str(&format!(" WITH ({})", options.collect::<Vec<_>>().join(", ")));
     }
-    if let Some(predicate) = predicate(table, index) {
+    if let Some(predicate) = table.predicate(index) {
         text.push_str(&format!(" WHERE {}", show(predicate)?));
     }
     Ok(text)
 }
 
-/// The condition of a partial index.
-pub fn predicate<'t>(table: &'t TableDescriptor, index: &IndexDescriptor) -> Option<&'t str> {
-    let (id, _) = index.key.last().filter(|_| index.partial)?;
-    let text = table.columns[table.position(*id)?].generated.as_deref()?;
-    text.strip_prefix("CASE WHEN ")?.strip_suffix(" THEN true END")
+/// Lists the storage parameters of an index, including its bucket count and zone configuration.
+pub fn index_options(index: &IndexDescriptor, zone: Option<String>) -> Vec<(String, String)> {
+    let buckets = (index.buckets > 0).then(|| ("bucket_count".into(), index.buckets.to_string()));
+    index
+        .options
+        .iter()
+        .cloned()
+        .chain(buckets)
+        .chain(zone.map(|zone| ("zone".into(), zone)))
+        .collect()
 }
 
 fn get_indexdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -538,7 +554,8 @@ fn get_indexdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         let part = column.map(|(id, _)| key_part(&table, *id, &show)).transpose()?;
         return Ok(Datum::text(part.unwrap_or_default()));
     }
-    index_definition(&table, index, &show).map(Datum::text)
+    index_definition(&table, index, ctx.catalog.comment(index.oid, system::ZONE_LABEL), &show)
+        .map(Datum::text)
 }
 
 fn to_regclass(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -35,8 +35,13 @@ fn call(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<String>
 }
 
 /// The condition of a trigger as people read it.
-fn condition(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<Option<String>> {
-    let shown = trigger.condition.as_ref().map(|text| ctx.catalog.shown_expression(text));
+fn condition(
+    ctx: &EvalContext<'_>,
+    table: &TableDescriptor,
+    trigger: &TriggerDescriptor,
+    pretty: bool,
+) -> SqlResult<Option<String>> {
+    let shown = trigger.condition.as_ref().map(|text| ctx.catalog.shown_over(table, text, pretty));
     shown.transpose()
 }
 
@@ -86,11 +91,8 @@ fn definition(
         }
     }
     text.push_str(if trigger.is_row { " FOR EACH ROW" } else { " FOR EACH STATEMENT" });
-    if let Some(condition) = condition(ctx, trigger)? {
-        text.push_str(&match is_short {
-            true => format!(" WHEN ({condition})"),
-            false => format!(" WHEN (({condition}))"),
-        });
+    if let Some(condition) = condition(ctx, table, trigger, is_short)? {
+        text.push_str(&format!(" WHEN ({condition})"));
     }
     text.push_str(" EXECUTE FUNCTION ");
     text.push_str(&call(ctx, trigger)?);
@@ -100,9 +102,13 @@ fn definition(
 /// What a trigger does, and on what condition, as the standard's view has them.
 pub fn trigger_parts(
     ctx: &EvalContext<'_>,
+    table: &TableDescriptor,
     trigger: &TriggerDescriptor,
 ) -> SqlResult<(String, Option<String>)> {
-    Ok((format!("EXECUTE FUNCTION {}", call(ctx, trigger)?), condition(ctx, trigger)?))
+    Ok((
+        format!("EXECUTE FUNCTION {}", call(ctx, trigger)?),
+        condition(ctx, table, trigger, false)?,
+    ))
 }
 
 fn get_triggerdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -48,7 +48,7 @@ mod control;
 mod copy;
 mod portal;
 
-mod calls;
+mod definition;
 
 pub mod procedural;
 
@@ -62,23 +62,20 @@ use sql_values::types::SqlType;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 pub use bounds::{MAX_NESTING, too_complex};
-pub use calls::{Renaming, query_with_calls, with_calls};
 pub use change::*;
 pub use clause::{AsOf, ConflictKey, Cycle, Excluded, Positioned, Recursion, Search};
 pub use control::*;
 use cursor::Cursor;
+pub use definition::{Resolution, parse_placed_expression, with_resolutions};
 pub use dialect::operators::symmetric;
 pub use parts::{ALL_FIELDS, VARIADIC};
 pub use place::Overriding;
-pub use relation::{
-    Numbering, query_with_relations, relation_name, with_column_renamed, with_relations,
-};
+pub use relation::{mentions_column, with_column_renamed};
 pub use respell::distinct_sets;
 pub use rows_from::ROWS_FROM;
 pub use script::Script;
 pub use shown::{
-    Called, Edits, edited, query_with_types, shown_query, spelled_default, with_collations,
-    with_literals, with_type_names, with_types, without_parentheses,
+    Called, Edits, edited, shown_query, with_literals, with_type_names, without_parentheses,
 };
 use source::Source;
 pub use statement::*;
@@ -151,6 +148,9 @@ fn statement(
                 Some(change) => Ok(Statement::Change(change)),
                 None => refused::object(&mut cursor, &word),
             }
+        }
+        "security" if cursor.is_at(3, ZONE_PROVIDER) => {
+            Ok(Statement::Change(Change::ConfigureZone(ConfigureZone::parse_label(&mut cursor)?)))
         }
         "copy" => copy::parse(&mut cursor),
         "call" => {

@@ -1,7 +1,7 @@
 //! Texts that descriptors keep, as people read them now: expressions, and the queries of views.
 //!
 //! A text is changed in places, and stays as it was written otherwise. What a view's query says in short (`*`, columns without
-//! their table) is written out when the view is made; tables and types are called what they are called when it is shown. Its
+//! their table) is written out when the view is made; tables are called what they are called when it is shown. Its
 //! clauses stand where PostgreSQL puts them.
 
 use std::collections::BTreeMap;
@@ -9,10 +9,7 @@ use std::ops::ControlFlow;
 
 use sql_values::error::SqlResult;
 use sql_values::memory::Pool;
-use sql_values::types::SqlType;
-use sqlparser::ast::{
-    self, DataType, Expr, Spanned, TableFactor, UnaryOperator, Value, Visit, Visitor,
-};
+use sqlparser::ast::{self, Spanned, TableFactor, Visit, Visitor};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 
 use crate::Name;
@@ -63,29 +60,12 @@ struct Names<'a> {
     /// WITH queries, which are no tables.
     queries: Vec<String>,
     table: &'a mut dyn FnMut(&Name) -> Option<Called>,
-    ty: &'a mut dyn FnMut(&Name) -> Option<String>,
 }
 
 impl Names<'_> {
     fn put(&mut self, start: Location, end: Location, text: String) {
         if let (Some(from), Some(to)) = (self.places.at(start), self.places.at(end)) {
             self.edits.insert(from, (to, text));
-        }
-    }
-
-    fn data_type(&mut self, ty: &DataType) {
-        match ty {
-            DataType::Custom(name, _) => {
-                let found = object(name, self.places).ok().and_then(|name| (self.ty)(&name));
-                if let Some(found) = found {
-                    let span = name.span();
-                    self.put(span.start, span.end, found);
-                }
-            }
-            DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) => {
-                self.data_type(element);
-            }
-            _ => {}
         }
     }
 }
@@ -131,62 +111,6 @@ impl Visitor for Names<'_> {
         self.put(span.start, span.end, text);
         ControlFlow::Continue(())
     }
-
-    fn pre_visit_expr(&mut self, expr: &Expr) -> ControlFlow<()> {
-        if let Expr::Cast { data_type, .. } = expr {
-            self.data_type(data_type);
-        }
-        ControlFlow::Continue(())
-    }
-}
-
-/// An expression with other names for its types: those that `ty` knows.
-pub fn with_types(text: &str, ty: &mut dyn FnMut(&Name) -> Option<String>) -> SqlResult<String> {
-    if !text.contains("::") && !text.to_ascii_lowercase().contains("cast") {
-        return Ok(text.to_owned());
-    }
-    let places = Places::of(text, 0);
-    let tree = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    let edits = names_in(&*tree, &places, &mut |_| None, ty);
-    Ok(edited(text, &edits))
-}
-
-/// A query with other names for its types.
-pub fn query_with_types(
-    text: &str,
-    ty: &mut dyn FnMut(&Name) -> Option<String>,
-) -> SqlResult<String> {
-    let query = crate::parse_query(text)?;
-    Ok(edited(text, &names_in(&*query.ast, &query.places, &mut |_| None, ty)))
-}
-
-/// An expression or a query with other names for the collations that it names without a schema.
-pub fn with_collations(
-    text: &str,
-    called: &mut dyn FnMut(&str) -> Option<String>,
-) -> SqlResult<String> {
-    if !text.to_ascii_lowercase().contains("collate") {
-        return Ok(text.to_owned());
-    }
-    let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
-    let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
-    let mut edits = Edits::new();
-    for (at, pair) in tokens.windows(2).enumerate() {
-        let (Token::Word(before), Token::Word(word)) = (&pair[0].token, &pair[1].token) else {
-            continue;
-        };
-        let is_collate =
-            before.quote_style.is_none() && before.value.eq_ignore_ascii_case("collate");
-        if is_collate
-            && tokens.get(at + 2).is_none_or(|next| next.token != Token::Period)
-            && let Some(name) = called(&crate::name::fold(&word.to_ident(pair[1].span)))
-            && let (Some(from), Some(to)) =
-                (read.places.at(pair[1].span.start), read.places.at(pair[1].span.end))
-        {
-            edits.insert(from, (to, name));
-        }
-    }
-    Ok(edited(text, &edits))
 }
 
 /// A statement with literals where it has parameters, counted from one.
@@ -210,14 +134,13 @@ pub fn with_literals(
     Ok(edited(text, &edits))
 }
 
-/// A view's query with the names that its tables and types have now, laid out.
+/// A view's query with the names that its tables have now, laid out.
 pub fn shown_query(
     text: &str,
     table: &mut dyn FnMut(&Name) -> Option<Called>,
-    ty: &mut dyn FnMut(&Name) -> Option<String>,
 ) -> SqlResult<String> {
     let query = crate::parse_query(text)?;
-    let edits = names_in(&*query.ast, &query.places, table, ty);
+    let edits = names_in(&*query.ast, &query.places, table);
     laid_out(&edited(text, &edits))
 }
 
@@ -225,9 +148,8 @@ fn names_in(
     tree: &impl Visit,
     places: &Places,
     table: &mut dyn FnMut(&Name) -> Option<Called>,
-    ty: &mut dyn FnMut(&Name) -> Option<String>,
 ) -> Edits {
-    let mut names = Names { places, edits: Edits::new(), queries: Vec::new(), table, ty };
+    let mut names = Names { places, edits: Edits::new(), queries: Vec::new(), table };
     let _: ControlFlow<()> = tree.visit(&mut names);
     names.edits
 }
@@ -336,10 +258,14 @@ pub fn with_type_names(text: &str) -> SqlResult<String> {
             let ty = Source::parse_all(slice, "a type", |parser| parser.parse_data_type()).ok()?;
             let ty = crate::types::resolve(&ty).ok()?;
             let edge = |location| read.places.at(location);
-            Some((edge(first.span.start)?, edge(last.span.end)?, ty.name()))
+            Some((edge(first.span.start)?, edge(last.span.end)?, ty))
         });
-        if let Some((from, to, name)) = found {
-            edits.insert(from, (to, name));
+        // The standard name may mean another type: `character` is `bpchar` of length one.
+        if let Some((from, to, ty)) = found
+            && crate::parse_type(&ty.name()).is_ok_and(|named| named == ty)
+            && !text[read.places.byte_of(text, to)..].starts_with('.')
+        {
+            edits.insert(from, (to, ty.name()));
         }
     }
     Ok(edited(text, &edits))
@@ -347,76 +273,6 @@ pub fn with_type_names(text: &str) -> SqlResult<String> {
 
 /// Tokens of `timestamp(3) with time zone[]`.
 const LONGEST_TYPE: usize = 9;
-
-/// What the grammar knows without parentheses, in capitals.
-const CONSTANTS: [&str; 10] = [
-    "current_timestamp",
-    "current_date",
-    "current_time",
-    "current_user",
-    "current_role",
-    "current_schema",
-    "current_catalog",
-    "session_user",
-    "localtimestamp",
-    "localtime",
-];
-
-/// A default as PostgreSQL shows it: constants have the column's type, which is called `name`.
-pub fn spelled_default(text: &str, ty: SqlType, name: &str) -> SqlResult<String> {
-    let tree = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
-    let mut expr = &*tree;
-    while let Expr::Nested(inner) = expr {
-        expr = inner;
-    }
-    let is_number = matches!(
-        ty.base(),
-        SqlType::Int2
-            | SqlType::Int4
-            | SqlType::Int8
-            | SqlType::Numeric(_)
-            | SqlType::Float4
-            | SqlType::Float8
-    );
-    let literal = |value: &str| format!("'{}'", value.replace('\'', "''"));
-    Ok(match expr {
-        Expr::Value(value) => match &value.value {
-            Value::Null => "NULL".to_owned(),
-            Value::SingleQuotedString(value) | Value::EscapedStringLiteral(value) => {
-                let is_digits = !value.is_empty() && value.bytes().all(|b| b.is_ascii_digit());
-                match value.as_str() {
-                    value if is_number && is_digits => value.to_owned(),
-                    "true" | "false" if ty == SqlType::Bool => value.clone(),
-                    value => format!("{}::{name}", literal(value)),
-                }
-            }
-            _ => text.to_owned(),
-        },
-        Expr::UnaryOp { op: UnaryOperator::Minus, expr } => match &**expr {
-            Expr::Value(ast::ValueWithSpan { value: Value::Number(number, _), .. }) => {
-                let ty = match () {
-                    () if number.parse::<i32>().is_ok() => "integer",
-                    () if number.parse::<i64>().is_ok() => "bigint",
-                    () => "numeric",
-                };
-                format!("'-{number}'::{ty}")
-            }
-            _ => with_type_names(text)?,
-        },
-        _ => {
-            let lower = text.to_ascii_lowercase();
-            let is_constant = |constant: &str| {
-                lower.strip_prefix(constant).is_some_and(|rest| {
-                    rest.bytes().all(|b| b.is_ascii_digit() || b"()".contains(&b))
-                })
-            };
-            match CONSTANTS.iter().any(|constant| is_constant(constant)) {
-                true => text.to_ascii_uppercase(),
-                false => with_type_names(text)?,
-            }
-        }
-    })
-}
 
 /// An expression without parentheses around all of it.
 pub fn without_parentheses(text: &str) -> &str {
@@ -459,7 +315,7 @@ mod tests {
             let alias = (name.name == "old").then(|| "old".to_owned());
             Some(Called { name: format!("s.{}", name.name.replace("old", "new")), alias, columns })
         };
-        shown_query(text, &mut { table }, &mut |name| Some(format!("s.{}", name.name))).unwrap()
+        shown_query(text, &mut { table }).unwrap()
     }
 
     #[test]
@@ -468,7 +324,7 @@ mod tests {
             shown(
                 "select a.x, 'ü'::mood from a where a.x > 1 and a.y is distinct from 2 order by 1"
             ),
-            " SELECT a.x,\n    'ü'::s.mood\n   FROM s.a\n  WHERE (a.x > 1 and a.y is distinct from 2)\n  ORDER BY 1;"
+            " SELECT a.x,\n    'ü'::mood\n   FROM s.a\n  WHERE (a.x > 1 and a.y is distinct from 2)\n  ORDER BY 1;"
         );
         assert_eq!(shown("select 1 from old, b z"), " SELECT 1\n   FROM s.new old, s.b z;");
         assert_eq!(shown("select x from c"), " SELECT x\n   FROM s.c c(x);");

@@ -77,26 +77,24 @@ pub fn plan_value(query: &Query, ty: SqlType, environment: &Environment<'_>) -> 
 
 /// Binds a query that gets a name: what it gives, and what it is made of.
 pub fn describe(query: &Query, environment: &Environment<'_>) -> SqlResult<Described> {
-    let (mut plan, named) = bind::bind_with_names(query, environment)?;
-    optimize::optimize(&mut plan, environment)?;
+    let environment = &Environment { keeps_calls: true, ..*environment };
+    let (plan, named) = bind::bind_with_names(query, environment)?;
     // Whoever uses it has parameters of their own.
     if !plan.parameters.is_empty() {
         return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
     }
-    let nodes: Vec<_> = plan.ctes.iter().chain([&plan.root]).collect();
-    let names = bind::names_used(named, &nodes);
-    Ok(Described { columns: plan.columns.clone(), names })
+    bind::described(&plan, named)
 }
 
 /// The text of a query that gets a name, with `*` and columns without their tables written out: what it means must not change
 /// when tables do.
 pub fn spelled_out(text: &str, environment: &Environment<'_>) -> SqlResult<String> {
-    bind::spelled_out(text, environment)
+    bind::spelled_out(text, &Environment { keeps_calls: true, ..*environment })
 }
 
 /// Finds out what can be written through a view.
 pub fn writable(view: &Arc<TableDescriptor>, environment: &Environment<'_>) -> SqlResult<Writable> {
-    bind::writable(view, environment)
+    bind::writable(view, &Environment { keeps_calls: true, ..*environment })
 }
 
 /// The query of a view as people read it, from what its names mean now. 0A000 for what is not known to be the same when it is

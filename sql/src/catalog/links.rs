@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::TablePlace;
+use sql_catalog::descriptor::definition::{Site, references};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::relations_in;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
@@ -25,13 +26,14 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
         relations.into_iter().map(|id| keys::used(table.database, TableId(id), table.id, column.id))
     });
     let names = table.view.iter().flat_map(|view| &view.names);
-    let texts = table
-        .view
-        .iter()
-        .map(|view| &view.query)
-        .chain(table.checks.iter().map(|check| &check.expr));
-    let viewed =
-        names.map(|name| name.table).chain(texts.flat_map(|text| relations_in(text)).map(TableId));
+    let mentioned = table.definitions().into_iter().flat_map(|(site, text)| {
+        let types = references(text).into_iter().filter(|object| object.routine.is_none());
+        // The relations in a default have links of their own.
+        let relations =
+            if matches!(site, Site::Default(_)) { Vec::new() } else { relations_in(text) };
+        types.map(|object| object.descriptor).chain(relations.into_iter().map(TableId))
+    });
+    let viewed = names.map(|name| name.table).chain(mentioned);
     let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
     // Of a view they are what its query gives.
     let own = table.columns.iter().filter(|_| table.view.is_none()).map(|column| column.ty);
@@ -85,7 +87,7 @@ pub(crate) async fn users(
 }
 
 /// The views that read a table, or another view; the functions that take or give its rows, and the tables with columns of them, or
-/// with checks that name it.
+/// with definitions that name it.
 pub(crate) async fn views(txn: &mut Txn, table: TablePlace) -> SqlResult<Vec<TableId>> {
     let links = scan(txn, keys::all_viewed(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::viewed_in(link)).collect())

@@ -101,7 +101,7 @@ impl Work<'_> {
             None => self.free_name(old, &[], "pkey", &[]).await?,
         };
         let index = IndexDescriptor::new(primary.id, primary.oid, name, key);
-        let mut index = key_constraint(constraint, index);
+        let mut index = key_constraint(old, constraint, index)?;
         if !index.unique {
             for name in columns {
                 self.check_no_nulls(old, name).await?;
@@ -190,6 +190,12 @@ impl Work<'_> {
                 not_valid: false,
                 nulls_equal: false,
                 buckets: found.buckets,
+                include: found
+                    .include
+                    .iter()
+                    .map(|id| super::column_name(&old, *id).to_owned())
+                    .collect(),
+                options: found.options.clone(),
                 no_inherit: false,
             };
             return self.add_primary_key(&old, &constraint, &columns).await;

@@ -1,5 +1,6 @@
 //! ALTER TABLE: its actions one after the other, each upon what the one before left.
 
+use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::family::KeyOf;
 use sql_catalog::descriptor::{
     CheckDescriptor, ColumnDescriptor, ColumnId, ObjectKind, TableDescriptor,
@@ -11,14 +12,15 @@ use sql_plan::{Node, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-use super::column_type::{are_kept, is_widening};
-use super::create::add_column;
+use super::create::{add_column, check_not_system_column};
 use super::depend::{Part, Thing};
 use super::foreign_key::deferral_of;
 use super::generated::{check_no_identity, check_spec};
+use super::index::change_options;
 use super::rows::contains_null;
 use super::{
-    Done, Run, Table, column, no_constraint, not_supported_for, notice, quote, quoted, taken,
+    Done, Run, Table, action_order, column, definition, no_constraint, not_supported_for, notice,
+    quote, quoted, taken, zone,
 };
 use crate::catalog::jobs::{NamedCheck, Task};
 use crate::work::Work;
@@ -110,7 +112,11 @@ impl Work<'_> {
                     self.attach_index(&alter.name, part).await?;
                     return Ok(("ALTER INDEX".into(), Vec::new()));
                 }
-                [AlterAction::Nothing | AlterAction::Options { .. } | AlterAction::Owner(_)] => {
+                [AlterAction::Options { said, is_reset }] => {
+                    self.set_index_options(&alter.name, said, *is_reset).await?;
+                    return Ok(("ALTER INDEX".into(), Vec::new()));
+                }
+                [AlterAction::Nothing | AlterAction::Owner(_)] => {
                     self.index_or_primary(&alter.name, true).await?;
                     return Ok(("ALTER INDEX".into(), Vec::new()));
                 }
@@ -135,9 +141,12 @@ impl Work<'_> {
         let mut notices = Vec::new();
         // Together they are one change.
         self.open.alone &= alter.actions.len() == 1;
-        for action in &alter.actions {
+        for step in action_order::steps(found, &alter.actions) {
             let old = self.begin_change(found.id).await?;
-            self.check_family(&old, action, alter.only).await?;
+            for action in &step {
+                self.check_family(&old, action, alter.only).await?;
+            }
+            let action = step[0];
             if writes_rows(action) {
                 self.check_rows_unused(&old).await?;
             }
@@ -145,18 +154,31 @@ impl Work<'_> {
                 self.enable_triggers(&old, triggers, *enabled, alter.only).await?;
                 continue;
             }
+            if let AlterAction::SetType { .. } = action {
+                Box::pin(self.set_types(&old, &step)).await?;
+                continue;
+            }
             self.alter(old.clone(), action, &mut notices).await?;
             let is_own = matches!(action, AlterAction::Owner(_));
             if !alter.only && !is_own && !old.family.children.is_empty() {
                 self.alter_below(&old, action, &mut notices).await?;
             }
-            if let AlterAction::SetType { column: name, using, .. } = action {
-                let now = self.begin_change(old.id).await?;
-                let (from, to) = (column(&old, name)?.ty, column(&now, name)?.ty);
-                if using.is_some() || !are_kept(from, to) && !is_widening(from, to) {
-                    self.check_keys_with(old.id, name).await?;
+            if alter.only
+                && matches!(
+                    action,
+                    AlterAction::DropColumn { .. } | AlterAction::DropConstraint { .. }
+                )
+            {
+                // The children keep the column or check as their own.
+                for child in &old.family.children {
+                    self.leave_parents(child.table, &[]).await?;
                 }
             }
+        }
+        if alter.actions.iter().any(|action| {
+            matches!(action, AlterAction::AddConstraint(_) | AlterAction::AddColumn { .. })
+        }) {
+            zone::apply_index_options(self, found.id).await?;
         }
         self.renew_rows(found).await?;
         Ok(notices)
@@ -275,17 +297,24 @@ impl Work<'_> {
             AlterAction::Rename(name) => {
                 self.check_free(&old.schema, name).await?;
                 table.name = name.clone();
+                if column(&old, &old.name).is_err() {
+                    // A whole-row reference has the table's name.
+                    for (site, text) in old.definitions() {
+                        if matches!(
+                            site,
+                            Site::Check(_) | Site::Generated(_) | Site::PartitionKey(_)
+                        ) {
+                            table.set_definition(
+                                site,
+                                sql_parse::with_column_renamed(text, &old.name, name)?,
+                            )?;
+                        }
+                    }
+                }
                 self.put_table(&old, table)
             }
             AlterAction::RenameColumn { from, to } => self.rename_column(&old, from, to),
-            AlterAction::SetType { column, ty, named, collation, using } => {
-                let ty = match named {
-                    Some(named) => self.type_named(named).await?,
-                    None => *ty,
-                };
-                let ty = self.collated(ty, collation.as_ref()).await?;
-                self.set_type(&old, column, ty, using.as_deref()).await
-            }
+            AlterAction::SetType { .. } => Box::pin(self.set_types(&old, &[action])).await,
             AlterAction::DropExpression { column: name, if_exists } => {
                 let id = column(&old, name)?.id;
                 let at = table.position(id).unwrap_or_default();
@@ -328,7 +357,11 @@ impl Work<'_> {
                 let text = format!("\"{}\" is not an index", old.name);
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
             }
-            AlterAction::Nothing | AlterAction::Options { .. } => Ok(()),
+            AlterAction::Nothing => Ok(()),
+            AlterAction::Options { said, is_reset } => {
+                change_options(&mut table.options, said, *is_reset);
+                self.put_table(&old, table)
+            }
             AlterAction::Owner(to) => self.give_to(old.id, to).await,
             AlterAction::EnableTriggers { triggers, enabled } => {
                 self.enable_triggers(&old, triggers, *enabled, true).await
@@ -337,8 +370,15 @@ impl Work<'_> {
             AlterAction::SetDefault { column: name, default } => {
                 let (id, ty) = column(&old, name).map(|column| (column.id, column.ty))?;
                 check_no_identity(&old, name, default.is_none())?;
+                if column(&old, name)?.generated.is_some() {
+                    let text = format!(
+                        "column \"{name}\" of relation \"{}\" is a generated column",
+                        old.name
+                    );
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+                }
                 let default = match default {
-                    Some(default) => Some(self.kept_default(default, ty).await?),
+                    Some(default) => Some(definition::default(self, default, ty).await?),
                     None => None,
                 };
                 if let Some(at) = table.position(id) {
@@ -395,6 +435,9 @@ impl Work<'_> {
     /// RENAME COLUMN: expressions over it are kept as texts.
     fn rename_column(&mut self, old: &Table, from: &str, to: &str) -> SqlResult<()> {
         let id = column(old, from)?.id;
+        if old.object_kind() != ObjectKind::View {
+            check_not_system_column(to)?;
+        }
         if old.columns.iter().any(|known| known.name == *to) {
             let text = format!("column \"{to}\" of relation \"{}\" already exists", old.name);
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
@@ -453,7 +496,7 @@ impl Work<'_> {
             }
             _ => self.generate(&mut table, spec).await?,
         }
-        self.keep_defaults(&mut table).await?;
+        self.bind_columns(&mut table, old.columns.len()).await?;
         self.check_generated(&table).await?;
         let is_generated = !spec.generated.is_empty();
         if let Some(column) = table.columns.last_mut() {

@@ -139,7 +139,7 @@ impl Work<'_> {
     ) -> SqlResult<()> {
         for at in transition.not_null.iter().filter_map(|id| table.position(*id)) {
             if rows.iter().any(|row| row[at].is_null()) {
-                return Err(contains_null(table, table.shown_name(&table.columns[at])));
+                return Err(contains_null(table, &table.shown_name(&table.columns[at])));
             }
         }
         for (name, condition) in &transition.checks {
@@ -217,9 +217,9 @@ impl Work<'_> {
         let mut computed: Option<Vec<Row>> = None;
         for at in columns.iter().filter_map(|id| table.position(*id)) {
             let column = &table.columns[at];
-            let Some(text) = column.generated.as_ref().filter(|_| column.hidden) else { continue };
+            let Some(text) = table.generation(column).filter(|_| column.hidden) else { continue };
             let value =
-                self.generated_value(table, text, table.shown_name(column), column.ty).await?;
+                self.generated_value(table, &text, &table.shown_name(column), column.ty).await?;
             let all = computed.get_or_insert_with(|| rows.to_vec());
             let (input, exprs) = (values(table, all), vec![as_generated(table, at, value)]);
             let found = self.rows_of(Node::Project(node::Project { input, exprs })).await?;

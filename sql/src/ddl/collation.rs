@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::FoundCollation;
+use sql_catalog::descriptor::definition::references;
 use sql_catalog::descriptor::{TableDescriptor, TableId, TableKind, collation_name};
 use sql_parse::{
     AlterCollation, CreateCollation, DropCollation, Name, no_collation, not_collatable,
@@ -172,29 +173,11 @@ impl Work<'_> {
         )
     }
 
-    /// The collations that users made with their schemas, so that a text means the same wherever it is read.
-    pub(super) async fn with_collations(&mut self, text: &str) -> SqlResult<String> {
-        let qualify = |environment: &Environment<'_>| {
-            sql_parse::with_collations(text, &mut |name| {
-                let (found, made) = environment.catalog.collation(None, name).ok()??;
-                made.map(|_| found.def.qualified())
-            })
-        };
-        self.bind_with(&[], qualify).await
-    }
-
     /// What has a collation in a type, or names it in an expression or a query.
     pub(super) async fn users_of_collation(&mut self, def: &CollationDef) -> SqlResult<Vec<Thing>> {
-        self.open.catalog.load_whole(&mut self.open.txn).await?;
-        // All that is kept has the name with its schema.
-        let name = def.qualified();
-        let names = |text: &String| {
-            let is_word = |c: char| c.is_alphanumeric() || c == '_';
-            text.match_indices(&name).any(|(at, _)| {
-                text[..at].trim_end().to_ascii_lowercase().ends_with("collate")
-                    && !text[at + name.len()..].starts_with(is_word)
-            })
-        };
+        super::definition::upgrade_users(self, &def.name).await?;
+        let names =
+            |text: &String| references(text).iter().any(|object| object.descriptor.0 == def.oid);
         let mut found = Vec::new();
         for user in self.open.catalog.known() {
             let part = |part: Part| Thing::Part(Table::clone(user), part);

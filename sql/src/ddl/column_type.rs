@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::{Site, guarded};
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, Deferral, TableDescriptor};
 use sql_catalog::function::{Body, Volatility};
-use sql_parse::SequenceOption;
+use sql_parse::{AlterAction, SequenceOption};
 use sql_plan::Expr;
-use sql_planner::bind::{self, Environment};
+use sql_planner::bind::{self, Environment, Usage};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Form, SqlType, TextStyle};
 
@@ -14,10 +15,11 @@ use super::depend::columns_in;
 use super::generated::{check_identity_type, sequence_in};
 use super::key::check_ordered;
 use super::rows::check_none_is_built;
-use super::{Table, column, column_name, quote};
+use super::{Table, column, column_name, definition, quote};
 use crate::catalog::links;
+use crate::system::operator_classes;
 use crate::work::Work;
-use crate::work::rehearsal::Origin;
+use crate::work::rehearsal::{Origin, Value};
 
 /// Values of one type are those of the other as they are stored, and none of them is refused.
 pub(super) fn are_kept(from: SqlType, to: SqlType) -> bool {
@@ -73,15 +75,59 @@ fn mismatch(text: String) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
+/// One type change.
+struct Conversion<'a> {
+    name: &'a str,
+    ty: SqlType,
+    /// The bound USING expression.
+    using: Option<String>,
+}
+
 impl Work<'_> {
-    /// ALTER COLUMN … TYPE: every row is written anew, unless its value is the same in both types.
-    pub(super) async fn set_type(
+    /// Runs the type changes of a statement, once on a table and once on each of its descendants.
+    pub(super) async fn set_types(
         &mut self,
         old: &Table,
-        name: &str,
-        ty: SqlType,
-        using: Option<&str>,
+        actions: &[&AlterAction],
     ) -> SqlResult<()> {
+        let mut conversions = Vec::new();
+        for action in actions {
+            let AlterAction::SetType { column: name, ty, named, collation, using } = action else {
+                continue;
+            };
+            let ty = match named {
+                Some(named) => self.type_named(named).await?,
+                None => *ty,
+            };
+            let ty = self.collated(ty, collation.as_ref()).await?;
+            let using = match using {
+                Some(using) => {
+                    Some(definition::expression(self, using, Usage::Generated(old, ty)).await?)
+                }
+                None => None,
+            };
+            conversions.push(Conversion { name, ty, using });
+        }
+        for id in [old.id].into_iter().chain(self.tables_below(old.id).await?) {
+            let table = self.begin_change(id).await?;
+            self.convert_table(&table, &conversions).await?;
+        }
+        for Conversion { name, ty, using } in &conversions {
+            let from = column(old, name)?.ty;
+            if using.is_some() || !are_kept(from, *ty) && !is_widening(from, *ty) {
+                self.check_keys_with(old.id, name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a type change. Returns the new value over the old row, and its relation to the old.
+    async fn converted_value(
+        &mut self,
+        old: &Table,
+        conversion: &Conversion<'_>,
+    ) -> SqlResult<(Expr, Origin)> {
+        let (name, ty, using) = (conversion.name, conversion.ty, conversion.using.as_deref());
         let found = column(old, name)?;
         let (id, from) = (found.id, found.ty);
         if using.is_some() && found.generated.is_some() {
@@ -117,12 +163,8 @@ impl Work<'_> {
         if old.maintained().any(|index| index.key.iter().any(|(key, _)| *key == id)) {
             check_ordered(ty)?;
         }
-        let mut table = (**old).clone();
-        let at = table.position(id).unwrap_or_default();
-        table.columns[at].ty = ty;
         if using.is_none() && are_kept(from, ty) {
-            self.note_conversion(old, &table.columns[at], None, &value, Origin::Same).await?;
-            return self.put_table(old, table);
+            return Ok((value, Origin::Same));
         }
         let is_computed_with = self.is_computed_with(old, id).await?;
         // USING may say no more than what would be done without it.
@@ -134,67 +176,142 @@ impl Work<'_> {
             (false, true) => Origin::Equal,
             (false, false) => Origin::Other,
         };
-        self.note_conversion(old, &table.columns[at], using, &value, origin).await?;
-        if is_widened {
-            table.layout.is_widened = true;
-            table.columns[at].missing = found.missing.clone().map(|value| ty.adopt(value));
-        } else {
+        Ok((value, origin))
+    }
+
+    /// Converts columns in one pass. Rows are rewritten only if a stored value changes.
+    async fn convert_table(
+        &mut self,
+        old: &Table,
+        conversions: &[Conversion<'_>],
+    ) -> SqlResult<()> {
+        let mut table = (**old).clone();
+        let mut values = self.values_of_rows(old, old)?;
+        let (mut rewritten, mut checked, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+        for conversion in conversions {
+            let (value, origin) = self.converted_value(old, conversion).await?;
+            let (found, ty) = (column(old, conversion.name)?, conversion.ty);
+            let at = old.position(found.id).unwrap_or_default();
+            table.columns[at].ty = ty;
+            if !matches!(origin, Origin::Same) {
+                table.columns[at].missing = None;
+                rewritten.push(found.id);
+                checked.push(found.id);
+            } else if is_widening(found.ty, ty) {
+                table.layout.is_widened = true;
+                table.columns[at].missing = found.missing.clone().map(|value| ty.adopt(value));
+                checked.push(found.id);
+            }
+            self.check_default_fits(&table.columns[at]).await?;
+            notes.extend(self.conversion_note(old, conversion, &value, origin)?);
+            values[at] = value;
+        }
+        if let Some(rehearsal) = self.rehearsal(old.id) {
+            rehearsal.values.append(&mut notes);
+        }
+        self.keep_casts(old, &mut table, conversions).await?;
+        if !rewritten.is_empty() {
             check_none_is_built(old)?;
             self.check_none_is_validated(old.id).await?;
-            table.columns[at].missing = None;
-            let mut values = self.values_of_rows(old, &table)?;
-            values[at] = value;
-            self.renew_expressions(&mut table, at, &mut values).await?;
+            self.renew_expressions(&mut table, &rewritten, &mut values).await?;
             self.rewrite(old, &table, values).await?;
         }
-        self.put_retyped(old, &table, name).await?;
+        for index in &table.indexes {
+            for (at, class) in &index.classes {
+                let column = table.position(index.key[*at].0).unwrap_or_default();
+                operator_classes::is_default(class, table.columns[column].ty)?;
+            }
+        }
+        self.put_table(old, table)?;
         let now = self.begin_change(old.id).await?;
+        self.check_expressions(&now).await?;
         for check in now.checks.iter().filter(|check| check.validated) {
-            if check.columns.contains(&id) {
+            if check.columns.iter().any(|id| checked.contains(id)) {
                 self.check_rows(&now, check).await?;
             }
         }
         for index in now.indexes.iter().filter(|index| index.deferral != Deferral::Never) {
-            if index.key.iter().any(|(column, _)| *column == id) {
+            if index.key.iter().any(|(id, _)| checked.contains(id)) {
                 self.check_unique(&now, index).await?;
             }
         }
         Ok(())
     }
 
-    /// In a rehearsal: a column becomes this one, with the values of USING or its own.
-    async fn note_conversion(
+    /// Makes checks and index expressions over converted columns keep the types of their constants
+    /// and their implicit casts. Where those do not fit the new type, they are resolved again.
+    async fn keep_casts(
         &mut self,
         old: &Table,
-        column: &ColumnDescriptor,
-        using: Option<&str>,
+        table: &mut TableDescriptor,
+        conversions: &[Conversion<'_>],
+    ) -> SqlResult<()> {
+        let new: Table = Arc::new(table.clone());
+        for (site, text) in old.definitions() {
+            let predicate = match site {
+                Site::Check(_) => None,
+                Site::Generated(at)
+                    if let Some(index) = old.index_computing(old.columns[at].id) =>
+                {
+                    old.predicate(index)
+                        .filter(|_| old.partial_index_of(old.columns[at].id).is_none())
+                }
+                _ => continue,
+            };
+            let text = predicate.unwrap_or(text);
+            if !conversions.iter().any(|one| sql_parse::mentions_column(text, one.name)) {
+                continue;
+            }
+            let with_casts = |environment: &Environment<'_>| {
+                let explicit = bind::explicit_expression(old, text, environment).ok()?;
+                let [kept, resolved] = [&explicit, text]
+                    .map(|text| bind::explicit_expression(&new, text, environment).ok());
+                (Some(kept?) != resolved).then_some(explicit)
+            };
+            let explicit = self.bind_with(&[], |environment| Ok(with_casts(environment))).await?;
+            let text = definition::expression(
+                self,
+                explicit.as_deref().unwrap_or(text),
+                Usage::Index(&new),
+            )
+            .await?;
+            table.set_definition(
+                site,
+                if predicate.is_some() { guarded(&text, "true") } else { text },
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Describes a conversion for the job that a rehearsal plans, if there is a rehearsal.
+    fn conversion_note(
+        &mut self,
+        old: &Table,
+        conversion: &Conversion<'_>,
         value: &Expr,
         origin: Origin,
-    ) -> SqlResult<()> {
-        if self.rehearsal(old.id).is_none() {
-            return Ok(());
-        }
-        let text = self.kept_expression(using.unwrap_or(&quote(&column.name))).await?;
+    ) -> SqlResult<Option<Value>> {
+        let Conversion { name, ty, using } = conversion;
         let style = self.settings.present().style;
         // Any number of extra digits gives the shortest text that is exact.
         let is_usual =
             TextStyle { float_digits: style.float_digits.min(1), ..style } == TextStyle::DEFAULT;
-        let Some(rehearsal) = self.rehearsal(old.id) else { return Ok(()) };
+        let Some(rehearsal) = self.rehearsal(old.id) else { return Ok(None) };
         rehearsal.is_beyond_jobs |= !(value.is_immutable() || is_usual && is_anybodys(value));
-        let converted = ColumnDescriptor::new(column.id, &column.name, column.ty);
-        rehearsal.note(old, &converted, &text, origin)
+        let text = rehearsal.over_carriers(old, using.as_ref().unwrap_or(&quote(name)))?;
+        let column = ColumnDescriptor::new(column(old, name)?.id, *name, *ty);
+        Ok(Some(Value { column, text, origin }))
     }
 
-    /// Puts a table in which a column has another type. 42804 if its default does not fit that.
-    async fn put_retyped(
-        &mut self,
-        old: &Table,
-        new: &TableDescriptor,
-        name: &str,
-    ) -> SqlResult<()> {
-        self.put_table(old, new.clone())?;
-        let ty = column(new, name)?.ty.name();
-        self.check_expressions(new).await.map_err(|error| match error.state {
+    /// Fails with 42804 if a column's default cannot be assigned to its new type.
+    async fn check_default_fits(&mut self, column: &ColumnDescriptor) -> SqlResult<()> {
+        let Some(default) = &column.default else { return Ok(()) };
+        let default = sql_parse::parse_expression(default)?;
+        let bind = |environment: &Environment<'_>| {
+            bind::bind_expression(&default, None, column.ty, environment)
+        };
+        let (name, ty) = (&column.name, column.ty.name());
+        self.bind_with(&[], bind).await.map(drop).map_err(|error| match error.state {
             SqlState::DATATYPE_MISMATCH => mismatch(format!(
                 "default for column \"{name}\" cannot be cast automatically to type {ty}"
             )),
@@ -267,29 +384,30 @@ impl Work<'_> {
     async fn renew_expressions(
         &mut self,
         table: &mut TableDescriptor,
-        changed: usize,
+        changed: &[ColumnId],
         values: &mut [Expr],
     ) -> SqlResult<()> {
         let now: Table = Arc::new(table.clone());
         for (at, column) in now.columns.iter().enumerate().filter(|(_, column)| column.hidden) {
-            let Some(text) = &column.generated else { continue };
+            let Some(text) = &now.generation(column) else { continue };
             let bind = |environment: &Environment<'_>| {
                 bind::bind_any(&sql_parse::parse_expression(text)?, &now, environment)
             };
             let mut value = self.bind_with(&[], bind).await?;
-            if !columns_in(&value, &now).contains(&now.columns[changed].id) {
+            if !columns_in(&value, &now).iter().any(|id| changed.contains(id)) {
                 continue;
             }
-            if values[changed].is_volatile() {
+            if !value.is_immutable() {
+                let text = "functions in index expression must be marked IMMUTABLE";
+                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
+            }
+            if value.slots().iter().any(|slot| values[*slot].is_volatile()) {
                 let what =
                     "a value that is another each time for a column that an index computes with";
                 return Err(SqlError::unsupported(what));
             }
             check_ordered(value.ty())?;
-            value.map_slots(&mut |slot, ty| match slot == changed {
-                true => values[changed].clone(),
-                false => Expr::Slot(slot, ty),
-            });
+            value.map_slots(&mut |slot, _| values[slot].clone());
             table.columns[at].ty = value.ty();
             values[at] = value;
         }

@@ -8,7 +8,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{CompositeType, Field, Identity, UserType};
 
 use super::types::{check_in_no_key, type_exists};
-use super::{MAX_COLUMNS, Table, is_pseudo, notice};
+use super::{MAX_COLUMNS, Table, definition, is_pseudo, notice};
+use crate::catalog::links;
 use crate::work::Work;
 
 impl Work<'_> {
@@ -116,9 +117,7 @@ impl Work<'_> {
                     );
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
                 }
-                if !users.is_empty() {
-                    return Err(SqlError::unsupported("a change of a type that others have"));
-                }
+                self.check_no_definition_uses(old).await?;
                 fields[at] = self.field(spec).await?;
             }
             AlterTypeAction::RenameField { from, to } => {
@@ -137,13 +136,14 @@ impl Work<'_> {
                     return Ok(vec![notice(text)]);
                 };
                 let users = self.users_of_type(UserType::Composite(before)).await?;
-                if let Some((user, _)) = users.first() {
+                if let Some((user, _)) = users.iter().find(|(_, columns)| !columns.is_empty()) {
                     let what = format!(
                         "dropping an attribute of a type that \"{}\" has values of",
                         user.name
                     );
                     return Err(SqlError::unsupported(what));
                 }
+                self.check_no_definition_uses(old).await?;
                 fields.remove(at);
             }
             _ => {
@@ -152,8 +152,25 @@ impl Work<'_> {
             }
         }
         let ty = CompositeType { fields: Cow::Owned(fields), ..before.clone() }.kept()?;
-        self.put_type(old, UserType::Composite(ty), None).await?;
+        match action {
+            AlterTypeAction::RenameField { from, .. } => {
+                definition::convert_to(self, UserType::Composite(ty), from).await?
+            }
+            AlterTypeAction::AddField(_) => {
+                definition::convert_to(self, UserType::Composite(ty), "").await?
+            }
+            _ => {}
+        }
+        self.put_type(old, UserType::Composite(ty)).await?;
         Ok(Vec::new())
+    }
+
+    /// Fails with 0A000 if a stored expression constructs values of a type.
+    async fn check_no_definition_uses(&mut self, ty: &Table) -> SqlResult<()> {
+        if links::views(&mut self.open.txn, ty.place()).await?.is_empty() {
+            return Ok(());
+        }
+        Err(SqlError::unsupported("changing an attribute of a type that a stored expression uses"))
     }
 
     /// RENAME TO, of a type of any kind.
@@ -162,7 +179,7 @@ impl Work<'_> {
             return Err(type_exists(name));
         }
         match old.user_type() {
-            Some(ty) => self.put_type(old, ty.renamed(&old.schema, name)?, None).await,
+            Some(ty) => self.put_type(old, ty.renamed(&old.schema, name)?).await,
             None => Err(SqlError::internal("a type that is none")),
         }
     }

@@ -8,6 +8,7 @@ use sql_catalog::descriptor::{
 };
 use sql_catalog::system;
 use sql_parse::{ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Lasting, Name};
+use sql_planner::bind::Usage;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -18,7 +19,9 @@ use super::inherit::Inherited;
 use super::key::{check_covers, key_columns};
 use super::schema::no_schema;
 use super::temporary::persistence_of;
-use super::{Done, MAX_COLUMNS, Run, column_name, duplicate_constraint, is_pseudo, taken};
+use super::{
+    Done, MAX_COLUMNS, Run, column_name, definition, duplicate_constraint, is_pseudo, taken, zone,
+};
 use crate::work::Work;
 
 /// The hidden key of a table without a declared one.
@@ -115,6 +118,7 @@ impl Work<'_> {
         let id = TableId(self.allocate(1).await?);
         let mut table = TableDescriptor::new(id, &schema, name, TableKind::Stored);
         table.persistence = persistence;
+        table.options = create.options.iter().filter(|(name, _)| name != "oids").cloned().collect();
         let (likes, constraints, models) = self.with_likes(create).await?;
         let (mut partition, mut inherited) =
             (None, self.with_parents(create, likes, constraints).await?);
@@ -140,7 +144,7 @@ impl Work<'_> {
         for column in &columns {
             self.generate(&mut table, column).await?;
         }
-        self.keep_defaults(&mut table).await?;
+        self.bind_columns(&mut table, 0).await?;
         self.check_generated(&table).await?;
         table.columns.iter_mut().for_each(|column| column.inherited = only.contains(&column.name));
         if let Some(by) = &create.partition_by {
@@ -151,10 +155,15 @@ impl Work<'_> {
         for constraint in &constraints {
             self.add_constraint(&mut table, constraint).await?;
         }
-        table.checks.iter_mut().for_each(|check| check.inherited = checks.contains(&check.name));
+        for check in &mut table.checks {
+            // An empty table satisfies every check.
+            (check.inherited, check.validated) = (checks.contains(&check.name), true);
+        }
         self.open.catalog.create(&mut self.open.txn, table.clone())?;
         self.open.note_temporary([id].into_iter());
         self.check_expressions(&table).await?;
+        Box::pin(definition::bind_self_references(self, id)).await?;
+        zone::apply_index_options(self, id).await?;
         self.follow_models(id, &models).await?;
         for constraint in &constraints {
             if let ConstraintKind::ForeignKey(key) = &constraint.kind {
@@ -211,7 +220,7 @@ impl Work<'_> {
             None => self.free_name(table, &[], "pkey", std::slice::from_ref(&table.name)).await?,
         };
         let mut index =
-            key_constraint(constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key));
+            key_constraint(table, constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key))?;
         if !index.unique {
             // Rows need a key that none has twice at any time.
             let hidden = hidden_primary(table, self.allocate(1).await?);
@@ -250,7 +259,8 @@ impl Work<'_> {
                         name.clone()
                     }
                     None => {
-                        let columns: Vec<_> = columns.iter().map(String::as_str).collect();
+                        let columns: Vec<_> =
+                            columns.iter().chain(&constraint.include).map(String::as_str).collect();
                         self.free_name(table, &columns, "key", &taken).await?
                     }
                 };
@@ -261,10 +271,12 @@ impl Work<'_> {
                     let text = "a DEFERRABLE constraint with NULLS NOT DISTINCT";
                     return Err(SqlError::unsupported(text));
                 }
-                table.indexes.push(key_constraint(constraint, index));
+                table.indexes.push(key_constraint(table, constraint, index)?);
             }
             ConstraintKind::Check { expr, .. } => {
-                let condition = self.bind_condition(expr, &Arc::new(table.clone())).await?;
+                let scope = Arc::new(table.clone());
+                let expr = definition::expression(self, expr, Usage::Check(&scope)).await?;
+                let condition = self.bind_condition(&expr, &scope).await?;
                 let columns = columns_in(&condition, table);
                 let name = match (&constraint.name, columns.as_slice()) {
                     (Some(name), _) => name.clone(),
@@ -274,7 +286,7 @@ impl Work<'_> {
                     }
                     (None, _) => self.free_name(table, &[], "check", &taken).await?,
                 };
-                let (expr, validated) = (self.kept_expression(expr).await?, !constraint.not_valid);
+                let validated = !constraint.not_valid;
                 table.checks.push(CheckDescriptor {
                     name,
                     expr,
@@ -291,19 +303,23 @@ impl Work<'_> {
 
 /// An index as PRIMARY KEY or UNIQUE wants it.
 pub(super) fn key_constraint(
+    table: &TableDescriptor,
     constraint: &ConstraintSpec,
     index: IndexDescriptor,
-) -> IndexDescriptor {
+) -> SqlResult<IndexDescriptor> {
+    let include = constraint.include.iter().map(|name| Ok(super::column(table, name)?.id));
     let deferral = deferral_of(constraint.deferrable);
-    IndexDescriptor {
+    Ok(IndexDescriptor {
         unique: deferral == Deferral::Never,
         constraint: true,
         primary: matches!(constraint.kind, ConstraintKind::PrimaryKey(_)),
         deferral,
         nulls_equal: constraint.nulls_equal,
         buckets: constraint.buckets,
+        include: include.collect::<SqlResult<_>>()?,
+        options: constraint.options.clone(),
         ..index
-    }
+    })
 }
 
 /// 42P16.
@@ -312,12 +328,22 @@ pub(super) fn several_primary_keys(table: &TableDescriptor) -> SqlError {
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
 }
 
+/// Fails with 42701 for the name of a system column.
+pub(super) fn check_not_system_column(name: &str) -> SqlResult<()> {
+    if !matches!(name, "tableoid" | "ctid" | "xmin" | "xmax" | "cmin" | "cmax") {
+        return Ok(());
+    }
+    let text = format!("column name \"{name}\" conflicts with a system column name");
+    Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text))
+}
+
 /// Adds a column at the end.
 pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlResult<()> {
     if table.columns.iter().any(|column| column.name == spec.name && !column.hidden) {
         let text = format!("column \"{}\" specified more than once", spec.name);
         return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text).at_if(spec.position));
     }
+    check_not_system_column(&spec.name)?;
     if is_pseudo(spec.ty) {
         let text = format!("column \"{}\" has pseudo-type {}", spec.name, spec.ty.name());
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text).at_if(spec.position));

@@ -4,23 +4,18 @@
 //!   depends on it is in the way (2BP01), and goes with CASCADE, which is told.
 //! - P2. What is named together is dropped together: one is never in the way of another.
 
-use std::sync::Arc;
-
+use sql_catalog::descriptor::definition::{ObjectRef, Site, references};
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::sequence::{SequenceOwner, relations_in};
 use sql_catalog::descriptor::trigger::TriggerDescriptor;
-use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, IndexId, TableDescriptor, TableId, TableKind,
-};
+use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor, TableId, TableKind};
 use sql_catalog::function::Callable;
 use sql_catalog::system;
 use sql_exec::sink::Notice;
-use sql_plan::{Expr, Node};
-use sql_planner::bind::{self, Environment};
+use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
-use sql_values::stack::grow_stack;
 use sql_values::types::UserType;
 
 use super::{Table, column_name, notice};
@@ -293,6 +288,15 @@ impl Work<'_> {
                     }
                     _ => false,
                 });
+                if table.index(*id).is_some_and(|index| index.primary) {
+                    for view in links::views(&mut self.open.txn, table.place()).await? {
+                        let Some(view) = self.relation(view).await? else { continue };
+                        let mut names = view.view.iter().flat_map(|view| &view.names);
+                        if names.any(|name| name.table == table.id && name.needs_primary_key) {
+                            keys.push((Thing::Relation(view), true));
+                        }
+                    }
+                }
                 keys
             }
             Thing::Part(group, Part::Routine(oid)) => self.callers(group, *oid).await?,
@@ -339,20 +343,13 @@ impl Work<'_> {
 
     /// What calls a function: views, defaults, checks and what is computed. Other functions look for it when they run.
     pub(super) async fn callers(&mut self, group: &Table, oid: u32) -> SqlResult<Vec<Dependent>> {
-        self.open.catalog.load_whole(&mut self.open.txn).await?;
-        let name = group.routine_name();
-        // Nobody else is worth binding.
-        let name = name.to_lowercase();
-        let names = |text: &String| text.to_lowercase().contains(&name);
+        super::definition::upgrade_users(self, group.routine_name()).await?;
         let own = Callable { group: group.id.0, oid };
-        let (mut found, mut views, mut texts) = (Vec::new(), Vec::new(), Vec::new());
-        let mut conditions = Vec::new();
+        let mut found = Vec::new();
         for user in self.open.catalog.known() {
             for trigger in user.triggers.iter().filter(|trigger| trigger.parent.is_none()) {
                 if trigger.function == own {
                     found.push((Thing::Part(user.clone(), Part::Trigger(trigger.oid)), true));
-                } else if trigger.condition.as_ref().is_some_and(&names) {
-                    conditions.push((user.clone(), trigger.clone()));
                 }
             }
             for routine in &user.routines {
@@ -361,65 +358,7 @@ impl Work<'_> {
                     found.push((Thing::Part(user.clone(), Part::Routine(routine.oid)), true));
                 }
             }
-            if let Some(view) = &user.view {
-                views.extend(names(&view.query).then(|| user.clone()));
-                continue;
-            }
-            let mut add = |part: Part, text: &Option<String>| {
-                if let Some(text) = text.as_ref().filter(|text| names(text)) {
-                    texts.push((user.clone(), part, text.clone()));
-                }
-            };
-            for column in &user.columns {
-                add(Part::Default(column.id), &column.default);
-                add(Part::Column(column.id), &column.generated);
-            }
-            for check in &user.checks {
-                add(Part::Check(check.name.clone()), &Some(check.expr.clone()));
-            }
-            if let Some(UserType::Domain(domain)) = user.user_type() {
-                for check in domain.checks.iter() {
-                    add(Part::Check(check.name.to_string()), &Some(check.expr.to_string()));
-                }
-                // As in PostgreSQL, it is the domain that depends on what its default calls.
-                add(Part::Default(ColumnId(0)), &domain.default.as_deref().map(str::to_owned));
-            }
-        }
-        for (table, trigger) in conditions {
-            if self.trigger_reads(&table, &trigger, oid).await?.1 {
-                found.push((Thing::Part(table, Part::Trigger(trigger.oid)), true));
-            }
-        }
-        for view in views {
-            let rows = |environment: &Environment<'_>| {
-                sql_planner::rows_of_view(&view, &looking(environment))
-            };
-            if calls_in(&self.bind_with(&[], rows).await?.root, oid) {
-                found.push((Thing::Relation(view), true));
-            }
-        }
-        for (table, part, text) in texts {
-            let expression = sql_parse::parse_expression(&text)?;
-            let over = match table.user_type() {
-                Some(UserType::Domain(domain)) => {
-                    let value = ColumnDescriptor::new(ColumnId(1), "value", domain.over);
-                    Arc::new(
-                        TableDescriptor::new(table.id, &table.schema, "", TableKind::Stored)
-                            .with_columns(vec![value]),
-                    )
-                }
-                _ => table.clone(),
-            };
-            let bind = |environment: &Environment<'_>| {
-                bind::bind_any(&expression, &over, &looking(environment))
-            };
-            if calls(&self.bind_with(&[], bind).await?, oid) {
-                let is_whole = table.is_type() && matches!(part, Part::Default(_));
-                found.push((
-                    if is_whole { Thing::Relation(table) } else { Thing::Part(table, part) },
-                    true,
-                ));
-            }
+            found.extend(parts_using(user, ObjectRef { descriptor: group.id, routine: Some(oid) }));
         }
         Ok(found)
     }
@@ -440,20 +379,14 @@ impl Work<'_> {
         for view in links::views(&mut self.open.txn, table.place()).await? {
             let Some(view) = self.relation(view).await? else { continue };
             let rows = system::row_type(table);
+            found.extend(parts_using(&view, ObjectRef::to(table.id)));
             if view.kind == TableKind::Stored && view.view.is_none() {
                 let own = view.columns.iter().filter(|column| column.ty.holds(rows));
                 let column = |id| (Thing::Part(view.clone(), Part::Column(id)), true);
                 found.extend(own.map(|own| column(own.id)));
-                let checks = view
-                    .checks
-                    .iter()
-                    .filter(|check| relations_in(&check.expr).contains(&table.id.0));
-                found.extend(checks.map(|check| {
-                    (Thing::Part(view.clone(), Part::Check(check.name.clone())), true)
-                }));
                 continue;
             }
-            if view.kind != TableKind::Routines {
+            if view.view.iter().flat_map(|view| &view.names).any(|name| name.table == table.id) {
                 found.push((Thing::Relation(view), true));
                 continue;
             }
@@ -624,20 +557,32 @@ impl Work<'_> {
         let old = self.follow_change(table).await?;
         let mut table = (*old).clone();
         match part {
+            Part::Index(id) if old.maintained().all(|index| index.id != *id) => return Ok(()),
             Part::Index(id) => return self.remove_index(&old, *id).await,
             // Both sides of it have gone before.
             Part::ForeignKey(_) => return Ok(()),
             Part::Column(id) => {
                 table.columns.retain(|column| column.id != *id);
                 table.rights.parts.remove(&id.0.into());
+                comments::put(&mut self.open.txn, self.engine.database, (table.id.0, id.0), None)?;
+                self.open.catalog.forget_comments();
             }
             Part::Check(name) => match old.user_type() {
                 Some(UserType::Domain(domain)) => {
                     let mut domain = domain.clone();
                     domain.checks.to_mut().retain(|check| check.name != *name);
-                    return self.put_type(&old, UserType::Domain(domain.kept()?), None).await;
+                    return self.put_type(&old, UserType::Domain(domain.kept()?)).await;
                 }
-                _ => table.checks.retain(|check| check.name != *name),
+                _ => {
+                    if let Some(at) = table.checks.iter().position(|check| check.name == *name) {
+                        // A check's OID is its position, so later checks and their comments move up.
+                        let oids: Vec<u32> = (at..table.checks.len())
+                            .map(|at| system::check_oid(&old, at))
+                            .collect();
+                        super::comment::shift(self, &oids).await?;
+                        table.checks.remove(at);
+                    }
+                }
             },
             Part::Trigger(oid) => {
                 table.triggers.retain(|trigger| trigger.oid != *oid);
@@ -689,33 +634,32 @@ impl Work<'_> {
     }
 }
 
-/// The same for those who look for calls.
-fn looking<'e>(environment: &Environment<'e>) -> Environment<'e> {
-    Environment { keeps_calls: true, ..*environment }
-}
-
-fn calls(expr: &Expr, oid: u32) -> bool {
-    expr.any(&mut |part| matches!(part, Expr::Call { function, .. } if function.oid == oid))
-}
-
-/// A plan calls a function somewhere.
-fn calls_in(node: &Node, oid: u32) -> bool {
-    grow_stack(|| {
-        let mut found = false;
-        if let Node::TableFunction(functions) = node {
-            found = functions.calls.iter().any(|call| call.function.oid == oid);
+/// Lists the parts of `user` whose definitions refer to an object.
+fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
+    let part = |site| match site {
+        Site::Default(at) => Some(Part::Default(user.columns[at].id)),
+        Site::Generated(at) => {
+            let id = user.columns[at].id;
+            Some(user.index_computing(id).map_or(Part::Column(id), |index| Part::Index(index.id)))
         }
-        node.exprs(&mut |expr| {
-            found = found
-                || expr.any(&mut |part| match part {
-                    Expr::Call { function, .. } => function.oid == oid,
-                    Expr::Subquery { plan, .. } => calls_in(plan, oid),
-                    _ => false,
-                });
-        });
-        node.inputs(&mut |input, _| found = found || calls_in(input, oid));
-        found
-    })
+        Site::Check(at) => Some(Part::Check(user.checks[at].name.clone())),
+        Site::Trigger(at) => Some(Part::Trigger(user.triggers[at].oid)),
+        Site::Argument(at, _) => Some(Part::Routine(user.routines[at].oid)),
+        Site::DomainCheck(at) => match user.user_type()? {
+            UserType::Domain(domain) => Some(Part::Check(domain.checks[at].name.to_string())),
+            _ => None,
+        },
+        Site::PartitionKey(_) | Site::View | Site::DomainDefault => None,
+    };
+    let uses = |text| {
+        references(text).contains(&object) || relations_in(text).contains(&object.descriptor.0)
+    };
+    let sites = user.definitions().into_iter().filter(|(_, text)| uses(text));
+    let thing = |site| {
+        part(site)
+            .map_or_else(|| Thing::Relation(user.clone()), |part| Thing::Part(user.clone(), part))
+    };
+    sites.map(|(site, _)| (thing(site), true)).collect()
 }
 
 /// The columns that an expression over a table's rows reads, in the order in which it does.

@@ -10,7 +10,8 @@ use sql_values::types::{DomainCheck, DomainType, Identity, SqlType, UserType};
 
 use super::types::undefined_type;
 use super::{
-    Done, MAX_NAME, Run, about, column_name, is_pseudo, notice, quote, quoted, undefined_object,
+    Done, MAX_NAME, Run, about, column_name, definition, is_pseudo, notice, quote, quoted,
+    undefined_object,
 };
 use crate::work::Work;
 
@@ -73,7 +74,8 @@ impl Work<'_> {
         let count = create.checks.len() as u32;
         let mut checks = create.checks.clone();
         for (_, expr) in &mut checks {
-            *expr = self.with_schemas(expr).await?;
+            *expr = definition::expression(self, expr, bind::Usage::Domain(value.ty.underlying()))
+                .await?;
         }
         let make = |oid: u32, schema: &str| {
             let identity = Identity {
@@ -115,7 +117,7 @@ impl Work<'_> {
         ty: SqlType,
     ) -> SqlResult<Option<Cow<'static, str>>> {
         let Some(default) = default else { return Ok(None) };
-        let default = self.kept_default(default, ty).await?;
+        let default = definition::default(self, default, ty).await?;
         let expression = sql_parse::parse_expression(&default)?;
         let bind = |environment: &Environment<'_>| {
             bind::bind_expression(&expression, None, ty, environment)
@@ -125,6 +127,9 @@ impl Work<'_> {
     }
 
     async fn alter_domain(&mut self, alter: &AlterDomain) -> SqlResult<Vec<Notice>> {
+        if matches!(alter.action, AlterDomainAction::Rename(_) | AlterDomainAction::SetSchema(_)) {
+            definition::upgrade_users(self, &alter.name.name).await?;
+        }
         let Some(found) = self.find_type(&alter.name).await? else {
             return Err(match self.find_table(&alter.name).await? {
                 Some(table) => {
@@ -162,7 +167,9 @@ impl Work<'_> {
             AlterDomainAction::NotNull(not_null) => ty.not_null = *not_null,
             AlterDomainAction::Add(name, expr, validate) => {
                 let oid = self.allocate(1).await?;
-                let expr = &self.with_schemas(expr).await?;
+                let expr =
+                    &definition::expression(self, expr, bind::Usage::Domain(ty.over.underlying()))
+                        .await?;
                 add_check(&mut ty, oid, name.as_deref(), expr, *validate)?;
                 demanded = ty.checks.last().filter(|check| check.validated).cloned();
             }
@@ -191,7 +198,7 @@ impl Work<'_> {
         }
         let wants_values = ty.not_null && !before.not_null;
         let ty = UserType::Domain(ty.kept()?);
-        self.put_type(&old, ty, None).await?;
+        self.put_type(&old, ty).await?;
         self.check_domain(ty).await?;
         if wants_values || demanded.is_some() {
             self.check_values(ty, wants_values, demanded.as_ref()).await?;
@@ -207,7 +214,7 @@ impl Work<'_> {
         check: Option<&DomainCheck>,
     ) -> SqlResult<()> {
         for (table, columns) in self.users_of_type(ty).await? {
-            for id in columns {
+            for id in columns.into_iter().filter(|_| table.view.is_none()) {
                 let Some(column) = table.position(id).map(|at| &table.columns[at]) else {
                     continue;
                 };

@@ -2,14 +2,12 @@
 
 use std::borrow::Cow;
 
-use sql_catalog::descriptor::TableId;
 use sql_parse::{AlterType, AlterTypeAction, CreateType, Name, NewType};
-use sql_planner::bind::Environment;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{EnumType, Label, UserType, place_between, places};
 
 use super::types::undefined_type;
-use super::{Done, Run, Table, notice};
+use super::{Done, Run, definition, notice};
 use crate::work::Work;
 
 /// Longest label, in bytes.
@@ -89,6 +87,8 @@ impl Work<'_> {
             self.give_to(found.id, to).await?;
             return done(Vec::new());
         }
+        self.check_owns(&found)?;
+        definition::upgrade_users(self, &found.name).await?;
         let old = self.begin_change(found.id).await?;
         match &alter.action {
             AlterTypeAction::Rename(name) => {
@@ -160,44 +160,11 @@ impl Work<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
             }
         }
-        let renamed = match &alter.action {
-            AlterTypeAction::RenameValue { from, to } => Some((from.as_str(), to.as_str())),
-            _ => None,
-        };
         let ty = UserType::Enum(ty.kept()?);
-        self.put_type(&old, ty, renamed).await?;
-        if renamed.is_some() {
-            self.check_labels(ty).await?;
+        if let AlterTypeAction::RenameValue { from, .. } = &alter.action {
+            definition::convert_to(self, ty, from).await?;
         }
+        self.put_type(&old, ty).await?;
         done(Vec::new())
-    }
-
-    /// 2BP01 if an expression names a label of the type that it has no more: expressions and the queries of views are kept as texts.
-    async fn check_labels(&mut self, ty: UserType) -> SqlResult<()> {
-        let users: Vec<Table> =
-            self.users_of_type(ty).await?.into_iter().map(|(table, _)| table).collect();
-        let is_user = |id: TableId| users.iter().any(|user| user.id == id);
-        let concerned = |table: &&Table| {
-            let mut read = table.view.iter().flat_map(|view| &view.names);
-            table.is_relation() && (is_user(table.id) || read.any(|name| is_user(name.table)))
-        };
-        let all: Vec<Table> = self.open.catalog.known().filter(concerned).cloned().collect();
-        for table in &all {
-            let rows =
-                |environment: &Environment<'_>| sql_planner::rows_of_view(table, environment);
-            let bound = match table.view {
-                Some(_) => self.bind_with(&[], rows).await.map(|_| ()),
-                None => self.check_expressions(table).await,
-            };
-            bound.map_err(|error| match error.state {
-                SqlState::INVALID_TEXT_REPRESENTATION => {
-                    let kind = table.object_kind().keyword().to_ascii_lowercase();
-                    let text = format!("{kind} \"{}\" names the label", table.name);
-                    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text)
-                }
-                _ => error,
-            })?;
-        }
-        Ok(())
     }
 }

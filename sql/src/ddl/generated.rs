@@ -4,13 +4,13 @@ use sql_catalog::descriptor::sequence::{SequenceOwner, bounds_of, relations_in};
 use sql_catalog::descriptor::{ColumnId, Identity, TableDescriptor, TableId};
 use sql_exec::sink::Notice;
 use sql_parse::{Generated, IdentityChange, SequenceOption};
+use sql_planner::bind::Usage;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::identifier::quoted_identifier;
-use sql_values::types::{SqlType, UserType};
+use sql_values::types::SqlType;
 
 use super::depend::Thing;
 use super::sequence::described;
-use super::{Table, column, notice};
+use super::{Table, column, definition, notice};
 use crate::catalog::links;
 use crate::work::Work;
 
@@ -101,7 +101,10 @@ impl Work<'_> {
         });
         let (schema, name) = match given {
             Some(name) => {
-                let schema = self.target_schema(name).await?;
+                let schema = match name.schema {
+                    Some(_) => self.target_schema(name).await?,
+                    None => table.schema.clone(),
+                };
                 self.check_free(&schema, &name.name).await?;
                 (schema, name.name.clone())
             }
@@ -114,32 +117,20 @@ impl Work<'_> {
         self.make_sequence((&schema, &name), table.persistence, sequence, state).await
     }
 
-    /// A default as it is kept: the relations that it names by their oids, so that they may be renamed.
-    pub(super) async fn kept_default(&mut self, text: &str, ty: SqlType) -> SqlResult<String> {
-        let named = |ty: UserType| [ty.schema(), ty.name()].map(quoted_identifier).join(".");
-        let ty = ty.underlying();
-        let name = match (ty, ty.element().and_then(UserType::of)) {
-            (SqlType::Enum(_) | SqlType::Composite(_), _) => {
-                UserType::of(ty).map(named).unwrap_or_default()
-            }
-            (_, Some(ty)) => format!("{}[]", named(ty)),
-            (SqlType::Char(_), _) => "bpchar".to_owned(),
-            // Without quotes it is a type of one bit.
-            (SqlType::Bit(_), _) => "\"bit\"".to_owned(),
-            _ => ty.base().name(),
-        };
-        let text = &sql_parse::spelled_default(text, ty, &name)?;
-        self.with_schemas(text).await
-    }
-
-    /// The same of all columns of a table that is about to be written.
-    pub(super) async fn keep_defaults(&mut self, table: &mut TableDescriptor) -> SqlResult<()> {
-        for column in &mut table.columns {
+    /// Binds the defaults and generation expressions of the columns from position `first` on.
+    pub(super) async fn bind_columns(
+        &mut self,
+        table: &mut TableDescriptor,
+        first: usize,
+    ) -> SqlResult<()> {
+        let scope = Table::new(table.clone());
+        for column in &mut table.columns[first..] {
             if let Some(default) = &mut column.default {
-                *default = self.kept_default(default, column.ty).await?;
+                *default = definition::default(self, default, column.ty).await?;
             }
             if let Some(text) = &mut column.generated {
-                *text = self.kept_expression(text).await?;
+                *text =
+                    definition::expression(self, text, Usage::Generated(&scope, column.ty)).await?;
             }
         }
         Ok(())

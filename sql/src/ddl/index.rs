@@ -2,19 +2,24 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::guarded;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Deferral, IndexDescriptor, IndexId, ObjectKind, TableDescriptor,
     TableId,
 };
 use sql_parse::{CreateIndex, Drop, DropIndex, Name};
-use sql_planner::bind::{self, Environment};
+use sql_planner::bind::{self, Environment, Usage};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::depend::{Part, Thing};
 use super::key::{MAX_KEY, check_covers, check_ordered};
-use super::{Done, Run, Table, about, column, not_supported_for, taken, undefined_object};
+use super::{
+    Done, Run, Table, about, column, definition, not_supported_for, taken, undefined_object, zone,
+};
+use crate::catalog::comments;
 use crate::catalog::jobs::Task;
+use crate::system::operator_classes;
 use crate::work::Work;
 
 /// Adds a hidden column with the values of an expression.
@@ -89,6 +94,14 @@ impl Work<'_> {
                 self.free_name(&table, &parts, "idx", &[]).await?
             }
         };
+        let mut classes = Vec::new();
+        for (at, (part, (id, _))) in create.parts.iter().zip(&key).enumerate() {
+            if let (Some(class), Some(column)) = (&part.class, table.position(*id))
+                && !operator_classes::is_default(class, table.columns[column].ty)?
+            {
+                classes.push((at, class.clone()));
+            }
+        }
         let id = IndexId(table.next_index);
         let index = IndexDescriptor::new(id, self.allocate(1).await?, name, key);
         let partial = create.predicate.is_some();
@@ -99,6 +112,9 @@ impl Work<'_> {
             partial,
             include,
             buckets: create.buckets,
+            is_hash: create.is_hash,
+            classes,
+            options: create.options.clone(),
             other_nulls: (0..create.parts.len())
                 .filter(|at| create.parts[*at].other_nulls)
                 .collect(),
@@ -110,6 +126,7 @@ impl Work<'_> {
         }
         self.open.alone &= !old.is_partitioned();
         self.add_index(&old, table, index).await?;
+        zone::apply_index_options(self, old.id).await?;
         if old.is_partitioned() && !create.only {
             self.fit_below(old.id, &mut Vec::new()).await?;
         }
@@ -150,12 +167,13 @@ impl Work<'_> {
                         unknown,
                     )?;
                     check_ordered(ty)?;
-                    let expr = self.kept_expression(&part.expr).await?;
+                    let expr = definition::expression(self, &part.expr, Usage::Index(&old)).await?;
                     hidden_column(&mut table, &expr, ty)
                 }
             };
             key.push((id, part.descending));
         }
+        let mut guard = None;
         if let Some(predicate) = &create.predicate {
             let bind = |environment: &Environment<'_>| {
                 let expression = sql_parse::parse_expression(predicate)?;
@@ -167,8 +185,8 @@ impl Work<'_> {
                 let text = format!("argument of WHERE must be type boolean, not type {ty}");
                 return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
             }
-            let predicate = self.kept_expression(predicate).await?;
-            let text = format!("CASE WHEN {predicate} THEN true END");
+            let predicate = definition::expression(self, predicate, Usage::Index(&old)).await?;
+            let text = guarded(guard.insert(predicate), "true");
             key.push((hidden_column(&mut table, &text, SqlType::Bool), false));
         }
         if key.len() > MAX_KEY {
@@ -189,12 +207,36 @@ impl Work<'_> {
             let mut values = self.values_of_rows(&old, &table)?;
             for (at, column) in table.columns.iter().enumerate().skip(old.columns.len()) {
                 let text = column.generated.as_deref().unwrap_or_default();
-                values[at] = self.generated_value(&old, text, &column.name, column.ty).await?;
+                let text =
+                    guard.as_ref().map_or_else(|| text.to_owned(), |guard| guarded(guard, text));
+                values[at] = self.generated_value(&old, &text, &column.name, column.ty).await?;
             }
             self.rewrite(&old, &table, values).await?;
         }
         self.put_table(&old, table)?;
         Ok((self.begin_change(old.id).await?, key))
+    }
+
+    /// Runs ALTER INDEX ... SET or RESET.
+    pub(super) async fn set_index_options(
+        &mut self,
+        name: &Name,
+        changes: &[(String, String)],
+        is_reset: bool,
+    ) -> SqlResult<()> {
+        let (table, index) = self.index_or_primary(name, true).await?;
+        if changes.iter().any(|(name, _)| name == "bucket_count" || name == "zone" && is_reset) {
+            return Err(SqlError::unsupported("changing this index parameter"));
+        }
+        let old = self.begin_change(table.id).await?;
+        let mut table = (*old).clone();
+        for own in
+            table.indexes.iter_mut().chain(&mut table.building).filter(|own| own.id == index.id)
+        {
+            change_options(&mut own.options, changes, is_reset);
+        }
+        self.put_table(&old, table)?;
+        zone::apply_index_options(self, old.id).await
     }
 
     /// ALTER INDEX … RENAME.
@@ -274,9 +316,6 @@ impl Work<'_> {
 
     /// Removes an index; its entries go behind the commit.
     pub(super) async fn remove_index(&mut self, old: &Table, id: IndexId) -> SqlResult<()> {
-        if id == old.primary_id() {
-            return self.drop_primary_key(old).await;
-        }
         // Its parts in partitions go with it.
         let oid = old.maintained().find(|index| index.id == id).map(|index| index.oid);
         for child in old.family.children.iter().filter(|_| old.is_partitioned()) {
@@ -285,6 +324,12 @@ impl Work<'_> {
             if let Some(part) = part.map(|part| part.id) {
                 Box::pin(self.remove_index(&below, part)).await?;
             }
+        }
+        if let Some(oid) = oid {
+            comments::forget(&mut self.open.txn, self.engine.database, oid).await?;
+        }
+        if id == old.primary_id() {
+            return self.drop_primary_key(old).await;
         }
         let open = &mut *self.open;
         open.catalog.drop_index(&mut open.txn, old, id)?;
@@ -337,4 +382,17 @@ impl Work<'_> {
         }
         Ok(None)
     }
+}
+
+/// Applies SET or RESET to a list of storage parameters.
+pub(super) fn change_options(
+    options: &mut Vec<(String, String)>,
+    changes: &[(String, String)],
+    is_reset: bool,
+) {
+    options.retain(|(name, _)| changes.iter().all(|(changed, _)| changed != name));
+    // There are no TOAST tables to hold parameters.
+    options.extend(
+        changes.iter().filter(|(name, _)| !is_reset && !name.starts_with("toast.")).cloned(),
+    );
 }

@@ -5,9 +5,10 @@
 //! - H2. So a change of a column is made to all tables below, or refused; what a table inherits it cannot change by itself.
 
 use sql_catalog::descriptor::family::Child;
-use sql_catalog::descriptor::{ColumnDescriptor, TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId, TableKind};
 use sql_exec::sink::Notice;
 use sql_parse::{AlterAction, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, Name};
+use sql_planner::bind::Usage;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
@@ -94,6 +95,8 @@ pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = Constra
         not_valid: !check.validated,
         nulls_equal: false,
         buckets: 0,
+        include: Vec::new(),
+        options: Vec::new(),
         no_inherit: false,
     })
 }
@@ -186,7 +189,10 @@ impl Work<'_> {
                     return Err(mismatch(text).detail(versus(known.ty, column.ty)));
                 }
                 known.not_null |= column.not_null;
-                if known.default != column.default {
+                if known.default.is_some()
+                    && column.default.is_some()
+                    && known.default != column.default
+                {
                     torn.push(name);
                 }
                 known.default = known.default.take().or(column.default);
@@ -244,7 +250,15 @@ impl Work<'_> {
             });
             let name = own.name.clone().unwrap_or_default();
             let kept = match (known.and_then(expr_of), expr_of(&own)) {
-                (Some(_), Some(text)) => self.kept_expression(text).await?,
+                (Some(_), Some(text)) => {
+                    let columns = all.columns.iter().zip(1..).map(|(column, id)| {
+                        ColumnDescriptor::new(ColumnId(id), &column.name, column.ty)
+                    });
+                    let scope =
+                        TableDescriptor::new(TableId(0), "", &create.name.name, TableKind::Stored);
+                    let scope = Table::new(scope.with_columns(columns.collect()));
+                    super::definition::expression(self, text, Usage::Check(&scope)).await?
+                }
                 _ => {
                     all.constraints.push(own);
                     continue;
@@ -406,6 +420,25 @@ impl Work<'_> {
             AlterAction::SetType { column, .. } if is_only => {
                 format!("type of inherited column \"{column}\" must be changed in child tables too")
             }
+            AlterAction::SetType { column: name, .. }
+            | AlterAction::RenameColumn { from: name, .. } => {
+                if !self.is_inherited_from_outside(table, name).await? {
+                    return Ok(());
+                }
+                let verb =
+                    if matches!(action, AlterAction::SetType { .. }) { "alter" } else { "rename" };
+                format!("cannot {verb} inherited column \"{name}\"")
+            }
+            AlterAction::AddConstraint(ConstraintSpec {
+                kind: ConstraintKind::Check { .. },
+                no_inherit: false,
+                ..
+            }) if is_only => "constraint must be added to child tables too".to_owned(),
+            AlterAction::RenameConstraint { from, .. }
+                if is_only && checks_of(table).any(|check| check.name.as_ref() == Some(from)) =>
+            {
+                format!("inherited constraint \"{from}\" must be renamed in child tables too")
+            }
             AlterAction::SetNotNull { column: name, not_null: false } if family.is_partition => {
                 let is_demanded = |parent: &Table| {
                     visible(parent).any(|column| column.name == *name && column.not_null)
@@ -438,6 +471,25 @@ impl Work<'_> {
             _ => return Ok(()),
         };
         Err(invalid(refused))
+    }
+
+    /// True if a descendant also inherits a column from a table that is not below `table`.
+    async fn is_inherited_from_outside(&mut self, table: &Table, name: &str) -> SqlResult<bool> {
+        let below = self.tables_below(table.id).await?;
+        for id in &below {
+            let child = self.begin_change(*id).await?;
+            let is_outside = |parent: &&Table| parent.id != table.id && !below.contains(&parent.id);
+            if self
+                .parents(&child)
+                .await?
+                .iter()
+                .filter(is_outside)
+                .any(|parent| column(parent, name).is_ok())
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// A change of a table, made to all below it as well. `old` is what the table was before.
@@ -521,9 +573,34 @@ impl Work<'_> {
                 if !was_check || !own.is_some_and(|own| own.inherited) {
                     return Ok(None);
                 }
-                let mut table = (*old).clone();
-                table.checks.retain(|check| check.name != *name);
-                self.put_table(&old, table)?;
+                let parents = self.parents(&old).await?;
+                if parents
+                    .iter()
+                    .flat_map(|parent| &parent.checks)
+                    .any(|check| check.name == *name && !check.no_inherit)
+                {
+                    return Ok(None);
+                }
+                self.alter(old.clone(), action, notices).await?;
+            }
+            AlterAction::AddConstraint(ConstraintSpec {
+                kind: ConstraintKind::PrimaryKey(columns),
+                ..
+            }) => {
+                for column in columns {
+                    let action = AlterAction::SetNotNull { column: column.clone(), not_null: true };
+                    let now = self.begin_change(child).await?;
+                    self.alter(now, &action, notices).await?;
+                }
+            }
+            // A table with several parents is reached once through each.
+            AlterAction::RenameColumn { from, .. } if column(&old, from).is_err() => {
+                return Ok(None);
+            }
+            AlterAction::DropExpression { column: name, .. }
+                if column(&old, name)?.generated.is_none() =>
+            {
+                return Ok(None);
             }
             AlterAction::RenameConstraint { from, .. } => {
                 let was_check =
@@ -540,7 +617,6 @@ impl Work<'_> {
                 self.alter(old.clone(), action, notices).await?;
             }
             AlterAction::RenameColumn { .. }
-            | AlterAction::SetType { .. }
             | AlterAction::SetDefault { .. }
             | AlterAction::SetNotNull { .. }
             | AlterAction::DropExpression { .. } => {

@@ -40,6 +40,8 @@ fn constraint(name: Option<&str>, kind: ConstraintKind) -> ConstraintSpec {
         not_valid: false,
         nulls_equal: false,
         buckets: 0,
+        include: Vec::new(),
+        options: Vec::new(),
         no_inherit: false,
     }
 }
@@ -57,7 +59,14 @@ pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> Constr
         Deferral::Initially => Some(DeferrableInitial::Deferred),
     };
     let nulls_equal = index.nulls_equal;
-    ConstraintSpec { deferrable, nulls_equal, buckets: index.buckets, ..constraint(None, kind) }
+    ConstraintSpec {
+        deferrable,
+        nulls_equal,
+        buckets: index.buckets,
+        include: index.include.iter().map(|id| column_name(table, *id).to_owned()).collect(),
+        options: index.options.clone(),
+        ..constraint(None, kind)
+    }
 }
 
 impl Work<'_> {
@@ -80,7 +89,10 @@ impl Work<'_> {
                 if like.including.contains(&LikePart::Constraints) {
                     let checks = source.checks.iter().map(|check| {
                         let (column, expr) = (None, check.expr.clone());
-                        constraint(Some(&check.name), ConstraintKind::Check { column, expr })
+                        ConstraintSpec {
+                            no_inherit: check.no_inherit,
+                            ..constraint(Some(&check.name), ConstraintKind::Check { column, expr })
+                        }
                     });
                     constraints.extend(checks);
                 }
@@ -166,7 +178,8 @@ impl Work<'_> {
         let (schema, name) = (table.schema.clone(), table.name.clone());
         let there = TableDescriptor { schema, name, family: Family::default(), ..source.clone() };
         let nameless = IndexDescriptor { name: "i".into(), ..index.clone() };
-        let text = sql_functions::index_definition(&there, &nameless, &|text| Ok(text.to_owned()))?;
+        let text =
+            sql_functions::index_definition(&there, &nameless, None, &|text| Ok(text.to_owned()))?;
         let text = text.replacen("INDEX i ON", "INDEX ON", 1);
         match sql_parse::parse(&text)?.pop().map(|parsed| parsed.statement) {
             Some(Statement::Change(Change::CreateIndex(create))) => {

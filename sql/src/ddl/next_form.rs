@@ -153,7 +153,7 @@ impl Planner<'_> {
         let moved = self.form.moved.iter().filter_map(|(own, _)| self.notes.values_of(*own).next());
         let changed: Vec<String> = moved.map(|(at, _)| carrier_name(at)).collect();
         for column in self.after.columns.iter().filter(|column| column.hidden) {
-            let text = match (&column.generated, &column.default) {
+            let text = match (&self.after.generation(column), &column.default) {
                 (Some(text), _) => Some(self.notes.over_carriers(self.after, text)?)
                     .filter(|text| changed.iter().any(|name| reads(text, name))),
                 (None, default) => {
@@ -161,7 +161,7 @@ impl Planner<'_> {
                 }
             };
             if let Some(text) = text {
-                let carrier = self.carry(column, self.after.shown_name(column), text);
+                let carrier = self.carry(column, &self.after.shown_name(column), text);
                 self.move_to(column.id, carrier);
             }
         }

@@ -165,7 +165,9 @@ impl Work<'_> {
                 return Err(generated(&table.columns[at].name));
             }
         }
-        let of = KeyOf::Expression(self.kept_expression(&part.expr).await?);
+        let of = KeyOf::Expression(
+            super::definition::expression(self, &part.expr, bind::Usage::Index(table)).await?,
+        );
         Ok(KeyPart { of, ty: expr.ty() })
     }
 

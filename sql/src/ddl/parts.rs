@@ -53,6 +53,9 @@ fn is_like(
         && whole.deferral == part.deferral
         && whole.nulls_equal == part.nulls_equal
         && whole.partial == part.partial
+        && whole.is_hash == part.is_hash
+        && whole.classes == part.classes
+        && there(above, &whole.include, below).as_ref() == Some(&part.include)
         && whole.buckets == part.buckets
         && (!whole.constraint || part.constraint && whole.primary == part.primary)
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::routine::{
     BodyForm, Language, Parameter, ParameterMode, RoutineDescriptor, group_name,
@@ -23,7 +24,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::depend::{Part, Thing, shown};
-use super::{Done, Run, Table, notice};
+use super::{Done, Run, Table, definition, notice};
 use crate::work::Work;
 use crate::work::routines::{arguments_of, is_row, query_of, statements_of};
 
@@ -232,7 +233,7 @@ impl Work<'_> {
                     ParamType::Exact(ty) => ty,
                     _ => self.bind_with(&[], free).await?.ty(),
                 };
-                let text = self.kept_default(text, known).await?;
+                let text = definition::default(self, text, known).await?;
                 let expression = sql_parse::parse_expression(&text)?;
                 let bind = |environment: &Environment<'_>| {
                     bind::bind_expression(&expression, None, known, environment)
@@ -561,6 +562,10 @@ impl Work<'_> {
     }
 
     async fn alter_routine(&mut self, alter: &AlterRoutine) -> SqlResult<()> {
+        if matches!(alter.action, AlterRoutineAction::Rename(_) | AlterRoutineAction::SetSchema(_))
+        {
+            definition::upgrade_users(self, &alter.name.name.name).await?;
+        }
         let Some((group, oid)) = self.find_routine(alter.kind, &alter.name).await? else {
             return Err(self.no_routine(alter.kind, &alter.name).await);
         };
@@ -592,18 +597,6 @@ impl Work<'_> {
         };
         if (schema.as_str(), name.as_str()) == (old.schema.as_str(), old.routine_name()) {
             return Ok(());
-        }
-        let is_alone = old.routines.len() == 1;
-        let is_in_text = |(thing, _): &(Thing, bool)| {
-            !matches!(thing, Thing::Part(_, Part::Trigger(_) | Part::Routine(_)))
-        };
-        if !is_alone && self.callers(&old, oid).await?.iter().any(is_in_text) {
-            return Err(SqlError::unsupported(
-                "renaming an overloaded function that a table or a view calls",
-            ));
-        }
-        if is_alone {
-            self.rename_calls([&old.schema, &schema], Some([old.routine_name(), &name])).await?;
         }
         // It moves to those of its new name.
         let routine = table.routines.remove(at);
@@ -645,6 +638,9 @@ impl Work<'_> {
             true => self.open.catalog.drop_table(&mut self.open.txn, &old)?,
             false => self.put_table(&old, table)?,
         }
+        let [from, to] =
+            [old.id, TableId(id)].map(|descriptor| ObjectRef { descriptor, routine: Some(oid) });
+        definition::follow_rename(self, from, to, &name).await?;
         self.follow_move(Callable { group: old.id.0, oid }, id).await
     }
 

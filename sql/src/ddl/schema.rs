@@ -144,11 +144,11 @@ impl Run for AlterSchema {
         if let Some(error) = work.check_new_schema(to).await? {
             return Err(error);
         }
+        super::definition::upgrade_users(work, &self.name).await?;
         work.open.catalog.create_schema(&mut work.open.txn, to, oid)?;
         for table in work.tables_of_schema(&self.name).await? {
             work.move_table(&table, to).await?;
         }
-        work.rename_calls([&self.name, to], None).await?;
         work.open.catalog.drop_schema(&mut work.open.txn, &self.name)?;
         if rights != Rights::default() {
             work.change_roles(|roles| {
@@ -222,9 +222,10 @@ impl Work<'_> {
         let schema = schema.to_owned();
         if let Some(ty) = old.user_type() {
             let ty = ty.renamed(&schema, ty.name())?;
-            return self.put_type(&old, ty, None).await;
+            return self.put_type(&old, ty).await;
         }
-        self.put_table(&old, TableDescriptor { schema, ..(*old).clone() })
+        self.put_table(&old, TableDescriptor { schema, ..(*old).clone() })?;
+        if old.is_relation() { self.renew_rows(&old).await } else { Ok(()) }
     }
 
     /// SET SCHEMA: what goes with a table moves with it.

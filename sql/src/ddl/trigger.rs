@@ -280,7 +280,8 @@ impl Work<'_> {
         };
         let condition = match &create.condition {
             Some(text) => {
-                let text = self.kept_expression(text).await?;
+                let text =
+                    super::definition::expression(self, text, bind::Usage::Trigger(&table)).await?;
                 let bind = |environment: &Environment<'_>| {
                     bind::bind_trigger_condition(&table, &text, environment)
                 };

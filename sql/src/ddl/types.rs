@@ -4,6 +4,8 @@
 //! who reads the table's descriptor knows it, and so has each type that is made of it: a change of the type changes all that use it, in
 //! the same transaction and behind their gates.
 
+use sql_catalog::descriptor::definition::ObjectRef;
+use sql_catalog::descriptor::family::{Bound, Edge, Partitioning};
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId, TableKind};
 use sql_catalog::system;
 use sql_exec::sink::Notice;
@@ -46,15 +48,6 @@ pub(super) fn type_exists(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{name}\" already exists"))
 }
 
-/// A default that is a label, by the label's new text.
-fn relabeled(default: String, from: &str, to: &str) -> String {
-    let literal = |label: &str| format!("'{}'", label.replace('\'', "''"));
-    match default.strip_prefix(&literal(from)) {
-        Some(rest) if rest.is_empty() || rest.starts_with("::") => literal(to) + rest,
-        _ => default,
-    }
-}
-
 /// 0A000 if an index has values of a composite type that is to have another field: its keys would be others.
 pub(super) fn check_in_no_key(table: &TableDescriptor, oid: u32) -> SqlResult<()> {
     let ty = |id| table.position(id).map(|at| table.columns[at].ty);
@@ -75,6 +68,7 @@ impl Work<'_> {
         let mut notices = Vec::new();
         let mut doomed = Vec::new();
         for name in &drop.names {
+            super::definition::upgrade_users(self, &name.name).await?;
             match self.find_type(name).await? {
                 Some(found)
                     if is_domain && !matches!(found.user_type(), Some(UserType::Domain(_))) =>
@@ -153,27 +147,8 @@ impl Work<'_> {
         self.open.catalog.create(&mut self.open.txn, table)
     }
 
-    /// Writes what a type is from now on, and so what all are that have it. `renamed`: a label's old text and its new one.
-    pub(super) async fn put_type(
-        &mut self,
-        old: &Table,
-        ty: UserType,
-        renamed: Option<(&str, &str)>,
-    ) -> SqlResult<()> {
-        self.put_type_and_users(old, ty, renamed).await?;
-        if (ty.schema(), ty.name()) != (&*old.schema, &*old.name) {
-            self.rename_in_texts(old, ty).await?;
-        }
-        Ok(())
-    }
-
-    /// The same but for the texts that name it.
-    pub(super) async fn put_type_and_users(
-        &mut self,
-        old: &Table,
-        ty: UserType,
-        renamed: Option<(&str, &str)>,
-    ) -> SqlResult<()> {
+    /// Stores the next version of a type and updates everything that uses it.
+    pub(super) async fn put_type(&mut self, old: &Table, ty: UserType) -> SqlResult<()> {
         let table = TableDescriptor {
             schema: ty.schema().to_owned(),
             name: ty.name().to_owned(),
@@ -181,6 +156,16 @@ impl Work<'_> {
             ..(**old).clone()
         };
         self.put_table(old, table)?;
+        self.put_users_of_type(ty).await?;
+        if ty.name() != old.name {
+            let object = ObjectRef::to(old.id);
+            super::definition::follow_rename(self, object, object, ty.name()).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the copies of a type that other descriptors hold.
+    pub(super) async fn put_users_of_type(&mut self, ty: UserType) -> SqlResult<()> {
         for (user, _) in self.users_of_type(ty).await? {
             let old = self.follow_change(user.id).await?;
             let mut table = (*old).clone();
@@ -196,9 +181,14 @@ impl Work<'_> {
             for column in table.columns.iter_mut().filter(|column| column.ty.holds(ty.oid())) {
                 column.ty = column.ty.with_type(ty)?;
                 column.missing = column.missing.take().map(|value| column.ty.renewed(value));
-                if let Some((from, to)) = renamed {
-                    column.default = column.default.take().map(|text| relabeled(text, from, to));
+            }
+            if let Some(by) = &mut table.family.partitioning {
+                for part in &mut by.key {
+                    part.ty = part.ty.with_type(ty)?;
                 }
+                let bounds =
+                    table.family.children.iter_mut().filter_map(|child| child.bound.as_mut());
+                bounds.for_each(|bound| renew_bound(bound, by));
             }
             self.put_table(&old, table)?;
         }
@@ -294,4 +284,23 @@ fn rows_used(table: &Table, user: &Table, column: &str) -> SqlError {
         table.name, user.name
     );
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+}
+
+/// Converts the values of a partition bound to the current versions of the key's types.
+fn renew_bound(bound: &mut Bound, by: &Partitioning) {
+    match bound {
+        Bound::List(values) => {
+            for (value, part) in values.iter_mut().zip(by.key.iter().cycle()) {
+                *value = part.ty.renewed(value.clone());
+            }
+        }
+        Bound::Range(from, to) => {
+            for (edge, part) in from.iter_mut().chain(to).zip(by.key.iter().cycle()) {
+                if let Edge::Value(value) = edge {
+                    *value = part.ty.renewed(value.clone());
+                }
+            }
+        }
+        Bound::Default | Bound::Hash { .. } => {}
+    }
 }

@@ -167,12 +167,10 @@ impl Work<'_> {
         self.bind_with(&[], |environment| sql_planner::describe(query, environment)).await
     }
 
-    /// The text of a view's query as it is kept.
+    /// Expands `*` in a view's query and qualifies its columns.
     async fn spelled_out(&mut self, text: &str) -> SqlResult<String> {
         let bind = |environment: &Environment<'_>| sql_planner::spelled_out(text, environment);
-        let text = self.bind_with(&[], bind).await?;
-        let text = self.with_oids(&text, sql_parse::query_with_relations).await?;
-        self.with_schemas_of_calls(&text, sql_parse::query_with_calls).await
+        self.bind_with(&[], bind).await
     }
 
     /// The notice that a relation exists already; 42P07 if that is not asked for.
@@ -205,6 +203,7 @@ impl Work<'_> {
         view.options.clone_from(&create.options);
         let provisional = TableDescriptor::new(TableId(0), "", &create.name.name, TableKind::View);
         let provisional = provisional.with_columns(descriptors(&columns));
+        let mut view = super::definition::view(self, &provisional, view).await?;
         let provisional = Arc::new(TableDescriptor { view: Some(view.clone()), ..provisional });
         let writable = self.writable(&provisional).await?;
         (view.written, view.updatable) = (writable.columns, writable.refused.is_none());
@@ -302,7 +301,7 @@ impl Work<'_> {
             count = self.fill(&table, &create.query.text).await?;
         }
         let text = self.spelled_out(&create.query.text).await?;
-        let mut view = described.definition(&text);
+        let mut view = super::definition::view(self, &table, described.definition(&text)).await?;
         view.populated = create.with_data;
         let old = self.begin_change(table.id).await?;
         self.put_table(&old, TableDescriptor { view: Some(view), ..(*old).clone() })?;
@@ -345,6 +344,7 @@ impl Work<'_> {
             partition_by: None,
             partition_of: None,
             inherits: Vec::new(),
+            options: Vec::new(),
         };
         self.create_table(&create).await?;
         self.stored_table(&name).await

@@ -4,13 +4,17 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::system::ZONE_LABEL;
 use sql_exec::{OrSql, row};
-use sql_parse::{ConfigureZone, RangesOf, ZoneValue};
+use sql_parse::{ConfigureZone, Name, RangesOf, ZoneValue};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnError;
 use txn::rules::{RULES_MAX, Rule, Terms};
 
+use super::comment::PG_CLASS;
 use super::{Done, Run, Table, notice};
+use crate::catalog::comments::{self, Comment, PG_DATABASE};
 use crate::catalog::zone::{PARAMETERS, invalid};
 use crate::work::{Work, quote, quoted};
 
@@ -22,6 +26,8 @@ pub(crate) struct Zone {
     pub(crate) span: Range<Bytes>,
     /// Where the spans begin that it lies in, the widest first.
     around: Vec<Bytes>,
+    /// The OIDs of the object's catalog and of the object.
+    object: Option<(u32, u32)>,
     /// The table, if it is about one.
     pub(crate) table: Option<Table>,
 }
@@ -33,7 +39,7 @@ impl Run for ConfigureZone {
         work.check_superuser("say where ranges are")?;
         let zone = work.zone(&self.of).await?;
         let old = work.rule(&zone.span.start).await?;
-        let mut rule = old.clone().filter(|_| self.parameters.is_some()).unwrap_or_default();
+        let mut rule = old.clone().filter(|_| !self.replaces).unwrap_or_default();
         for (name, value) in self.parameters.iter().flatten() {
             let known = PARAMETERS.iter().find(|known| known.name == name);
             let known = known.ok_or_else(|| {
@@ -58,6 +64,9 @@ impl Run for ConfigureZone {
             return Err(invalid(text));
         }
         let rule = (rule != Rule::default()).then_some(rule);
+        if let Some(object) = zone.object {
+            publish(work, object, rule.as_ref())?;
+        }
         if rule != old {
             let set = work.open.txn.set_rule(zone.span.clone(), rule).await;
             set.map_err(|error| match error {
@@ -72,6 +81,71 @@ impl Run for ConfigureZone {
         let told = unmet.map(|unmet| notice(format!("cannot be had for now: {unmet}")));
         Ok(("CONFIGURE ZONE".into(), told.into_iter().collect()))
     }
+}
+
+/// Stores a rule as text beside the object's comments, where the system tables find it for dumps.
+fn publish(work: &mut Work<'_>, (class, oid): (u32, u32), rule: Option<&Rule>) -> SqlResult<()> {
+    let label = rule.map(|rule| {
+        let set = PARAMETERS
+            .iter()
+            .filter_map(|one| Some(format!("{} = {}", one.name, (one.show)(rule)?)));
+        Comment { class, text: set.collect::<Vec<_>>().join(", ") }
+    });
+    let database = if class == PG_DATABASE { comments::SHARED } else { work.engine.database };
+    work.open.catalog.forget_comments();
+    comments::put(&mut work.open.txn, database, (oid, ZONE_LABEL), label)
+}
+
+/// Publishes the rules of a table, its indexes and its database that an earlier release stored.
+pub(super) async fn publish_existing(
+    work: &mut Work<'_>,
+    table: &TableDescriptor,
+) -> SqlResult<()> {
+    let mut spans = vec![
+        ((PG_DATABASE, table.database.0), Bytes::from(row::database_prefix(table.database))),
+        ((PG_CLASS, table.id.0), row::table_span(table.place()).start),
+    ];
+    spans.extend(
+        table
+            .indexes
+            .iter()
+            .map(|index| ((PG_CLASS, index.oid), row::index_span(table.place(), index.id).start)),
+    );
+    for (object, start) in spans {
+        if let Some(rule) = work.rule(&start).await? {
+            publish(work, object, Some(&rule))?;
+        }
+    }
+    Ok(())
+}
+
+/// Turns the `zone` storage parameter of a table's indexes into their zone configurations.
+pub(super) async fn apply_index_options(work: &mut Work<'_>, id: TableId) -> SqlResult<()> {
+    let old = work.begin_change(id).await?;
+    let (mut table, mut labels) = ((*old).clone(), Vec::new());
+    for index in table.indexes.iter_mut().chain(&mut table.building) {
+        for (_, label) in index.options.extract_if(.., |(name, _)| name == "zone") {
+            let name = Name {
+                database: None,
+                schema: Some(old.schema.clone()),
+                name: index.name.clone(),
+                position: None,
+            };
+            labels.push(ConfigureZone::from_label(RangesOf::Index(name), &label)?);
+        }
+    }
+    if labels.is_empty() {
+        return Ok(());
+    }
+    if let Some(rehearsal) = work.rehearsal(id) {
+        // A job would build the index in another key span.
+        rehearsal.is_beyond_jobs = true;
+    }
+    work.put_table(&old, table)?;
+    for label in labels {
+        Box::pin(label.run(work)).await?;
+    }
+    Ok(())
 }
 
 /// 22023 for a number of voters that makes no sense.
@@ -102,12 +176,14 @@ impl Work<'_> {
                 name: "RANGE default".into(),
                 span: all..end,
                 around: Vec::new(),
+                object: None,
                 table: None,
             },
             RangesOf::Database(name) => Zone {
                 name: format!("DATABASE {}", quote(name)),
                 span: row::prefix_span(&row::database_prefix(self.database_named(name).await?.id)),
                 around: vec![all],
+                object: Some((PG_DATABASE, self.database_named(name).await?.id.0)),
                 table: None,
             },
             RangesOf::Table(name) => {
@@ -116,6 +192,7 @@ impl Work<'_> {
                     name: format!("TABLE {}", quoted(&table)),
                     span: row::table_span(table.place()),
                     around: vec![all, data],
+                    object: Some((PG_CLASS, table.id.0)),
                     table: Some(table),
                 }
             }
@@ -125,6 +202,7 @@ impl Work<'_> {
                     name: format!("INDEX {}.{}", quote(&table.schema), quote(&index.name)),
                     span: row::index_span(table.place(), index.id),
                     around: vec![all, data, row::table_span(table.place()).start],
+                    object: Some((PG_CLASS, index.oid)),
                     table: Some(table),
                 }
             }

@@ -7,6 +7,8 @@
 //!   is the job's.
 //! - R2. A statement that is cancelled, or whose client is gone, cancels its job. If its node cannot say so any more, the job goes on.
 
+mod upgrade;
+
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +38,9 @@ const PATROL: Duration = Duration::from_secs(5);
 const MAX_ADOPTED: usize = 4;
 
 /// Has a node take over the jobs whose runners have died, as long as its engine is there.
+/// Also starts the upgrade of old descriptors.
 pub fn resume_jobs(engine: &Arc<SqlEngine>) {
+    upgrade::spawn(engine);
     let (known, env) = (Arc::downgrade(engine), engine.env.clone());
     let patrol = async move {
         // One reference for each job that is run.

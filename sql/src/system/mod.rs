@@ -2,9 +2,10 @@
 //! operators whenever they are read.
 
 mod activity;
+mod dependencies;
 mod information;
 mod objects;
-mod operator_classes;
+pub(crate) mod operator_classes;
 mod relations;
 mod roles;
 mod routines;
@@ -62,6 +63,7 @@ mod oids {
     pub(super) const SQL: u32 = 14;
     pub(super) const PROCEDURAL: u32 = 13_541;
     pub(super) const BTREE: u32 = 403;
+    pub(super) const HASH: u32 = 405;
     pub(super) const TABLESPACE: u32 = 1_663;
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function};
-use sql_catalog::system::{EXTENSIONS, is_view, row_type};
+use sql_catalog::system::{EXTENSIONS, ZONE_LABEL, is_view, row_type};
 use sql_functions::{io, registry};
 use sql_values::error::SqlResult;
 use sql_values::types::datetime::{SECOND, abbreviations};
@@ -39,13 +39,13 @@ fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
 
 /// PostgreSQL's types, those that users made, and those of tables' rows.
 fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    types(rows, SqlType::all(), oids::PG_CATALOG, oids::OWNER);
+    types(rows, ctx, SqlType::all(), oids::PG_CATALOG, oids::OWNER);
     for made in all_types(ctx)? {
         let schema = rows.schemas.get(made.schema()).copied().unwrap_or_default();
         let table = ctx.catalog.table_by_id(TableId(made.oid()))?;
         let owner = table.map_or(oids::OWNER, |table| table.rights.own.owner);
         let ty = made.ty();
-        types(rows, [ty].into_iter().chain(ty.array()), schema, owner);
+        types(rows, ctx, [ty].into_iter().chain(ty.array()), schema, owner);
     }
     let wanted = rows.wanted.equal.iter().find_map(|(column, value)| match value {
         Datum::Oid(oid) if column == "oid" => Some(*oid),
@@ -87,7 +87,11 @@ impl SystemTables<'_> {
             }
             "pg_cursors" => self.session.iter().for_each(|session| session.cursors(rows)),
             "pg_am" => {
-                for (oid, name, kind) in [(oids::HEAP, "heap", 't'), (oids::BTREE, "btree", 'i')] {
+                for (oid, name, kind) in [
+                    (oids::HEAP, "heap", 't'),
+                    (oids::BTREE, "btree", 'i'),
+                    (oids::HASH, "hash", 'i'),
+                ] {
                     rows.add(&[
                         ("oid", Datum::Oid(oid)),
                         ("amname", text(name)),
@@ -129,6 +133,7 @@ impl SystemTables<'_> {
             }
             "pg_description" => descriptions(rows, ctx, false),
             "pg_shdescription" => descriptions(rows, ctx, true),
+            "pg_seclabel" | "pg_seclabels" | "pg_shseclabel" => zone_labels(rows, ctx)?,
             "pg_operator" => self.operators(rows),
             "pg_opclass" => operator_classes::classes(rows),
             "pg_opfamily" => operator_classes::families(rows),
@@ -308,7 +313,13 @@ fn collation(rows: &mut Builder<'_>, (def, owner): &(CollationDef, u32)) {
     ]);
 }
 
-fn types(rows: &mut Builder<'_>, types: impl Iterator<Item = SqlType>, schema: u32, owner: u32) {
+fn types(
+    rows: &mut Builder<'_>,
+    ctx: &EvalContext<'_>,
+    types: impl Iterator<Item = SqlType>,
+    schema: u32,
+    owner: u32,
+) {
     for ty in types {
         let kind = match UserType::of(ty) {
             // `anyenum` is none itself.
@@ -327,6 +338,9 @@ fn types(rows: &mut Builder<'_>, types: impl Iterator<Item = SqlType>, schema: u
             SqlType::Domain(domain) => Some(domain),
             _ => None,
         };
+        let default =
+            domain.and_then(|domain| domain.default.as_deref()).filter(|text| *text != "NULL");
+        let shown = default.and_then(|default| ctx.catalog.shown_expression(default).ok());
         let element = ty.element().map_or(0, SqlType::oid);
         let array = ty.array_oid();
         let functions = io::of_type(ty);
@@ -343,10 +357,8 @@ fn types(rows: &mut Builder<'_>, types: impl Iterator<Item = SqlType>, schema: u
             ("typrelid", Datum::Oid(if kind == 'c' { ty.oid() } else { 0 })),
             ("typnotnull", Datum::Bool(domain.is_some_and(|domain| domain.not_null))),
             ("typbasetype", Datum::Oid(domain.map_or(0, |domain| domain.over.oid()))),
-            (
-                "typdefault",
-                domain.and_then(|domain| domain.default.as_deref()).map_or(Datum::Null, text),
-            ),
+            ("typdefaultbin", default.map_or(Datum::Null, text)),
+            ("typdefault", shown.map_or(Datum::Null, text)),
             ("typcategory", letter(ty.category())),
             ("typispreferred", Datum::Bool(ty.preferred())),
             ("typisdefined", Datum::Bool(true)),
@@ -453,7 +465,12 @@ fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction) {
 /// Comments: those on databases, which are `shared`, or all others.
 fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
     for (class, object, column, comment) in ctx.catalog.comments() {
-        if (class == PG_DATABASE) == shared {
+        // Earlier releases left the comments of dropped columns behind.
+        let has_column = || {
+            let table = ctx.catalog.table_by_id(TableId(object)).ok().flatten();
+            table.is_some_and(|table| table.columns.iter().any(|own| own.id.0 == column))
+        };
+        if (class == PG_DATABASE) == shared && (column == 0 || has_column()) {
             rows.add(&[
                 ("objoid", Datum::Oid(object)),
                 ("classoid", Datum::Oid(class)),
@@ -462,6 +479,36 @@ fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
             ]);
         }
     }
+}
+
+/// Shows the zone configurations of tables and databases as security labels, which `pg_dump` saves.
+fn zone_labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
+    for (class, object, _, label) in
+        ctx.catalog.comments().into_iter().filter(|one| one.2 == ZONE_LABEL)
+    {
+        let mut values = vec![
+            ("objoid", Datum::Oid(object)),
+            ("classoid", Datum::Oid(class)),
+            ("objsubid", Datum::Int4(0)),
+            ("provider", text(sql_parse::ZONE_PROVIDER)),
+            ("label", text(label)),
+        ];
+        match (class == PG_DATABASE, rows.table.name.as_str()) {
+            (true, "pg_seclabel") | (false, "pg_shseclabel") => continue,
+            (true, _) => values.push(("objtype", text("database"))),
+            (false, _) => {
+                // An index shows its configuration as a storage parameter.
+                let Some(table) = ctx.catalog.table_by_id(TableId(object))? else { continue };
+                values.extend([
+                    ("objtype", text("table")),
+                    ("objnamespace", rows.schema_of(&table)),
+                    ("objname", text(table.name.as_str())),
+                ]);
+            }
+        }
+        rows.add(&values);
+    }
+    Ok(())
 }
 
 fn database(rows: &mut Builder<'_>, database: &Database) {

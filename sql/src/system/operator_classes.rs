@@ -1,5 +1,6 @@
 //! Operator classes: how the values of a type are ordered in an index. Each type has one way; clients ask for its name.
 
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::{Builder, oids, text};
@@ -58,6 +59,33 @@ pub(super) fn class_of(ty: SqlType) -> u32 {
     };
     let mut classes = CLASSES.iter();
     classes.find(|(_, _, ty, _, _, own)| *ty == wanted && *own).map_or(0, |(oid, ..)| *oid)
+}
+
+/// Returns the OID of the class with this name.
+pub(super) fn class_named(name: &str) -> Option<u32> {
+    CLASSES.iter().find(|class| class.1 == name).map(|class| class.0)
+}
+
+/// Checks that a class exists and accepts a type. Returns whether it is the type's default class.
+pub(crate) fn is_default(name: &str, ty: SqlType) -> SqlResult<bool> {
+    let default = CLASSES.iter().find(|class| class.0 == class_of(ty));
+    let Some((oid, _, input, ..)) = CLASSES.iter().find(|class| class.1 == name) else {
+        // The list lacks the classes of some types, each of which has only one.
+        let own =
+            [&*ty.base().typname(), "range", "multirange", "record"].map(|of| format!("{of}_ops"));
+        if own.iter().any(|own| own == name) {
+            return Ok(true);
+        }
+        let text = format!("operator class \"{name}\" does not exist for access method \"btree\"");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
+    };
+    let takes_strings = [SqlType::Text.oid(), SqlType::Char(None).oid()].contains(input);
+    if default.is_some_and(|default| default.2 != *input) && !(takes_strings && ty.is_text()) {
+        let text =
+            format!("operator class \"{name}\" does not accept data type {}", ty.base().name());
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text));
+    }
+    Ok(*oid == class_of(ty))
 }
 
 /// `pg_opclass`.

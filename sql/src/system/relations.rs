@@ -7,17 +7,16 @@ use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
     ColumnDescriptor, ColumnId, Deferral, Identity, IndexDescriptor, Persistence, TableDescriptor,
-    TableKind,
+    TableId, TableKind,
 };
 use sql_catalog::function::EvalContext;
 use sql_catalog::partition::bound_text;
-use sql_catalog::system::{check_oid, default_oid, is_view, row_type, rule_oid};
-use sql_functions::{index_definition, io, predicate};
+use sql_catalog::system::{ZONE_LABEL, check_oid, default_oid, is_view, row_type, rule_oid};
+use sql_functions::{index_definition, index_options, io};
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
 
-use super::operator_classes::class_of;
-use super::sequences::show_defaults;
+use super::operator_classes::{class_named, class_of};
 use super::{Builder, SystemTables, all_tables, all_types, letter, oids, text};
 
 /// The types of a table's rows, and of arrays of them.
@@ -81,17 +80,46 @@ impl SystemTables<'_> {
         let related = tables.iter().filter(|table| table.family != Family::default());
         rows.families = related.map(|table| (table.id, table.clone())).collect();
         tables.retain(|table| rows.may_want(table));
-        if rows.table.name == "pg_attrdef" {
-            show_defaults(&mut tables, ctx);
+        if matches!(rows.table.name.as_str(), "pg_class" | "pg_attribute") {
+            tables.extend(composites(ctx)?.into_iter().filter(|table| rows.may_want(table)));
         }
         for table in tables {
             add(rows, &table);
+            if rows.table.name == "pg_class" {
+                index_classes(rows, &table, ctx);
+            }
         }
         if rows.table.name == "pg_constraint" {
             all_types(ctx)?.into_iter().for_each(|ty| domain_constraints(rows, ty));
         }
         Ok(true)
     }
+}
+
+/// Returns the composite types as relations whose columns are their attributes.
+fn composites(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+    let mut all = Vec::new();
+    for ty in all_types(ctx)? {
+        let UserType::Composite(ty) = ty else { continue };
+        let Some(found) = ctx.catalog.table_by_id(TableId(ty.identity.oid))? else { continue };
+        let columns = ty
+            .fields
+            .iter()
+            .zip(1..)
+            .map(|(field, id)| ColumnDescriptor::new(ColumnId(id), &*field.name, field.ty));
+        all.push(Arc::new(Arc::unwrap_or_clone(found).with_columns(columns.collect())));
+    }
+    Ok(all)
+}
+
+/// Returns the highest `attnum`.
+fn last_attribute(table: &TableDescriptor) -> u16 {
+    visible(table).map(|column| column.id.0).max().unwrap_or(0)
+}
+
+fn option_array(options: &[(String, String)]) -> Datum {
+    let all = options.iter().map(|(name, value)| text(format!("{name}={value}")));
+    if options.is_empty() { Datum::Null } else { Datum::Array(all.collect()) }
 }
 
 fn is_stored(table: &TableDescriptor) -> bool {
@@ -123,7 +151,7 @@ fn persistence(table: &TableDescriptor) -> Datum {
 
 /// `reloptions`: of a view, whose rights it has, and what it demands of new rows.
 fn options(table: &TableDescriptor) -> Datum {
-    let Some(view) = &table.view else { return Datum::Null };
+    let Some(view) = &table.view else { return option_array(&table.options) };
     let switches = view.options.iter().map(|(name, is)| text(format!("{name}={is}")));
     let check = view.check.map(|check| match check {
         CheckOption::Local => text("check_option=local"),
@@ -164,6 +192,7 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let is_view = is_view(table);
     let is_sequence = table.sequence().is_some();
     let kind = match () {
+        () if table.is_type() => 'c',
         () if is_sequence => 'S',
         () if is_view => 'v',
         () if table.view.is_some() => 'm',
@@ -174,12 +203,19 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("oid", Datum::Oid(table.id.0)),
         ("relname", text(table.name.as_str())),
         ("relnamespace", rows.schema_of(table)),
-        ("reltype", Datum::Oid(if is_sequence { 0 } else { row_type(table) })),
+        (
+            "reltype",
+            Datum::Oid(if is_sequence {
+                0
+            } else {
+                table.user_type().map_or(row_type(table), UserType::oid)
+            }),
+        ),
         ("relowner", Datum::Oid(table.rights.own.owner)),
         ("relacl", rows.known.grants(&table.rights.own)),
         (
             "relam",
-            Datum::Oid(match is_view || is_sequence || table.is_partitioned() {
+            Datum::Oid(match is_view || is_sequence || table.is_partitioned() || table.is_type() {
                 true => 0,
                 false => oids::HEAP,
             }),
@@ -191,7 +227,7 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("relpersistence", persistence(table)),
         ("reloptions", options(table)),
         ("relkind", letter(kind)),
-        ("relnatts", Datum::Int2(visible(table).count() as i16)),
+        ("relnatts", Datum::Int2(last_attribute(table) as i16)),
         (
             "relhastriggers",
             Datum::Bool(
@@ -208,19 +244,18 @@ fn class(rows: &mut Builder<'_>, table: &TableDescriptor) {
         ("relispartition", Datum::Bool(table.family.is_partition)),
         ("relpartbound", bound.map_or(Datum::Null, text)),
     ]);
+}
+
+fn index_classes(rows: &mut Builder<'_>, table: &TableDescriptor, ctx: &EvalContext<'_>) {
     for index in named_indexes(table) {
-        let buckets =
-            (index.buckets > 0).then(|| [text(format!("bucket_count={}", index.buckets))]);
+        let options = index_options(index, ctx.catalog.comment(index.oid, ZONE_LABEL));
         rows.add(&[
             ("oid", Datum::Oid(index.oid)),
             ("relname", text(index.name.as_str())),
-            (
-                "reloptions",
-                buckets.map_or(Datum::Null, |all| Datum::Array(all.into_iter().collect())),
-            ),
+            ("reloptions", option_array(&options)),
             ("relnamespace", rows.schema_of(table)),
             ("relowner", Datum::Oid(table.rights.own.owner)),
-            ("relam", Datum::Oid(oids::BTREE)),
+            ("relam", Datum::Oid(if index.is_hash { oids::HASH } else { oids::BTREE })),
             ("relfilenode", Datum::Oid(index.oid)),
             ("relpersistence", persistence(table)),
             ("relkind", letter(if table.is_partitioned() { 'I' } else { 'i' })),
@@ -273,15 +308,35 @@ fn attribute(
     ]);
 }
 
+fn dropped_attribute(rows: &mut Builder<'_>, table: &TableDescriptor, number: u16) {
+    rows.add(&[
+        ("attrelid", Datum::Oid(table.id.0)),
+        ("attname", text(format!("........pg.dropped.{number}........"))),
+        ("attnum", Datum::Int2(number as i16)),
+        ("attlen", Datum::Int2(-1)),
+        ("attcacheoff", Datum::Int4(-1)),
+        ("atttypmod", Datum::Int4(-1)),
+        ("attalign", letter('i')),
+        ("attstorage", letter('p')),
+        ("attisdropped", Datum::Bool(true)),
+        ("attislocal", Datum::Bool(true)),
+    ]);
+}
+
 fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let parents = rows.parents(table);
+    let mut next = 1;
     for column in visible(table) {
+        // Clients expect a row for every number. Hidden columns leave gaps too.
+        (next..column.id.0).for_each(|number| dropped_attribute(rows, table, number));
+        next = column.id.0 + 1;
         let above = parents.iter().filter(|parent| parent.counterpart(column).is_some()).count();
         let rights = table.rights.parts.get(&column.id.0.into());
         attribute(rows, table.id.0, column.id.0 as i16, column, above, rights);
     }
     for index in named_indexes(table) {
-        for ((id, _), number) in index.declared().iter().zip(1..) {
+        for (id, number) in index.declared().iter().map(|(id, _)| id).chain(&index.include).zip(1..)
+        {
             if let Some(at) = table.position(*id) {
                 let column = ColumnDescriptor {
                     default: None,
@@ -338,7 +393,14 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let key = index.declared().iter();
         let types = key.clone().filter_map(|(id, _)| table.position(*id));
         let collations = types.clone().map(|at| Datum::Oid(table.columns[at].ty.collation_oid()));
-        let classes = types.map(|at| Datum::Oid(class_of(table.columns[at].ty)));
+        let classes = types.enumerate().map(|(nth, at)| {
+            Datum::Oid(
+                index
+                    .class(nth)
+                    .and_then(class_named)
+                    .unwrap_or_else(|| class_of(table.columns[at].ty)),
+            )
+        });
         // Bit 0: descending; bit 1: NULLs first.
         let options = key.enumerate().map(|(at, (_, descending))| {
             Datum::Int2(i16::from(*descending) | i16::from(index.has_nulls_first(at)) << 1)
@@ -359,7 +421,7 @@ fn indexes(rows: &mut Builder<'_>, table: &TableDescriptor) {
             ("indcollation", Datum::Array(collations.collect::<Vec<_>>().into())),
             ("indclass", Datum::Array(classes.collect::<Vec<_>>().into())),
             ("indexprs", expressions(table, index)),
-            ("indpred", predicate(table, index).map_or(Datum::Null, text)),
+            ("indpred", table.predicate(index).map_or(Datum::Null, text)),
             ("indoption", Datum::Array(options.collect::<Vec<_>>().into())),
         ]);
     }
@@ -391,7 +453,10 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
         values.push(("conindid", Datum::Oid(index.oid)));
         values.push(("connoinherit", Datum::Bool(!table.is_partitioned())));
         part_of(&mut values, index.parent);
-        values.push(("conkey", Datum::Array(numbers(table, index).into())));
+        values.push((
+            "conkey",
+            Datum::Array(numbers(table, index).into_iter().take(index.key.len()).collect()),
+        ));
         rows.add(&values);
     }
     for (number, check) in table.checks.iter().enumerate() {
@@ -571,7 +636,15 @@ fn indexes_view(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> 
                 ("schemaname", text(table.schema.as_str())),
                 ("tablename", text(table.name.as_str())),
                 ("indexname", text(index.name.as_str())),
-                ("indexdef", text(index_definition(&table, index, &show)?)),
+                (
+                    "indexdef",
+                    text(index_definition(
+                        &table,
+                        index,
+                        ctx.catalog.comment(index.oid, ZONE_LABEL),
+                        &show,
+                    )?),
+                ),
             ]);
         }
     }

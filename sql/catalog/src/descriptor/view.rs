@@ -5,7 +5,7 @@ use super::{ColumnId, TableId};
 /// What a view is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewDescriptor {
-    /// The query as it was written.
+    /// The query, as bound SQL.
     pub query: String,
     /// What the names of its tables mean, whatever they are called by now.
     pub names: Vec<ViewName>,
@@ -43,6 +43,8 @@ pub struct ViewName {
     pub columns: Vec<(ColumnId, String)>,
     /// The columns that the view reads.
     pub used: Vec<ColumnId>,
+    /// True if a GROUP BY of the view relies on the table's primary key.
+    pub needs_primary_key: bool,
 }
 
 impl ViewDescriptor {

@@ -69,7 +69,7 @@ impl Run<'_> {
                     "null value in column \"{name}\" of relation \"{table_name}\" violates not-null constraint"
                 );
                 let mut object = object(table);
-                object.column = Some(name.to_owned());
+                object.column = Some(name.into_owned());
                 return Err(SqlError::new(SqlState::NOT_NULL_VIOLATION, message)
                     .detail(self.failing(table, row)?)
                     .about(object));

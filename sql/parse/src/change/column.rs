@@ -10,6 +10,7 @@ use sqlparser::ast::{
 };
 pub use sqlparser::ast::{DeferrableInitial, ReferentialAction};
 
+use super::buckets::Storage;
 use super::identity::{Generated, Said};
 use crate::Name;
 use crate::name::{fold, object};
@@ -56,6 +57,10 @@ pub struct ConstraintSpec {
     pub nulls_equal: bool,
     /// Of a key that is hash-sharded; else zero.
     pub buckets: u8,
+    /// The INCLUDE columns of a key.
+    pub include: Vec<String>,
+    /// The storage parameters of a key.
+    pub options: Vec<(String, String)>,
     /// NO INHERIT, of CHECK.
     pub no_inherit: bool,
 }
@@ -80,12 +85,12 @@ pub enum ConstraintKind {
 
 impl ConstraintKind {
     /// The next of what was said of keys' buckets, if this is a key.
-    fn buckets_among(&self, said: &mut VecDeque<u8>) -> u8 {
+    fn buckets_among(&self, said: &mut VecDeque<Storage>) -> Storage {
         match self {
             ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) => {
                 said.pop_front().unwrap_or_default()
             }
-            _ => 0,
+            _ => Storage::default(),
         }
     }
 }
@@ -247,9 +252,12 @@ pub(super) fn column_spec(
             }
             other => return Err(at(SqlError::unsupported(other), position)),
         };
+        let Storage { buckets, options } = kind.buckets_among(&mut said.column_buckets);
         constraints.push(ConstraintSpec {
             name: constraint,
-            buckets: kind.buckets_among(&mut said.column_buckets),
+            buckets,
+            options,
+            include: Vec::new(),
             kind,
             deferrable: deferrable(characteristics).map_err(|error| at(error, position))?,
             not_valid: false,
@@ -317,6 +325,21 @@ pub(super) fn constraint_spec(
         key.nulls_distinct == ast::NullsDistinctOption::NotDistinct);
     let (name, deferrable) = (name.as_ref().map(fold), deferrable(characteristics)?);
     let no_inherit = matches!(constraint, TableConstraint::Check(check) if check.no_inherit);
-    let buckets = kind.buckets_among(&mut said.table_buckets);
-    Ok(ConstraintSpec { name, kind, deferrable, not_valid, nulls_equal, buckets, no_inherit })
+    let include = match constraint {
+        TableConstraint::PrimaryKey(key) => key.include.iter().map(fold).collect(),
+        TableConstraint::Unique(key) => key.include.iter().map(fold).collect(),
+        _ => Vec::new(),
+    };
+    let Storage { buckets, options } = kind.buckets_among(&mut said.table_buckets);
+    Ok(ConstraintSpec {
+        name,
+        kind,
+        deferrable,
+        not_valid,
+        nulls_equal,
+        buckets,
+        include,
+        options,
+        no_inherit,
+    })
 }

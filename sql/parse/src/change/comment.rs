@@ -1,6 +1,7 @@
 //! COMMENT ON.
 
 use sql_values::error::{SqlError, SqlResult};
+use sqlparser::tokenizer::Token;
 
 use super::routine::{self, RoutineKind, RoutineName};
 use crate::Name;
@@ -82,10 +83,14 @@ impl Comment {
     }
 }
 
-/// `table.column`, `schema.table.column`.
+/// Parses `[[database.]schema.]table.column`.
 fn column(cursor: &mut Cursor<'_>) -> SqlResult<Commented> {
-    let Name { database, schema, name, position } = cursor.name()?;
-    let Some(table) = schema else { return Err(cursor.error()) };
-    let table = Name { database: None, schema: database, name: table, position };
-    Ok(Commented::Column(table, name))
+    let position = cursor.position();
+    let mut parts = vec![cursor.ident()?];
+    while parts.len() < 4 && cursor.eat_token(&Token::Period) {
+        parts.push(cursor.ident()?);
+    }
+    let (Some(column), Some(name)) = (parts.pop(), parts.pop()) else { return Err(cursor.error()) };
+    let (schema, database) = (parts.pop(), parts.pop());
+    Ok(Commented::Column(Name { database, schema, name, position }, column))
 }

@@ -3,6 +3,7 @@
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::ast;
 
+use super::buckets::Storage;
 use super::column::descends;
 use super::tree;
 use crate::Name;
@@ -24,6 +25,10 @@ pub struct CreateIndex {
     pub nulls_equal: bool,
     /// Of one that is hash-sharded; else zero.
     pub buckets: u8,
+    /// USING hash.
+    pub is_hash: bool,
+    /// Storage parameters.
+    pub options: Vec<(String, String)>,
     /// ON ONLY: not of its partitions.
     pub only: bool,
     /// IF NOT EXISTS.
@@ -51,27 +56,55 @@ pub struct IndexPart {
     pub descending: bool,
     /// NULLS FIRST of one that ascends, NULLS LAST of one that descends.
     pub other_nulls: bool,
+    /// The operator class, if one is named.
+    pub class: Option<String>,
 }
 
 fn part(column: &ast::IndexColumn) -> SqlResult<IndexPart> {
     let descending = descends(column);
     let other_nulls = column.column.options.nulls_first.is_some_and(|first| first != descending);
+    let class = column
+        .operator_class
+        .as_ref()
+        .map(name::parts)
+        .transpose()?
+        .and_then(|mut parts| parts.pop());
     let expr = &column.column.expr;
     let mut bare = expr;
     while let ast::Expr::Nested(inner) = bare {
         bare = inner;
     }
-    let (column, name) = match bare {
-        ast::Expr::Identifier(ident) => (Some(fold(ident)), fold(ident)),
-        ast::Expr::Function(call) => {
-            (None, name::parts(&call.name)?.pop().unwrap_or_else(|| "expr".into()))
-        }
-        ast::Expr::Collate { expr, .. } if let ast::Expr::Identifier(ident) = &**expr => {
-            (None, fold(ident))
-        }
-        _ => (None, "expr".into()),
+    let column = match bare {
+        ast::Expr::Identifier(ident) => Some(fold(ident)),
+        _ => None,
     };
-    Ok(IndexPart { column, expr: plainly(bare), name, descending, other_nulls })
+    let name = label(bare).unwrap_or_else(|| "expr".into());
+    Ok(IndexPart { column, expr: plainly(bare), name, descending, other_nulls, class })
+}
+
+/// Returns the word that an expression contributes to a generated index name.
+fn label(mut expr: &ast::Expr) -> Option<String> {
+    let mut cast = None;
+    loop {
+        expr = match expr {
+            ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } => inner,
+            ast::Expr::Cast { expr: inner, data_type, .. } => {
+                let built_in =
+                    crate::types::resolve(data_type).ok().map(|ty| ty.typname().to_string());
+                cast = cast.or(built_in).or_else(|| crate::types::last_name(data_type));
+                inner
+            }
+            ast::Expr::Identifier(ident) => return Some(fold(ident)),
+            ast::Expr::CompoundIdentifier(idents) => return idents.last().map(fold),
+            ast::Expr::Function(call) => return name::parts(&call.name).ok()?.pop(),
+            ast::Expr::Substring { shorthand: true, .. } => return Some("substr".into()),
+            ast::Expr::Substring { .. } => return Some("substring".into()),
+            ast::Expr::Extract { .. } => return Some("extract".into()),
+            ast::Expr::AtTimeZone { .. } => return Some("timezone".into()),
+            ast::Expr::Case { .. } => return cast.or_else(|| Some("case".into())),
+            _ => return cast,
+        };
+    }
 }
 
 impl CreateIndex {
@@ -79,7 +112,7 @@ impl CreateIndex {
         if !(cursor.is("index") || cursor.is("unique") && cursor.is_at(1, "index")) {
             return Ok(None);
         }
-        let (mut tokens, buckets) = super::buckets::of_index(cursor)?;
+        let (mut tokens, Storage { buckets, options }) = super::buckets::of_index(cursor)?;
         let at = |index| Cursor { index, ..*cursor };
         let only = (1..tokens.len()).find(|only| at(only - 1).is("on") && at(*only).is("only"));
         if let Some(only) = only {
@@ -88,7 +121,7 @@ impl CreateIndex {
         match &*tree(cursor, tokens)? {
             ast::Statement::CreateIndex(create) => {
                 let create = of(create, &cursor.source.places)?;
-                Ok(Some(CreateIndex { only: only.is_some(), buckets, ..create }))
+                Ok(Some(CreateIndex { only: only.is_some(), buckets, options, ..create }))
             }
             _ => Ok(None),
         }
@@ -111,6 +144,8 @@ fn of(create: &ast::CreateIndex, places: &Places) -> SqlResult<CreateIndex> {
         unique: create.unique,
         nulls_equal: create.nulls_distinct == Some(false),
         buckets: 0,
+        is_hash: create.using == Some(ast::IndexType::Hash),
+        options: Vec::new(),
         only: false,
         if_not_exists: create.if_not_exists,
         concurrently: create.concurrently,

@@ -10,7 +10,7 @@ use super::like::{self, Like};
 use super::partition::{self, PartitionBy, PartitionOf};
 use crate::Name;
 use crate::cursor::Cursor;
-use crate::name::object;
+use crate::name::{fold, object};
 use crate::place::Places;
 
 /// CREATE TABLE.
@@ -34,6 +34,8 @@ pub struct CreateTable {
     pub partition_of: Option<PartitionOf>,
     /// INHERITS.
     pub inherits: Vec<Name>,
+    /// Storage parameters.
+    pub options: Vec<(String, String)>,
 }
 
 impl CreateTable {
@@ -96,5 +98,23 @@ fn of(
         partition_by: None,
         partition_of: None,
         inherits: Vec::new(),
+        options: options(&create.table_options),
     })
+}
+
+fn options(options: &ast::CreateTableOptions) -> Vec<(String, String)> {
+    let ast::CreateTableOptions::With(options) = options else { return Vec::new() };
+    let pair = |option: &ast::SqlOption| match option {
+        ast::SqlOption::KeyValue { key, value } => {
+            let value = match value {
+                ast::Expr::Value(value) if let Some(text) = value.value.clone().into_string() => {
+                    text
+                }
+                other => other.to_string().to_lowercase(),
+            };
+            Some((fold(key), value))
+        }
+        _ => None,
+    };
+    options.iter().filter_map(pair).collect()
 }

@@ -42,10 +42,10 @@ pub(super) struct Said {
     pub(super) identities: VecDeque<Vec<SequenceOption>>,
     /// Of each column with UNIQUE: NULLS NOT DISTINCT.
     pub(super) nulls_equal: VecDeque<bool>,
-    /// Of each PRIMARY KEY and UNIQUE of a column: its buckets.
-    pub(super) column_buckets: VecDeque<u8>,
+    /// Of each PRIMARY KEY and UNIQUE of a column: its storage clauses.
+    pub(super) column_buckets: VecDeque<buckets::Storage>,
     /// The same of those of the table.
-    pub(super) table_buckets: VecDeque<u8>,
+    pub(super) table_buckets: VecDeque<buckets::Storage>,
 }
 
 /// The tokens as a syntax tree, without what stands in parentheses behind AS IDENTITY, which sqlparser knows in one order
@@ -78,6 +78,9 @@ pub(super) fn tree(
             // A table's key has its columns behind it, or an index.
             if part.peek() == Some(&Token::LParen) {
                 buckets::group(&mut part);
+                if part.eat("include") {
+                    buckets::group(&mut part);
+                }
                 kept.extend_from_slice(&tokens[start..part.index]);
                 said.table_buckets.push_back(buckets::of_key(&mut part)?);
             } else if part.is("using") && !part.is_at(1, "hash") {

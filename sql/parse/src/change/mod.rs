@@ -79,7 +79,7 @@ pub use sequence::{
 pub use split_at::SplitAt;
 pub use trigger::{AlterTrigger, CreateTrigger, DropTrigger, Triggers};
 pub use view::{CreateTableAs, CreateView, DropView, Refresh, Switches, ViewCheck, view_options};
-pub use zone::{ConfigureZone, RangesOf, ZoneValue};
+pub use zone::{ConfigureZone, RangesOf, ZONE_PROVIDER, ZoneValue};
 
 use super::cursor::Cursor;
 

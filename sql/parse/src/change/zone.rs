@@ -1,10 +1,15 @@
 //! ALTER ... CONFIGURE ZONE: what is asked of the ranges of some keys.
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::memory::Pool;
 use sqlparser::tokenizer::Token;
 
 use crate::Name;
 use crate::cursor::Cursor;
+use crate::source::Text;
+
+/// The provider of the security labels that carry zone configurations through a dump.
+pub const ZONE_PROVIDER: &str = "meridian_zone";
 
 /// Whose ranges are meant. What is inside goes by what is around it, as far as it says nothing itself.
 #[derive(Clone, Debug)]
@@ -53,6 +58,8 @@ pub struct ConfigureZone {
     pub of: RangesOf,
     /// Parameters by their names, in lower case; none is DISCARD: nothing is said any more.
     pub parameters: Option<Vec<(String, ZoneValue)>>,
+    /// True if the parameters replace the whole configuration.
+    pub replaces: bool,
 }
 
 impl ConfigureZone {
@@ -62,10 +69,42 @@ impl ConfigureZone {
             return Ok(None);
         }
         if cursor.eat("discard") {
-            return Ok(Some(ConfigureZone { of, parameters: None }));
+            return Ok(Some(ConfigureZone { of, parameters: None, replaces: true }));
         }
         cursor.expect("using")?;
-        let parameters = cursor.list(|cursor| {
+        Ok(Some(ConfigureZone { of, parameters: Some(Self::parameters(cursor)?), replaces: false }))
+    }
+
+    /// Parses `SECURITY LABEL FOR meridian_zone ON ... IS '...'`, which `pg_dump` writes.
+    pub(crate) fn parse_label(cursor: &mut Cursor<'_>) -> SqlResult<Self> {
+        cursor.expect(&format!("security label for {ZONE_PROVIDER} on"))?;
+        let of = RangesOf::parse(cursor)?.ok_or_else(|| cursor.error())?;
+        cursor.expect("is")?;
+        let zone = match cursor.eat("null") {
+            true => ConfigureZone { of, parameters: None, replaces: true },
+            false => Self::from_label(of, &cursor.string().ok_or_else(|| cursor.error())?)?,
+        };
+        cursor.finish().map(|()| zone)
+    }
+
+    /// Parses a complete configuration, such as `num_replicas = 5, num_voters = 3`.
+    pub fn from_label(of: RangesOf, label: &str) -> SqlResult<Self> {
+        let parse = || {
+            let mut text = Text::read(label, 0, &mut Pool::new(usize::MAX).reserve()).ok()?;
+            let (mut tokens, _) = text.pieces.pop().filter(|_| text.pieces.is_empty())?;
+            let source = text.source(&mut tokens).ok()?;
+            let mut cursor = Cursor { source: &source, tokens: &tokens, end: None, index: 0 };
+            Self::parameters(&mut cursor).ok().filter(|_| cursor.at_end())
+        };
+        let parameters = parse().ok_or_else(|| {
+            let text = format!("invalid zone configuration \"{label}\"");
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
+        })?;
+        Ok(ConfigureZone { of, parameters: Some(parameters), replaces: true })
+    }
+
+    fn parameters(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, ZoneValue)>> {
+        cursor.list(|cursor| {
             let mut name = cursor.ident()?;
             if cursor.eat_token(&Token::Period) {
                 name = format!("{name}.{}", cursor.ident()?);
@@ -76,7 +115,6 @@ impl ConfigureZone {
             }
             let value = cursor.number().or_else(|| cursor.string());
             Ok((name, ZoneValue::Is(value.ok_or_else(|| cursor.error())?)))
-        })?;
-        Ok(Some(ConfigureZone { of, parameters: Some(parameters) }))
+        })
     }
 }

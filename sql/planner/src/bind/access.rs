@@ -33,6 +33,7 @@ impl Binder<'_> {
             match first {
                 AccessExpr::Dot(ast::Expr::Identifier(name)) => {
                     let (name, place) = (name::fold(name), self.places.of_ident(name));
+                    self.record_field(place, &expr, &name);
                     expr = self.field(expr, &name).map_err(|error| error.at_if(place))?;
                     chain = &chain[1..];
                 }

@@ -163,6 +163,7 @@ impl Binder<'_> {
         match expr {
             Expr::Const(Datum::Null, _) => Ok(Expr::Const(Datum::Null, to)),
             Expr::Const(Datum::Text(text), _) => {
+                self.record_constant(&text, to);
                 self.literal(&text, to, explicit).map_err(|error| error.at_if(position))
             }
             Expr::Param(index, _) => {

@@ -9,7 +9,7 @@ use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{DEFAULT_COLLATION, Datum, Derivation, IcuOrder, SqlType, TypeId};
-use sqlparser::ast::{self, Spanned};
+use sqlparser::ast;
 
 use super::Binder;
 use super::comparable::{constant, pattern_of};
@@ -159,11 +159,6 @@ impl Binder<'_> {
         let (collation, made) = found.ok_or_else(|| sql_parse::no_collation(&name))?;
         if let Some(made) = made {
             self.depend(&made);
-            if let (Some(start), Some(end), None) =
-                (name.position, self.places.end_of(written.span()), &self.view)
-            {
-                self.spelled.insert(start, (end, collation.def.qualified()));
-            }
         }
         with_collation(value, Some(Derivation::Explicit(collation)))
     }

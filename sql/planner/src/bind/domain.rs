@@ -94,7 +94,7 @@ impl Binder<'_> {
             let text = "cannot use subquery in check constraint";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
-        if expr.waits() {
+        if expr.waits() && !self.keeps_calls {
             return Err(SqlError::unsupported(
                 "a condition of a domain that asks a sequence, or a function of more than one expression of SQL,",
             ));

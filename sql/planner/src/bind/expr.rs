@@ -99,14 +99,13 @@ impl Binder<'_> {
 
     fn value(&mut self, value: &ast::ValueWithSpan) -> SqlResult<Expr> {
         let position = self.places.of_span(value.span);
-        let text = |text: &str| Ok(Expr::Const(Datum::text(text), SqlType::Unknown));
         match &value.value {
             Value::Number(digits, _) => number(digits).map_err(|error| error.at_if(position)),
             Value::SingleQuotedString(s)
             | Value::EscapedStringLiteral(s)
             | Value::UnicodeStringLiteral(s)
-            | Value::NationalStringLiteral(s) => text(s),
-            Value::DollarQuotedString(s) => text(&s.value),
+            | Value::NationalStringLiteral(s) => Ok(self.string(s, position)),
+            Value::DollarQuotedString(s) => Ok(self.string(&s.value, position)),
             Value::Boolean(value) => Ok(Expr::Const(Datum::Bool(*value), SqlType::Bool)),
             Value::Null => Ok(Expr::Const(Datum::Null, SqlType::Unknown)),
             Value::Placeholder(name) => {

@@ -36,6 +36,17 @@ pub(crate) fn constant_cast(
     context.cast(value, SqlType::Text, ty, true)
 }
 
+/// Returns the name that a value of a `reg` type has now.
+pub(crate) fn object_name(
+    ty: SqlType,
+    oid: u32,
+    functions: &'static Functions,
+    catalog: &dyn sql_catalog::CatalogView,
+) -> SqlResult<String> {
+    let (interrupt, memory) = (Interrupt::bounded(MAX_WORK), Pool::new(MAX_BYTES));
+    context(functions, catalog, &interrupt, &memory).output(ty, &Datum::Oid(oid))
+}
+
 /// Surroundings in which nothing but arguments and the catalog counts.
 fn context<'a>(
     functions: &'static Functions,

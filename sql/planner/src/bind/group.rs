@@ -263,6 +263,7 @@ impl Binder<'_> {
         exprs.extend(&mut direct);
         let written = keys.len();
         let keys = super::aggregate::over_groups(keys, &common, exprs, &scope, &reads, reaches_in)?;
+        self.record_determined(&keys[written..], &scope);
         // It is computed from each row of the group, which has all of its keys.
         let is_left_out = |slot: &usize| *slot < written && !common.contains(&keys[*slot]);
         if direct.iter().any(|expr| expr.slots().iter().any(is_left_out)) {

@@ -12,6 +12,7 @@ mod coerce;
 mod collate;
 mod comparable;
 mod compare;
+mod definition;
 mod delete;
 mod domain;
 mod expr;
@@ -75,17 +76,19 @@ use scope::{Item, Scope};
 
 pub(crate) use arbiter::indexed;
 pub(crate) use collate::KEY;
+pub use definition::{BoundDefinition, Reading, Usage, bind_definition, with_object_names};
 pub(crate) use fold::fold_call;
 pub use inline::statements_of;
 pub use lock::first_lock;
 pub use rules::as_generated;
+pub use shown::explicit_expression;
 pub(crate) use shown::{shown_expression, shown_view};
 pub(crate) use spell::spelled_out;
 pub use target::Writable;
 pub(crate) use target::writable;
 pub use trigger::{bind_trigger_condition, columns_of_condition};
 pub use view::Described;
-pub(crate) use view::{bind_view, names_used};
+pub(crate) use view::{bind_view, described};
 pub use written::{Arguments, bind_cast, bind_free};
 pub(crate) use written::{bind_as, bind_typed};
 
@@ -265,6 +268,8 @@ pub(crate) struct Binder<'a> {
     named: Names,
     /// What the statement says in short, written out.
     pub(crate) spelled: Edits,
+    /// Present while a definition is bound for storage.
+    recorder: Option<Box<definition::Recorder>>,
     withs: Vec<with::With>,
     pub(crate) locking: lock::Locking,
     depth: usize,
@@ -315,6 +320,7 @@ impl<'a> Binder<'a> {
             view: None,
             named: Vec::new(),
             spelled: Edits::new(),
+            recorder: None,
             withs: Vec::new(),
             locking: lock::Locking::default(),
             depth: 0,

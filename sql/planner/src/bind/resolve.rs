@@ -352,6 +352,7 @@ impl Binder<'_> {
         }
         let name = callee.to_string();
         let (function, args, ty) = self.function_of(&all, &name, given, is_variadic, position)?;
+        self.record_call(position, &callee.name, function);
         Ok((self.with_columns(function, &args, position)?, args, ty))
     }
 

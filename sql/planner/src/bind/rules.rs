@@ -45,7 +45,7 @@ impl Binder<'_> {
     ) -> SqlResult<Rules> {
         let mut generated = Vec::new();
         for (at, column) in table.columns.iter().enumerate() {
-            if let Some(text) = &column.generated {
+            if let Some(text) = &table.generation(column) {
                 let expression = parse::parse_expression(text)?;
                 let value = self.value_over(&expression, table, &column.name, column.ty)?;
                 generated.push((at, as_generated(table, at, value)));

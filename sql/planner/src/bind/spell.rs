@@ -17,18 +17,14 @@ impl Binder<'_> {
         }
     }
 
-    /// Notes the schema of a type that a user made.
+    /// Records the user-defined type that a type name resolved to.
     pub(crate) fn spell_type(&mut self, ty: &ast::DataType, found: &TableDescriptor) {
         let mut ty = ty;
         while let ast::DataType::Array(ast::ArrayElemTypeDef::SquareBracket(element, _)) = ty {
             ty = element;
         }
         let ast::DataType::Custom(name, _) = ty else { return };
-        let (start, end) = (self.places.of_name(name), self.places.end_of(name.span()));
-        if let (Some(start), Some(end), None) = (start, end, &self.view) {
-            let parts = [&found.schema, &found.name].map(|part| quoted_identifier(part));
-            self.spelled.insert(start, (end, parts.join(".")));
-        }
+        self.record_object(self.places.of_name(name), found);
     }
 
     /// Notes the columns that a `*` stands for.

@@ -7,6 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::function::{Body, CastContext, Function, ParamType, Written};
 use sql_catalog::system;
 use sql_parse as parse;
@@ -83,7 +84,9 @@ impl Binder<'_> {
         if all.is_empty() {
             all = self.constructors(callee)?;
         }
-        if let (true, Some(schema)) = (all.is_empty() && callee.is_elsewhere(), &callee.schema) {
+        if let (true, Some(schema)) = (all.is_empty() && callee.is_elsewhere(), &callee.schema)
+            && ObjectRef::parse(schema).is_none()
+        {
             // Which schemas there are is known when what they have is.
             self.catalog.tables(schema)?;
             if !self.catalog.schemas().iter().any(|(known, _)| known == schema) {

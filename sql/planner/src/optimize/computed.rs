@@ -78,17 +78,44 @@ fn read(expr: &mut Expr, known: &[(usize, Expr)]) {
     });
 }
 
+/// True if a hidden column has its expression's value in every row that passes `filter`. A partial
+/// index leaves its columns NULL where its predicate does not hold.
+fn is_filled(
+    table: &Arc<TableDescriptor>,
+    columns: &[ColumnId],
+    slot: usize,
+    filter: Option<&Expr>,
+    facts: &Facts<'_>,
+) -> bool {
+    let index = table.partial_index_of(columns[slot]);
+    let Some((predicate, _)) = index.and_then(|index| index.key.last()) else { return true };
+    let parts = filter.cloned().map(conjuncts).unwrap_or_default();
+    let holding = implied(table, columns, &parts, facts);
+    holding.iter().any(|held| matches!(held, Expr::Slot(at, _) if columns[*at] == *predicate))
+}
+
 /// Reads columns where the plan has what they are computed by: in a scan's condition, and in what is made of its rows.
 pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = super::over_inputs(node, &mut |input| read_columns(input, facts));
     match &mut node {
         Node::Scan(node::Scan { table, columns, filter: Some(filter), .. }) => {
             let known = computed(table, columns, Purpose::Search, facts);
-            read(filter, &known);
+            let (partial, total): (Vec<_>, Vec<_>) = known
+                .into_iter()
+                .partition(|(slot, _)| table.partial_index_of(columns[*slot]).is_some());
+            read(filter, &total);
+            for one in partial {
+                let mut rewritten = filter.clone();
+                read(&mut rewritten, std::slice::from_ref(&one));
+                if is_filled(table, columns, one.0, Some(&rewritten), facts) {
+                    *filter = rewritten;
+                }
+            }
         }
         Node::Project(node::Project { input, exprs }) => {
-            if let Node::Scan(node::Scan { table, columns, .. }) = &**input {
-                let known = computed(table, columns, Purpose::Show, facts);
+            if let Node::Scan(node::Scan { table, columns, filter, .. }) = &**input {
+                let mut known = computed(table, columns, Purpose::Show, facts);
+                known.retain(|(slot, _)| is_filled(table, columns, *slot, filter.as_ref(), facts));
                 exprs.iter_mut().for_each(|expr| read(expr, &known));
             }
         }

@@ -41,9 +41,15 @@ pub(super) struct Index {
     /// Since version 14.
     #[prost(uint32, tag = "31")]
     buckets: u32,
+    /// Since version 17.
+    #[prost(bool, tag = "101")]
+    is_hash: bool,
+    /// Since version 17.
+    #[prost(message, repeated, tag = "102")]
+    options: Vec<StorageOption>,
 }
 
-#[derive(Clone, Copy, PartialEq, Message)]
+#[derive(Clone, PartialEq, Message)]
 struct KeyColumn {
     #[prost(uint32, tag = "1")]
     column: u32,
@@ -51,6 +57,9 @@ struct KeyColumn {
     descending: bool,
     #[prost(bool, tag = "3")]
     other_nulls: bool,
+    /// Since version 17.
+    #[prost(string, optional, tag = "101")]
+    class: Option<String>,
 }
 
 pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
@@ -58,6 +67,7 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         column: column.0.into(),
         descending,
         other_nulls: index.other_nulls.contains(&at),
+        class: index.class(at).map(str::to_owned),
     });
     Index {
         id: index.id.0,
@@ -71,6 +81,8 @@ pub(super) fn encode_index(index: &IndexDescriptor) -> Index {
         partial: index.partial,
         include: numbers(&index.include),
         buckets: index.buckets.into(),
+        is_hash: index.is_hash,
+        options: encode_options(&index.options),
         nulls_equal: index.nulls_equal,
         parent: index.parent,
     }
@@ -91,9 +103,34 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         other_nulls: (0..index.key.len()).filter(|at| index.key[*at].other_nulls).collect(),
         partial: index.partial,
         include: column_ids(&index.include)?,
+        is_hash: index.is_hash,
+        options: decode_options(index.options),
+        classes: index
+            .key
+            .iter()
+            .enumerate()
+            .filter_map(|(at, part)| Some((at, part.class.clone()?)))
+            .collect(),
         buckets: u8::try_from(index.buckets)
             .map_err(|_| corrupted("an index with too many buckets"))?,
         nulls_equal: index.nulls_equal,
         parent: index.parent,
     })
+}
+
+/// A storage parameter of an index or table.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct StorageOption {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, tag = "2")]
+    value: String,
+}
+
+pub(super) fn encode_options(options: &[(String, String)]) -> Vec<StorageOption> {
+    options.iter().cloned().map(|(name, value)| StorageOption { name, value }).collect()
+}
+
+pub(super) fn decode_options(options: Vec<StorageOption>) -> Vec<(String, String)> {
+    options.into_iter().map(|option| (option.name, option.value)).collect()
 }

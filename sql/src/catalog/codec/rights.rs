@@ -144,12 +144,6 @@ struct Elsewhere {
     defaults: Vec<Default>,
 }
 
-impl People {
-    pub(super) fn has_databases(&self) -> bool {
-        !self.elsewhere.is_empty()
-    }
-}
-
 fn encode_grants(grants: &[Grant]) -> Vec<Given> {
     let given = |grant: &Grant| Given {
         grantee: grant.grantee,

@@ -170,16 +170,6 @@ pub(super) fn enum_of(ty: SqlType) -> Option<&'static EnumType> {
     }
 }
 
-/// A type has one of ranges that a user made in it.
-pub(super) fn has_range(ty: SqlType) -> bool {
-    match element_of(ty) {
-        SqlType::Range(_) | SqlType::Multirange(_) => true,
-        SqlType::Composite(ty) => ty.fields.iter().any(|field| has_range(field.ty)),
-        SqlType::Domain(ty) => has_range(ty.over),
-        _ => false,
-    }
-}
-
 /// The type that a type is, or has arrays of, if a user made it and it is no enum.
 pub(super) fn made_of(ty: SqlType) -> Option<Made> {
     let made = UserType::of(element_of(ty))?;
@@ -263,14 +253,6 @@ pub(super) fn collation_of(ty: SqlType) -> Option<Collation> {
 /// See [`collation_of`].
 pub(super) fn with_collation(ty: SqlType, collation: Option<Collation>) -> SqlResult<SqlType> {
     ty.collated(collation.map(decode_collation).transpose()?.map(Derivation::Implicit))
-}
-
-/// A type has a collation in it.
-pub(super) fn has_collation(ty: SqlType) -> bool {
-    match element_of(ty).underlying() {
-        SqlType::Composite(ty) => ty.fields.iter().any(|field| has_collation(field.ty)),
-        _ => ty.derivation().is_some(),
-    }
 }
 
 /// A type, with what it consists of if a user made it, or its elements.

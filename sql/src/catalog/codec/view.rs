@@ -51,6 +51,9 @@ struct ViewTable {
     column_names: Vec<String>,
     #[prost(uint32, repeated, tag = "6")]
     used: Vec<u32>,
+    /// Since version 17.
+    #[prost(bool, tag = "101")]
+    needs_primary_key: bool,
 }
 
 /// What WITH CHECK OPTION says, by its number.
@@ -65,6 +68,7 @@ pub(super) fn encode_view(view: &ViewDescriptor, materialized: bool) -> View {
         columns: name.columns.iter().map(|(id, _)| id.0.into()).collect(),
         column_names: name.columns.iter().map(|(_, name)| name.clone()).collect(),
         used: numbers(&name.used),
+        needs_primary_key: name.needs_primary_key,
     });
     let on = view.options.iter().filter(|(_, is)| *is);
     View {
@@ -88,6 +92,7 @@ pub(super) fn decode_view(view: View) -> SqlResult<ViewDescriptor> {
             table: TableId(name.table),
             columns: column_ids(&name.columns)?.into_iter().zip(name.column_names).collect(),
             used: column_ids(&name.used)?,
+            needs_primary_key: name.needs_primary_key,
         })
     });
     let on = view.options_on;

@@ -138,7 +138,14 @@ pub(super) fn parameters(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
                 ("as_locator", yes(false)),
                 ("parameter_name", name.map_or(Datum::Null, text)),
                 ("dtd_identifier", text(number.to_string())),
-                ("parameter_default", parameter.default.as_deref().map_or(Datum::Null, text)),
+                (
+                    "parameter_default",
+                    parameter
+                        .default
+                        .as_deref()
+                        .and_then(|default| ctx.catalog.shown_expression(default).ok())
+                        .map_or(Datum::Null, text),
+                ),
             ];
             rows.add(&[routine.named(ctx), own, described_param(ctx, parameter.ty)].concat());
         }

@@ -14,7 +14,7 @@ use sql_values::types::{Datum, SqlType};
 use super::data_type::{collation_of, described, sizes_of};
 use super::{Values, named, named_relations, relations, yes};
 use crate::system::relations::{query_of, visible};
-use crate::system::sequences::{identity, show_defaults};
+use crate::system::sequences::identity;
 use crate::system::{Builder, column_text, text};
 
 fn can_write(view: &ViewDescriptor) -> bool {
@@ -42,11 +42,8 @@ pub(super) fn tables(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
 }
 
 pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    let mut tables = named_relations(rows, ctx)?;
-    let stored = tables.clone();
-    show_defaults(&mut tables, ctx);
-    for (table, stored) in tables.iter().zip(&stored) {
-        for (column, stored) in visible(table).zip(visible(stored)) {
+    for table in &named_relations(rows, ctx)? {
+        for column in visible(table) {
             let mut values = named!("table", ctx, table.schema, table.name);
             match column.ty.uncollated() {
                 SqlType::Domain(domain) => {
@@ -89,7 +86,7 @@ pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
             values.extend(described(ctx, column.ty.underlying()));
             values.extend(sizes_of(column.ty));
             values.extend(collation_of(ctx, column.ty));
-            values.extend(identity(ctx, stored)?);
+            values.extend(identity(ctx, column)?);
             rows.add(&values);
         }
     }
@@ -187,7 +184,7 @@ fn triggers_of(
     table: &TableDescriptor,
 ) -> SqlResult<()> {
     for (at, trigger) in table.triggers.iter().enumerate() {
-        let (action, condition) = trigger_parts(ctx, trigger)?;
+        let (action, condition) = trigger_parts(ctx, table, trigger)?;
         for event in trigger.events.iter().filter(|event| *event != Event::Truncate) {
             let is_alike = |other: &&TriggerDescriptor| {
                 other.events.has(event)

@@ -1,5 +1,7 @@
 //! Calls, and what has a form of its own.
 
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::function::{Body, Function, ParamType};
 use sql_parse::{Excluded, VARIADIC, name};
 use sql_plan::Expr;
@@ -109,8 +111,9 @@ impl Printer<'_, '_> {
             match arg {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => pieces.push(self.expr(expr)?),
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
-                    let (_, _, ty) = self.binder.any_function(&callee, Vec::new().into(), None)?;
-                    let text = format!("{}(*)", quoted_identifier(&callee.name));
+                    let (function, _, ty) =
+                        self.binder.any_function(&callee, Vec::new().into(), None)?;
+                    let text = format!("{}(*)", self.function_name(&callee, function)?);
                     return Ok(Piece::new(text, ty, Shape::Call));
                 }
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table))
@@ -118,7 +121,11 @@ impl Printer<'_, '_> {
                 {
                     let table = name::object(table, &self.binder.places)?;
                     let ty = self.binder.column(&table.name, table.position)?.ty();
-                    let text = format!("{}.*", quoted_identifier(&table.name));
+                    let current = self.row_name(&table.name).filter(|_| !self.is_bare);
+                    let text = format!(
+                        "{}.*",
+                        current.map_or_else(|| quoted_identifier(&table.name), |(name, _)| name)
+                    );
                     pieces.push(Piece::new(text, ty, Shape::Plain));
                 }
                 FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. }
@@ -156,7 +163,8 @@ impl Printer<'_, '_> {
                     return Ok(Piece::new(text, SqlType::RegType, Shape::Call));
                 }
                 "current_timestamp" | "current_time" | "localtimestamp" | "localtime" => {
-                    return Err(unknown(name));
+                    let ty = self.binder.special(&callee.name, None)?.ty();
+                    return Ok(Piece::new(spelled(&word, &pieces), ty, Shape::Plain));
                 }
                 _ => {}
             }
@@ -255,16 +263,17 @@ impl Printer<'_, '_> {
         let group = match function.body {
             Body::Written(written) => written.group,
             Body::Folded(folded) => folded.group,
+            // The constructor of a range type has the type's name.
+            _ if let ParamType::Exact(ty @ (SqlType::Range(_) | SqlType::Multirange(_))) =
+                function.result
+                && callee.schema.is_some() =>
+            {
+                return self.type_name(ty);
+            }
             _ => return Ok(name),
         };
-        let catalog = self.binder.catalog;
-        let seen = catalog.routines(None, &callee.name)?;
-        if seen.iter().any(|seen| seen.id.0 == group) {
-            return Ok(name);
-        }
-        let all = catalog.routines(callee.schema.as_deref(), &callee.name)?;
-        let own = all.iter().find(|own| own.id.0 == group).ok_or_else(|| unknown(callee))?;
-        Ok(format!("{}.{name}", quoted_identifier(&own.schema)))
+        let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
+        Ok(self.binder.catalog.with_names(&object.labelled(function.name)))
     }
 
     /// A window's definition.

@@ -14,12 +14,12 @@ mod query;
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::TableDescriptor;
+use sql_catalog::descriptor::definition::{ObjectRef, type_reference};
+use sql_catalog::descriptor::{TableDescriptor, TableId, table_of_row_type};
 use sql_parse::VALUE;
 use sql_parse::place::Places;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
-use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat, UserType};
 use sqlparser::ast;
 
@@ -127,6 +127,8 @@ struct Printer<'b, 'a> {
     visible: bool,
     /// It is an expression of one table, whose columns have their names alone.
     is_bare: bool,
+    /// The format of constants.
+    format: TextFormat,
 }
 
 fn unknown(what: impl std::fmt::Display) -> SqlError {
@@ -146,7 +148,10 @@ impl Piece {
 
 impl<'b, 'a> Printer<'b, 'a> {
     fn new(binder: &'b mut Binder<'a>, pretty: bool) -> Self {
+        let format =
+            TextFormat::new(binder.catalog.time_zone(), 0).with_style(binder.catalog.style());
         Printer {
+            format,
             binder,
             pretty,
             indent: 0,
@@ -190,23 +195,18 @@ impl<'b, 'a> Printer<'b, 'a> {
             other => (other, false),
         };
         let Some(made) = UserType::of(element) else {
-            return Ok(if ty == SqlType::Char(None) { "bpchar".to_owned() } else { ty.name() });
+            return Ok(if ty == ty.base() { type_reference(ty) } else { ty.name() });
         };
-        let known = self.binder.catalog.type_descriptor(None, made.name())?;
-        let mut name = quoted_identifier(made.name());
-        if known.is_none_or(|known| known.id.0 != made.oid()) {
-            name = format!("{}.{name}", quoted_identifier(made.schema()));
-        }
+        let id = table_of_row_type(made.oid()).map_or(made.oid(), |(table, _)| table);
+        let name =
+            self.binder.catalog.with_names(&ObjectRef::to(TableId(id)).labelled(made.name()));
         Ok(if is_array { name + "[]" } else { name })
     }
 
     /// A constant of a type.
     fn constant(&self, value: &Datum, ty: SqlType) -> SqlResult<Piece> {
-        let text = value.to_text(ty, &TextFormat::UTC.with_style(self.binder.catalog.style()));
-        let quoted = |text: &str| match text.contains('\\') {
-            true => format!("E'{}'", text.replace('\'', "''").replace('\\', "\\\\")),
-            false => format!("'{}'", text.replace('\'', "''")),
-        };
+        let text = value.to_text(ty, &self.format);
+        let quoted = |text: &str| format!("'{}'", text.replace('\'', "''"));
         let is_number = text.bytes().all(|b| b.is_ascii_digit() || b == b'.') && !text.is_empty();
         let (text, shape) = match (value, ty) {
             (Datum::Null, SqlType::Unknown) => ("NULL".to_owned(), Shape::Constant),
@@ -216,11 +216,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             (_, SqlType::Numeric(None)) if is_number && text.contains('.') => {
                 (text, Shape::Constant)
             }
-            (_, SqlType::Numeric(None)) if is_number => {
-                (format!("{text}::numeric"), Shape::Constant)
-            }
             (Datum::Bool(value), SqlType::Bool) => (value.to_string(), Shape::Constant),
-            (_, SqlType::Bit(None)) => (format!("B'{text}'"), Shape::Constant),
             _ => (format!("{}::{}", quoted(&text), self.type_name(ty)?), Shape::Constant),
         };
         let mut piece = Piece::new(text, ty, shape);
@@ -241,6 +237,10 @@ impl<'b, 'a> Printer<'b, 'a> {
         }
         match fitted {
             Expr::Const(value, ty) => self.constant(value, *ty),
+            Expr::Checked { input, .. } => {
+                let inner = self.fitted(piece, input)?;
+                if inner.ty.uncollated() == ty { Ok(inner) } else { self.cast(inner, ty) }
+            }
             Expr::Cast { input, ty, .. } => match &**input {
                 // What depends on the session is read when the query runs.
                 Expr::Const(Datum::Text(text), _) => {
@@ -258,7 +258,10 @@ impl<'b, 'a> Printer<'b, 'a> {
         let name = self.type_name(ty)?;
         // A constant of the same type does not say it twice.
         let own = format!("::{}", self.type_name(ty.base())?);
-        let inner = match piece.shape == Shape::Constant && piece.ty == ty.base() {
+        let inner = match piece.shape == Shape::Constant
+            && piece.ty == ty.base()
+            && ty == ty.underlying()
+        {
             true => piece.text.strip_suffix(&own).unwrap_or(&piece.text).to_owned(),
             false => self.enclosed(self.within(&piece, Around::Other)),
         };
@@ -325,19 +328,49 @@ pub(crate) fn shown_expression(
     pretty: bool,
     environment: &Environment<'_>,
 ) -> SqlResult<String> {
+    print_expression(table, text, pretty, None, environment)
+}
+
+/// Prints an expression with all its casts, and with constants that every session reads alike.
+pub fn explicit_expression(
+    table: &TableDescriptor,
+    text: &str,
+    environment: &Environment<'_>,
+) -> SqlResult<String> {
+    let environment = Environment { keeps_calls: true, ..*environment };
+    print_expression(table, text, false, Some(TextFormat::UTC), &environment)
+}
+
+fn print_expression(
+    table: &TableDescriptor,
+    text: &str,
+    pretty: bool,
+    format: Option<TextFormat>,
+    environment: &Environment<'_>,
+) -> SqlResult<String> {
     if text.contains(LINE) {
         return Err(unknown("this text"));
     }
     let expression = sql_parse::parse_expression(text)?;
     let mut scope = Scope::default();
+    let is_trigger =
+        table.triggers.iter().any(|trigger| trigger.condition.as_deref() == Some(text));
+    let sides = ["old", "new"].map(str::to_owned);
     match table.user_type() {
+        _ if is_trigger => {
+            sides
+                .iter()
+                .for_each(|side| scope.add(Item::derived(side.clone()), table::columns(table)));
+        }
         Some(UserType::Domain(domain)) => {
             scope.add(Item::derived(String::new()), [(VALUE.to_owned(), domain.over, None, false)]);
         }
         _ => scope.add(Item::derived(table.name.clone()), table::columns(table)),
     }
     let mut binder = Binder::new(environment, expression.places.clone());
-    let mut printer = Printer { is_bare: true, ..Printer::new(&mut binder, pretty) };
+    let mut printer = Printer { is_bare: !is_trigger, ..Printer::new(&mut binder, pretty) };
+    printer.format = format.unwrap_or(printer.format);
+    printer.seen.extend(is_trigger.then(|| (0, sides.to_vec())));
     let piece = printer.at(Level::new(scope, Clause::Check), |printer| {
         let piece = printer.expr(&expression.ast)?;
         printer.settled(piece)

@@ -1,0 +1,107 @@
+//! Writes the binder's decisions into the text of a definition, which makes it bound SQL.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use sql_values::error::SqlResult;
+use sql_values::identifier::quoted_identifier;
+use sql_values::memory::Pool;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+use crate::name::fold_text;
+use crate::place::Places;
+use crate::source::{Source, Text};
+use crate::statement::Expression;
+
+/// A decision about the token or dotted name at one position.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resolution {
+    /// The string constant has this value.
+    Constant(String),
+    /// The string constant is this OID, of the named `reg` type.
+    Oid(u32, String),
+    /// The type or collation has this qualifier.
+    Object(String),
+    /// The function has this qualifier and this name.
+    Function(String, String),
+    /// The column needs no table name.
+    Column,
+    /// The field has this name.
+    Field(String),
+}
+
+/// Parses an expression and keeps the positions of its tokens.
+pub fn parse_placed_expression(text: &str) -> SqlResult<Expression> {
+    let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
+    Ok(Expression { ast, places: Arc::new(Places::of(text, 0)) })
+}
+
+fn string_value(token: &Token) -> Option<&str> {
+    match token {
+        Token::SingleQuotedString(value)
+        | Token::EscapedStringLiteral(value)
+        | Token::UnicodeStringLiteral(value) => Some(value),
+        Token::DollarQuotedString(string) => Some(&string.value),
+        _ => None,
+    }
+}
+
+fn name_of(token: Option<&TokenWithSpan>) -> Option<String> {
+    match &token?.token {
+        Token::Word(word) => Some(fold_text(&word.value, word.quote_style.is_some())),
+        _ => None,
+    }
+}
+
+/// Applies resolutions, which are keyed by character position. Also removes comments and gives
+/// every string the plain form.
+pub fn with_resolutions(text: &str, resolutions: &BTreeMap<u32, Resolution>) -> SqlResult<String> {
+    let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
+    let Some((tokens, _)) = read.pieces.pop() else { return Ok(text.to_owned()) };
+    let start = |at: usize| read.places.byte_at(text, tokens[at].span.start);
+    let end = |at: usize| read.places.byte_at(text, tokens[at].span.end);
+    let is = |at: usize, token: Token| tokens.get(at).is_some_and(|found| found.token == token);
+    let literal = |value: &str| format!("'{}'", value.replace('\'', "''"));
+    let (mut result, mut copied, mut at) = (String::with_capacity(text.len()), 0, 0);
+    while at < tokens.len() {
+        let from = start(at).max(copied);
+        let gap = &text[copied..from];
+        result.push_str(if gap.trim().is_empty() { gap } else { " " });
+        let mut last = at;
+        while is(last + 1, Token::Period) && name_of(tokens.get(last + 2)).is_some() {
+            last += 2;
+        }
+        let name = name_of(tokens.get(last));
+        let label = name.as_deref().map(quoted_identifier);
+        let resolution = read.places.of_span(tokens[at].span).and_then(|at| resolutions.get(&at));
+        let (new, last) = match (resolution, label) {
+            (Some(Resolution::Constant(value)), None) => (literal(value), at),
+            (Some(Resolution::Oid(oid, ty)), None) => {
+                let has_cast = is(at + 1, Token::DoubleColon)
+                    && name_of(tokens.get(at + 2)).as_ref() == Some(ty);
+                (format!("'{oid}'::{ty}"), if has_cast { at + 2 } else { at })
+            }
+            (Some(Resolution::Field(new)), Some(_)) => (quoted_identifier(new), at),
+            (Some(Resolution::Column), Some(label)) => (label, last),
+            (Some(Resolution::Object(qualifier)), Some(label)) => {
+                (format!("{qualifier}.{label}"), last)
+            }
+            (Some(Resolution::Function(qualifier, called)), Some(label))
+                if name.as_ref() == Some(called) =>
+            {
+                match is(last + 1, Token::LParen) {
+                    true => (format!("{qualifier}.{label}"), last),
+                    // `t.f` calls `f(t.*)`.
+                    false => (format!("{qualifier}.{label}({}*)", &text[from..start(last)]), last),
+                }
+            }
+            _ => match string_value(&tokens[at].token) {
+                Some(value) => (literal(value), at),
+                None => (text[from..end(at).max(from)].to_owned(), at),
+            },
+        };
+        result.push_str(&new);
+        (copied, at) = (end(last).max(from), last + 1);
+    }
+    Ok(result)
+}

@@ -1,0 +1,374 @@
+//! Turns a definition into bound SQL ([`sql_catalog::descriptor::definition`]).
+//!
+//! The ordinary binder runs over the text while a [`Recorder`] notes each decision that depends on
+//! the session or on the current names of objects. The decisions are then written into the text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::definition::{FIRST_USER_OID, ObjectRef, map_oid_constants};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
+use sql_catalog::function::{Body, CastContext, Function};
+use sql_parse::place::Places;
+use sql_parse::{Resolution, VALUE, name};
+use sql_plan::Expr;
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{Datum, SqlType, TextFormat, UserType};
+use sqlparser::ast::{self, AccessExpr, Visit};
+
+use super::level::{Clause, Level};
+use super::scope::{Item, Scope};
+use super::{Binder, Environment, fold, table};
+
+/// The role of a definition, which determines the names in its scope and its type.
+#[derive(Clone, Copy)]
+pub enum Usage<'a> {
+    /// The default of a column, domain or argument of this type.
+    Default(SqlType),
+    /// A check constraint.
+    Check(&'a Arc<TableDescriptor>),
+    /// A generated column of this type, or a USING expression.
+    Generated(&'a Arc<TableDescriptor>, SqlType),
+    /// An index expression, index predicate or partition key.
+    Index(&'a Arc<TableDescriptor>),
+    /// A trigger's WHEN condition.
+    Trigger(&'a Arc<TableDescriptor>),
+    /// A check of a domain over this type.
+    Domain(SqlType),
+    /// The query of this view, whose table names are already resolved.
+    View(&'a Arc<TableDescriptor>),
+}
+
+/// Selects how constants are read.
+#[derive(Clone)]
+pub enum Reading {
+    /// A new definition, read with its author's settings.
+    Session(TextFormat),
+    /// A stored definition, read with the default settings. Constants such as `'now'`, which only
+    /// unbound definitions contain, continue to be evaluated on use. If a type is about to be
+    /// replaced by the given version, constants and field names are converted to it.
+    Stored(Option<UserType>),
+}
+
+/// A bound definition.
+#[derive(Clone, Default)]
+pub struct BoundDefinition {
+    /// The bound SQL.
+    pub text: String,
+    /// True if the original text had a constant whose value depended on the session.
+    pub depended_on_session: bool,
+    /// True if a constant, such as `'today'`, was read from the clock.
+    pub read_clock: bool,
+    /// The columns that the definition names.
+    pub columns: BTreeSet<(TableId, ColumnId)>,
+    /// The tables whose primary key a GROUP BY relies on.
+    pub primary_keys: BTreeSet<TableId>,
+}
+
+/// Collects the binder's decisions about one text.
+#[derive(Clone)]
+pub(crate) struct Recorder {
+    /// Tells the text from the views, defaults and domain checks that are bound along with it.
+    places: Arc<Places>,
+    reading: Reading,
+    /// The position of each string constant, by the address of its text. The binder passes an
+    /// untyped constant around before it picks a type. The `Arc` keeps the address in use.
+    strings: BTreeMap<usize, (Arc<str>, u32)>,
+    /// The types that each string constant received; BETWEEN and IN may give it several.
+    constants: BTreeMap<u32, (Arc<str>, Vec<SqlType>)>,
+    resolutions: BTreeMap<u32, Resolution>,
+    result: BoundDefinition,
+}
+
+impl Binder<'_> {
+    fn recorder(&mut self) -> Option<&mut Recorder> {
+        self.recorder.as_deref_mut().filter(|recorder| Arc::ptr_eq(&recorder.places, &self.places))
+    }
+
+    fn record(&mut self, position: Option<u32>, resolution: impl FnOnce() -> Resolution) {
+        if let (Some(recorder), Some(position)) = (self.recorder(), position) {
+            recorder.resolutions.entry(position).or_insert_with(resolution);
+        }
+    }
+
+    /// Binds a string constant, whose type is still unknown.
+    pub(crate) fn string(&mut self, text: &str, position: Option<u32>) -> Expr {
+        let text: Arc<str> = text.into();
+        if let (Some(recorder), Some(position)) = (self.recorder(), position) {
+            recorder.strings.insert(text.as_ptr().addr(), (text.clone(), position));
+        }
+        Expr::Const(Datum::Text(text), SqlType::Unknown)
+    }
+
+    /// Records the type of a constant that [`Binder::string`] returned.
+    pub(crate) fn record_constant(&mut self, text: &Arc<str>, ty: SqlType) {
+        if let Some(recorder) = &mut self.recorder
+            && let Some((_, position)) = recorder.strings.get(&text.as_ptr().addr())
+            && !(ty.is_text() || ty == SqlType::Unknown)
+        {
+            recorder.constants.entry(*position).or_insert((text.clone(), Vec::new())).1.push(ty);
+        }
+    }
+
+    /// Records the type or collation that a name resolved to.
+    pub(crate) fn record_object(&mut self, position: Option<u32>, found: &TableDescriptor) {
+        self.record(position, || match found.id.0 >= FIRST_USER_OID {
+            true => Resolution::Object(ObjectRef::to(found.id).qualifier()),
+            false => Resolution::Object(found.schema.clone()),
+        });
+    }
+
+    /// Records the overload that a call resolved to. Built-in functions need no ID, because they
+    /// take precedence on every search path.
+    pub(crate) fn record_call(&mut self, position: Option<u32>, name: &str, function: &Function) {
+        let group = match function.body {
+            Body::Written(written) => written.group,
+            Body::Folded(folded) => folded.group,
+            _ => return,
+        };
+        let object = ObjectRef { descriptor: TableId(group), routine: Some(function.oid) };
+        self.record(position, || Resolution::Function(object.qualifier(), name.to_owned()));
+    }
+
+    /// Records the new name of a field that is about to be renamed.
+    pub(crate) fn record_field(&mut self, position: Option<u32>, row: &Expr, name: &str) {
+        if let Some(Recorder { reading: Reading::Stored(Some(UserType::Composite(new))), .. }) =
+            self.recorder.as_deref()
+            && let SqlType::Composite(old) = row.ty().underlying()
+            && old.identity.oid == new.identity.oid
+            && let Some(at) = old.fields.iter().position(|field| field.name == name)
+            && let Some(field) = new.fields.get(at).filter(|field| field.name != name)
+        {
+            let name = field.name.to_string();
+            self.record(position, || Resolution::Field(name));
+        }
+    }
+
+    /// Records that the definition names a column.
+    pub(crate) fn record_column(&mut self, source: Option<(TableId, ColumnId)>) {
+        if let Some(recorder) = self.recorder() {
+            recorder.result.columns.extend(source);
+        }
+    }
+
+    /// Records the columns that GROUP BY accepted because it covers their table's primary key.
+    pub(crate) fn record_determined(&mut self, columns: &[Expr], scope: &Scope) {
+        let Some(recorder) = self.recorder() else { return };
+        let slots: Vec<usize> = columns.iter().flat_map(Expr::slots).collect();
+        for entry in &scope.entries {
+            if matches!(entry.expr, Expr::Slot(slot, _) if slots.contains(&slot)) {
+                recorder.result.primary_keys.extend(entry.source.map(|(table, _)| table));
+            }
+        }
+    }
+
+    /// Records the decisions that need no context: collations, interval constants, and calls that
+    /// name a type. In an expression over one table, also drops the table's name from its columns.
+    fn record_syntax(&mut self, expr: &ast::Expr, is_one_table: bool) -> SqlResult<()> {
+        match expr {
+            ast::Expr::Collate { collation, .. } => {
+                let name = name::object(collation, &self.places)?;
+                let found = self.catalog.collation(name.schema.as_deref(), &name.name)?;
+                if let Some((_, Some(found))) = found {
+                    self.record_object(name.position, &found);
+                }
+            }
+            ast::Expr::Interval(interval) => {
+                let ty = self.expr(expr)?.ty();
+                if let Expr::Const(Datum::Text(text), _) = self.expr(&interval.value)? {
+                    self.record_constant(&text, ty);
+                }
+            }
+            ast::Expr::Function(call) if matches!(call.args, ast::FunctionArguments::List(_)) => {
+                let name = name::object(&call.name, &self.places)?;
+                let is_built_in = !self.functions.functions(&name.name).is_empty()
+                    || SqlType::from_name(&name.name).is_some()
+                    || SPECIAL_FORMS.contains(&name.name.as_str());
+                if !is_built_in
+                    && let Some(ty) =
+                        self.catalog.type_descriptor(name.schema.as_deref(), &name.name)?
+                {
+                    self.record_object(name.position, &ty);
+                }
+            }
+            ast::Expr::CompoundIdentifier(_) if is_one_table => {
+                self.record(self.pos(expr), || Resolution::Column);
+            }
+            ast::Expr::CompoundFieldAccess { root, access_chain }
+                if is_one_table
+                    && matches!(**root, ast::Expr::Identifier(_))
+                    && matches!(access_chain.first(), Some(AccessExpr::Dot(_))) =>
+            {
+                self.record(self.pos(expr), || Resolution::Column);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Returns the session-independent form of a constant, or `None` to leave it as written.
+    fn resolve_constant(
+        &mut self,
+        text: &str,
+        types: &[SqlType],
+        reading: &Reading,
+        result: &mut BoundDefinition,
+    ) -> SqlResult<Option<Resolution>> {
+        let (format, new_type) = match reading {
+            Reading::Session(format) => (format.clone(), None),
+            Reading::Stored(new_type) => (TextFormat::UTC, *new_type),
+        };
+        let mut longest: Option<String> = None;
+        for &ty in types {
+            if ty.is_named() {
+                let oid = fold::constant_cast(Datum::text(text), ty, self.functions, self.catalog);
+                // CREATE TABLE may name the table that it is creating; it binds such names later.
+                return Ok(match oid {
+                    Ok(Datum::Oid(oid @ FIRST_USER_OID..)) => Some(Resolution::Oid(oid, ty.name())),
+                    _ => None,
+                });
+            }
+            if ty.holds_names() {
+                return Ok(None);
+            }
+            let ty = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };
+            let value = Datum::parse_text(ty, text, &format)?;
+            if !matches!(self.literal(text, ty, true)?, Expr::Const(..)) {
+                let later = TextFormat { now: format.now + CLOCK_PROBE, ..format.clone() };
+                if Datum::parse_text(ty, text, &later)? != value {
+                    if matches!(reading, Reading::Stored(_)) {
+                        return Ok(None);
+                    }
+                    result.read_clock = true;
+                }
+                result.depended_on_session = true;
+            }
+            let (ty, value) = match new_type {
+                Some(new) => ty.with_type(new).map(|ty| (ty, ty.renewed(value)))?,
+                None => (ty, value),
+            };
+            // Local time with an offset also yields the right date and the right local timestamp.
+            let output = match types.iter().all(|other| other.base() == types[0].base()) {
+                true => TextFormat::UTC,
+                false => format.clone().with_style(TextFormat::UTC.style),
+            };
+            longest =
+                longest.into_iter().chain([value.to_text(ty, &output)]).max_by_key(String::len);
+        }
+        Ok(longest.map(Resolution::Constant))
+    }
+
+    fn finish_definition(
+        mut self,
+        text: &str,
+        tree: &impl Visit,
+        is_one_table: bool,
+    ) -> SqlResult<BoundDefinition> {
+        let visited = ast::visit_expressions(tree, |expr| {
+            self.record_syntax(expr, is_one_table)
+                .map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        if let ControlFlow::Break(error) = visited {
+            return Err(error);
+        }
+        let recorder =
+            self.recorder.take().ok_or_else(|| SqlError::internal("missing recorder"))?;
+        let Recorder { reading, constants, mut resolutions, mut result, .. } = *recorder;
+        for (position, (text, types)) in constants {
+            let resolution = self.resolve_constant(&text, &types, &reading, &mut result)?;
+            resolutions.extend(resolution.map(|resolution| (position, resolution)));
+        }
+        result.text = sql_parse::with_resolutions(text, &resolutions)?;
+        Ok(result)
+    }
+}
+
+/// Syntax that looks like a function call.
+const SPECIAL_FORMS: [&str; 6] = ["coalesce", "greatest", "grouping", "least", "nullif", "row"];
+
+/// A day and a second, in microseconds: changes both the date and the time of day.
+const CLOCK_PROBE: i64 = 86_401_000_000;
+
+fn recording<'a>(
+    environment: &Environment<'a>,
+    places: &Arc<Places>,
+    reading: &Reading,
+) -> Binder<'a> {
+    let mut binder = Binder::new(&Environment { arguments: None, ..*environment }, places.clone());
+    binder.keeps_calls = true;
+    binder.recorder = Some(Box::new(Recorder {
+        places: places.clone(),
+        reading: reading.clone(),
+        strings: BTreeMap::new(),
+        constants: BTreeMap::new(),
+        resolutions: BTreeMap::new(),
+        result: BoundDefinition::default(),
+    }));
+    binder
+}
+
+/// Returns the bound SQL of a definition. Binding bound SQL again leaves it unchanged. The caller
+/// checks the rules of the definition's kind, such as its result type.
+pub fn bind_definition(
+    text: &str,
+    usage: Usage<'_>,
+    reading: &Reading,
+    environment: &Environment<'_>,
+) -> SqlResult<BoundDefinition> {
+    // Positions in the definition are not positions in the client's statement.
+    bind_placed(text, usage, reading, environment)
+        .map_err(|error| SqlError { position: None, ..error })
+}
+
+fn bind_placed(
+    text: &str,
+    usage: Usage<'_>,
+    reading: &Reading,
+    environment: &Environment<'_>,
+) -> SqlResult<BoundDefinition> {
+    let mut scope = Scope::default();
+    let (clause, table, ty) = match usage {
+        Usage::View(view) => {
+            let query = sql_parse::parse_query(text)?;
+            let mut binder = recording(environment, &query.places, reading);
+            binder.view = Some(view.clone());
+            binder.statement(&query)?;
+            return binder.finish_definition(text, &*query.ast, false);
+        }
+        Usage::Default(ty) => (Clause::Default, None, ty),
+        Usage::Check(table) => (Clause::Check, Some(table), SqlType::Bool),
+        Usage::Generated(table, ty) => (Clause::Generated, Some(table), ty),
+        Usage::Index(table) => (Clause::Index, Some(table), SqlType::Unknown),
+        Usage::Trigger(table) => {
+            for side in ["old", "new"] {
+                scope.add(Item::derived(side.to_owned()), table::columns(table));
+            }
+            (Clause::Trigger, None, SqlType::Bool)
+        }
+        Usage::Domain(over) => {
+            scope.add(Item::derived(String::new()), [(VALUE.to_owned(), over, None, false)]);
+            (Clause::Check, None, SqlType::Bool)
+        }
+    };
+    if let Some(table) = table {
+        scope.add(Item::of(table), table::columns(table));
+    }
+    let expression = sql_parse::parse_placed_expression(text)?;
+    let mut binder = recording(environment, &expression.places, reading);
+    binder.within(Level::new(scope, clause), |binder| {
+        let expr = binder.expr(&expression.ast)?;
+        if ty != SqlType::Unknown {
+            binder.try_coerce(expr, ty, CastContext::Assignment, None)?;
+        }
+        Ok(())
+    })?;
+    binder.finish_definition(text, &*expression.ast, table.is_some())
+}
+
+/// Replaces the OIDs in constants of the `reg` types with the objects' current names.
+pub fn with_object_names(text: &str, environment: &Environment<'_>) -> String {
+    map_oid_constants(text, |ty, oid| {
+        fold::object_name(ty, oid, environment.functions, environment.catalog).ok()
+    })
+}

@@ -1,0 +1,264 @@
+//! Binds definitions before they are stored, and keeps them current when objects change.
+//!
+//! [`sql_catalog::descriptor::definition`] describes the stored form. Descriptors older than
+//! version 17 hold unbound text, which readers still accept; [`upgrade`] binds it.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, type_reference};
+use sql_catalog::descriptor::view::ViewDescriptor;
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::ParamType;
+use sql_planner::bind::{self, BoundDefinition, Reading, Usage};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::types::{SqlType, TextFormat, UserType};
+
+use super::{Table, rows, zone};
+use crate::work::Work;
+
+async fn bind_new(work: &mut Work<'_>, text: &str, usage: Usage<'_>) -> SqlResult<BoundDefinition> {
+    let present = work.settings.present();
+    let format = TextFormat::new(&present.time_zone, work.open.started).with_style(present.style);
+    let reading = Reading::Session(format);
+    let bound =
+        work.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    if let Some(rehearsal) = &mut work.open.rehearsal {
+        // A job runs the statement again at its end, when the clock gives another constant.
+        rehearsal.is_beyond_jobs |= bound.read_clock;
+    }
+    Ok(bound)
+}
+
+/// Returns the stored form of an expression.
+pub(super) async fn expression(
+    work: &mut Work<'_>,
+    text: &str,
+    usage: Usage<'_>,
+) -> SqlResult<String> {
+    let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
+    Ok(bind_new(work, &text, usage).await?.text)
+}
+
+/// Returns the stored form of a default. A bare constant keeps `ty` if the column's type changes.
+pub(super) async fn default(work: &mut Work<'_>, text: &str, ty: SqlType) -> SqlResult<String> {
+    let text = expression(work, text, Usage::Default(ty)).await?;
+    if text.eq_ignore_ascii_case("null") {
+        // As in PostgreSQL, NULL counts as a default only for a domain or a type with a modifier.
+        let is_plain = ty.uncollated() == ty.base();
+        return Ok(if is_plain { "NULL".into() } else { format!("NULL::{}", type_reference(ty)) });
+    }
+    let content = text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
+    Ok(match content.is_some_and(|content| !content.replace("''", "").contains('\'')) {
+        true => format!("{text}::{}", type_reference(ty)),
+        false => text,
+    })
+}
+
+/// Binds the query of a new view.
+pub(super) async fn view(
+    work: &mut Work<'_>,
+    table: &TableDescriptor,
+    mut view: ViewDescriptor,
+) -> SqlResult<ViewDescriptor> {
+    let table = Arc::new(TableDescriptor { view: Some(view.clone()), ..table.clone() });
+    let bound = bind_new(work, &view.query, Usage::View(&table)).await?;
+    set_query(&mut view, bound);
+    Ok(view)
+}
+
+fn set_query(view: &mut ViewDescriptor, bound: BoundDefinition) {
+    for name in &mut view.names {
+        let own = bound.columns.iter().filter(|(table, _)| *table == name.table);
+        name.used = own.map(|(_, column)| *column).collect();
+        name.needs_primary_key = bound.primary_keys.contains(&name.table);
+    }
+    view.query = bound.text;
+}
+
+fn usage_at(table: &Table, site: Site) -> Usage<'_> {
+    let over = || table.user_type().map_or(SqlType::Unknown, |ty| ty.ty().underlying());
+    match site {
+        Site::Default(at) => Usage::Default(table.columns[at].ty),
+        Site::Generated(at) => Usage::Generated(table, table.columns[at].ty),
+        Site::Check(_) => Usage::Check(table),
+        Site::Trigger(_) => Usage::Trigger(table),
+        Site::PartitionKey(_) => Usage::Index(table),
+        Site::View => Usage::View(table),
+        Site::DomainDefault => Usage::Default(over()),
+        Site::DomainCheck(_) => Usage::Domain(over()),
+        Site::Argument(at, nth) => match table.routines[at].parameters[nth].ty {
+            ParamType::Exact(ty) => Usage::Default(ty),
+            _ => Usage::Default(SqlType::Unknown),
+        },
+    }
+}
+
+/// True if an error is caused by a definition's text or by rows, so a retry would fail too.
+pub(crate) fn is_permanent(error: &SqlError) -> bool {
+    ["0A", "22", "23", "3F", "42", "54", "P0"].iter().any(|class| error.state.0.starts_with(class))
+}
+
+/// The result of binding a descriptor's definitions again.
+struct Rebound {
+    table: TableDescriptor,
+    /// True if a definition changed.
+    differs: bool,
+    /// True if index entries may have been computed under different session settings.
+    has_stale_index: bool,
+}
+
+async fn rebind(
+    work: &mut Work<'_>,
+    old: &Table,
+    new_type: Option<UserType>,
+) -> SqlResult<Rebound> {
+    let mut new = Rebound { table: (**old).clone(), differs: false, has_stale_index: false };
+    let reading = Reading::Stored(new_type);
+    for (site, text) in old.definitions() {
+        let bind = |env: &bind::Environment<'_>| {
+            bind::bind_definition(text, usage_at(old, site), &reading, env)
+        };
+        let mut bound = work.bind_with(&[], bind).await;
+        if old.is_unbound && bound.as_ref().is_err_and(is_permanent) {
+            // The author's search path is unknown, but it probably had the object's schema.
+            let settings = work.settings.with_schema_first(&old.schema)?;
+            bound = work.with_settings(&settings).bind_with(&[], bind).await;
+        }
+        let bound = match bound {
+            Err(error) if is_permanent(&error) => {
+                tracing::warn!(%error, object = old.id.0, ?site, "definition cannot be bound and stays as written");
+                continue;
+            }
+            bound => bound?,
+        };
+        new.differs |= bound.text != text;
+        new.has_stale_index |= bound.depended_on_session
+            && matches!(site, Site::Generated(at) if old.columns[at].hidden);
+        match (site, &mut new.table.view) {
+            (Site::View, Some(view)) => set_query(view, bound),
+            _ => new.table.set_definition(site, bound.text)?,
+        }
+    }
+    Ok(new)
+}
+
+/// Writes the definitions of `new` to the current version of its descriptor.
+async fn store(work: &mut Work<'_>, new: &TableDescriptor) -> SqlResult<()> {
+    let old = work.follow_change(new.id).await?;
+    let mut table =
+        TableDescriptor { view: new.view.clone(), is_unbound: new.is_unbound, ..(*old).clone() };
+    for (site, text) in new.definitions() {
+        table.set_definition(site, text.to_owned())?;
+    }
+    let domain = table.user_type().filter(|_| table.definitions() != old.definitions());
+    work.put_table(&old, table)?;
+    match domain {
+        // Columns hold copies of their domain.
+        Some(domain) => work.put_users_of_type(domain).await,
+        None => Ok(()),
+    }
+}
+
+/// Binds the `regclass` constants with which a new table names itself.
+pub(super) async fn bind_self_references(work: &mut Work<'_>, id: TableId) -> SqlResult<()> {
+    let old = work.follow_change(id).await?;
+    let may_refer = |text: &str| text.contains("reg") && mentions(text, &old.name);
+    if !old.definitions().iter().any(|(_, text)| may_refer(text)) {
+        return Ok(());
+    }
+    let new = rebind(work, &old, None).await?;
+    store(work, &new.table).await
+}
+
+/// Upgrades a descriptor written before version 17.
+pub(crate) async fn upgrade(work: &mut Work<'_>, id: TableId) -> SqlResult<()> {
+    let old = work.follow_change(id).await?;
+    if !old.is_unbound {
+        return Ok(());
+    }
+    let Rebound { mut table, has_stale_index, .. } = rebind(work, &old, None).await?;
+    for column in &mut table.columns {
+        // ADD COLUMN used to turn `'USD'::bpchar` into `'USD'::character`, which yields 'U'.
+        if let (SqlType::Char(_), Some(default)) = (column.ty.underlying(), &mut column.default)
+            && let Some(constant) = default.strip_suffix("'::character")
+        {
+            *default = format!("{constant}'::bpchar");
+        }
+    }
+    if has_stale_index {
+        rows::check_none_is_built(&old)?;
+        let mut values = work.values_of_rows(&old, &table)?;
+        for (at, column) in table.columns.iter().enumerate().filter(|(_, column)| column.hidden) {
+            if let Some(text) = table.generation(column) {
+                values[at] = work.generated_value(&old, &text, &column.name, column.ty).await?;
+            }
+        }
+        work.rewrite(&old, &table, values).await?;
+    }
+    zone::publish_existing(work, &old).await?;
+    table.is_unbound = false;
+    store(work, &table).await
+}
+
+/// True if a text may contain a name or label. Quoting may have doubled or escaped other characters
+/// than letters and digits.
+fn mentions(text: &str, name: &str) -> bool {
+    let text = text.to_lowercase();
+    name.to_lowercase().split(|c: char| !c.is_alphanumeric()).all(|part| text.contains(part))
+}
+
+async fn mentioning(work: &mut Work<'_>, name: &str) -> SqlResult<Vec<Table>> {
+    work.open.catalog.load_whole(&mut work.open.txn).await?;
+    let has = |table: &&Table| table.definitions().iter().any(|(_, text)| mentions(text, name));
+    Ok(work.open.catalog.known().filter(has).cloned().collect())
+}
+
+/// Upgrades the descriptors that may still refer to an object by name. Call this before the object
+/// is renamed or dropped.
+pub(super) async fn upgrade_users(work: &mut Work<'_>, name: &str) -> SqlResult<()> {
+    for table in mentioning(work, name).await?.into_iter().filter(|table| table.is_unbound) {
+        Box::pin(upgrade(work, table.id)).await?;
+    }
+    Ok(())
+}
+
+/// Converts constants and field names to the next version of a type, before that is stored. Only
+/// descriptors with a definition that contains `word` can be affected.
+pub(super) async fn convert_to(work: &mut Work<'_>, new: UserType, word: &str) -> SqlResult<()> {
+    upgrade_users(work, word).await?;
+    // Bind all before storing any: a converted domain or view does not bind with the old type.
+    let mut converted = Vec::new();
+    for table in mentioning(work, word).await? {
+        converted.push(rebind(work, &table, Some(new)).await?);
+    }
+    for new in converted.iter().filter(|new| new.differs) {
+        store(work, &new.table).await?;
+    }
+    Ok(())
+}
+
+/// Updates references to a renamed object, so that equal expressions keep equal texts. Views keep
+/// the old label, because it may name a column of a subquery.
+pub(super) async fn follow_rename(
+    work: &mut Work<'_>,
+    from: ObjectRef,
+    to: ObjectRef,
+    name: &str,
+) -> SqlResult<()> {
+    for old in mentioning(work, &from.qualifier()).await? {
+        let mut table = (*old).clone();
+        for (site, text) in old.definitions() {
+            let new = map_references(text, |object, label| {
+                (object == from).then(|| match site {
+                    Site::View => format!("{}.{label}", to.qualifier()),
+                    _ => to.labelled(name),
+                })
+            });
+            table.set_definition(site, new.into_owned())?;
+        }
+        if table.definitions() != old.definitions() {
+            store(work, &table).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,69 @@
+//! Upgrades descriptors from before version 17 when a node starts.
+//!
+//! Each descriptor is upgraded in its own transaction, like a schema change. Several nodes may run
+//! the upgrade at once, and an interrupted one continues at the next start.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::roles::ROLES;
+use sql_values::error::SqlResult;
+use txn::db::TxnOptions;
+
+use crate::catalog::{databases, store};
+use crate::ddl::definition;
+use crate::session::{Session, SqlEngine};
+use crate::work::sinks::Collected;
+
+/// The first and the longest pause between attempts.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+
+/// Runs the upgrade in the background until it succeeds or the engine is dropped.
+pub(super) fn spawn(engine: &Arc<SqlEngine>) {
+    let (weak, env) = (Arc::downgrade(engine), engine.env.clone());
+    let task = async move {
+        let mut pause = FIRST_PAUSE;
+        while let Some(engine) = weak.upgrade() {
+            let Err(error) = upgrade_all(engine).await else { return };
+            tracing::debug!(%error, "retrying the descriptor upgrade");
+            env.clock.pace(pause).await;
+            pause = LONGEST_PAUSE.min(2 * pause);
+        }
+    };
+    engine.env.tasks.spawn("descriptor upgrade", Box::pin(task));
+}
+
+async fn upgrade_all(engine: Arc<SqlEngine>) -> SqlResult<()> {
+    let begin = || engine.db.begin(TxnOptions::default());
+    let mut outcome = Ok(());
+    let all = databases::all(&mut begin()).await?;
+    for database in all {
+        let mut tables = store::descriptors_of(&mut begin(), database.id).await?;
+        tables.retain(|table| table.is_unbound && table.id != ROLES && !table.is_temporary());
+        if tables.is_empty() {
+            continue;
+        }
+        let name = database.name.clone();
+        let mut session = Session::new(engine.within(database).await?, "root", &name, &[])?;
+        session.changing = true;
+        for table in tables {
+            match upgrade_one(&mut session, table.id).await.map_err(|error| session.failed(error)) {
+                Ok(()) => {}
+                Err(error) if definition::is_permanent(&error) => tracing::warn!(
+                    %error, database = name, schema = table.schema, table = table.name,
+                    "table not upgraded: recreate its indexes that contain date or time constants"
+                ),
+                Err(error) => outcome = Err(error),
+            }
+        }
+    }
+    outcome
+}
+
+async fn upgrade_one(session: &mut Session, id: TableId) -> SqlResult<()> {
+    session.statement_time = session.engine.now();
+    definition::upgrade(&mut session.work()?, id).await?;
+    session.commit(&mut Collected::default()).await
+}
