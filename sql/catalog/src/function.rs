@@ -39,9 +39,6 @@ pub enum Volatility {
 pub trait SessionState: Sync {
     /// A setting's value, as SHOW gives it.
     fn setting(&self, name: &str) -> Option<String>;
-    /// Changes a setting, until the end of the transaction if `local`; without a value, back to what the session began with. Gives the
-    /// value as SHOW would. [`SessionState::setting`] has it at once, and what goes by it when the statement is done.
-    fn change_setting(&self, name: &str, value: Option<&str>, local: bool) -> SqlResult<String>;
     /// Says something to who listens on a channel, when the transaction commits.
     fn say(&self, channel: &str, payload: &str) -> SqlResult<()>;
     /// The channels on which the session listens.
@@ -92,10 +89,6 @@ pub struct NoSession;
 impl SessionState for NoSession {
     fn setting(&self, _: &str) -> Option<String> {
         None
-    }
-
-    fn change_setting(&self, name: &str, _: Option<&str>, _: bool) -> SqlResult<String> {
-        Err(SqlError::internal(format!("there is no session to change {name} of")))
     }
 
     fn say(&self, channel: &str, _: &str) -> SqlResult<()> {
@@ -359,6 +352,19 @@ pub enum Question {
     Size(Measured),
     /// The value of a function that a user wrote.
     Written(Box<WrittenCall>),
+    /// To change a setting of the session.
+    Setting(Box<SettingChange>),
+}
+
+/// The arguments of `set_config`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SettingChange {
+    /// The setting's name.
+    pub name: String,
+    /// The new value; none resets the setting.
+    pub value: Option<String>,
+    /// The change ends with the transaction.
+    pub local: bool,
 }
 
 /// What is asked for its size.

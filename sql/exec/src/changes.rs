@@ -123,6 +123,8 @@ pub struct Calls {
 /// Takes note of what a statement does.
 pub struct ChangeLog {
     inner: Mutex<Inner>,
+    /// `session_replication_role` is `replica`: foreign keys and ordinary triggers are off.
+    pub(crate) is_replica: bool,
 }
 
 struct Inner {
@@ -137,7 +139,17 @@ impl ChangeLog {
     pub fn new(pool: &Pool) -> Self {
         let (changes, calls) = (BTreeMap::new(), Calls::default());
         let inner = Inner { changes, held: pool.reserve(), calls, calls_held: pool.reserve() };
-        ChangeLog { inner: Mutex::new(inner) }
+        ChangeLog { inner: Mutex::new(inner), is_replica: false }
+    }
+
+    /// Sets whether `session_replication_role` is `replica`.
+    pub fn for_replica(self, is_replica: bool) -> Self {
+        ChangeLog { is_replica, ..self }
+    }
+
+    /// True if writes to `table` are checked against the foreign key with this OID.
+    fn enforces(&self, table: &TableDescriptor, oid: u32) -> bool {
+        !self.is_replica && !table.disabled_foreign_keys.contains(&oid)
     }
 
     /// The statement goes on with what another one has begun, as the portions of a COPY do.
@@ -227,7 +239,7 @@ impl ChangeLog {
         (from, old): (&TableDescriptor, &[Datum]),
         (to, new): (&TableDescriptor, &[Datum]),
     ) -> SqlResult<()> {
-        for reference in &from.references {
+        for reference in from.references.iter().filter(|key| self.enforces(from, key.oid)) {
             let before = key_of(from, old, &reference.columns);
             let there = to.references.iter().find(|other| other.oid == reference.oid);
             let after = there.map(|there| key_of(to, new, &there.columns));
@@ -252,7 +264,7 @@ impl ChangeLog {
             return Ok(());
         }
         let key_of = |row: &[Datum], columns: &[ColumnId]| key_of(table, row, columns);
-        for reference in &table.references {
+        for reference in table.references.iter().filter(|key| self.enforces(table, key.oid)) {
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
             // Nobody refers to NULL.
@@ -273,7 +285,7 @@ impl ChangeLog {
             self.note(concern, KeyChange { old: None, new: Some(after) })
         };
         let is_whole = |key: &[Datum]| !key.iter().any(Datum::is_null);
-        for key in &table.foreign_keys {
+        for key in table.foreign_keys.iter().filter(|key| self.enforces(table, key.oid)) {
             let counts = |values: &[Datum]| match key.match_full {
                 true => !values.iter().all(Datum::is_null),
                 false => is_whole(values),

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::sequence::SequenceState;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
-use sql_catalog::function::{AdvisoryRequest, EvalContext, SequenceRequest, WrittenCall};
+use sql_catalog::function::{
+    AdvisoryRequest, EvalContext, SequenceRequest, SettingChange, WrittenCall,
+};
 use sql_plan::Node;
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::{Pool, Reservation};
@@ -19,6 +21,7 @@ use crate::batch::Batch;
 use crate::changes::{ChangeLog, Firing};
 use crate::lookup_cache::{LookupCache, RowIndex, ValueSet};
 use crate::materialized::Materialized;
+use crate::pace::Pace;
 use crate::pending::{Pending, Unwritten};
 use crate::row::Row;
 
@@ -114,7 +117,28 @@ pub trait Routines: Send + Sync {
         &'f self,
         txn: &'f mut Txn,
         call: WrittenCall,
+        unwritten: Option<&'f mut Unwritten>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>>;
+
+    /// Validates and applies a call of `set_config`, and returns the new value.
+    fn set_config<'f>(
+        &'f self,
+        _: &'f mut Txn,
+        change: SettingChange,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        let text = format!("cannot set {} without a session", change.name);
+        Box::pin(async { Err(SqlError::internal(text)) })
+    }
+
+    /// True if a call has changed a setting since the statement began.
+    fn has_changed_settings(&self) -> bool {
+        false
+    }
+
+    /// Calls `run` with `eval` updated to the current settings.
+    fn with_current_settings(&self, eval: EvalContext<'_>, run: &mut dyn FnMut(EvalContext<'_>)) {
+        run(eval);
+    }
 
     /// Calls a trigger's function: the visible columns of the row that it gives, or none if it gives nothing. What the statement has
     /// not written yet comes along, for those of its statements that could tell.
@@ -134,6 +158,7 @@ impl Routines for NoRoutines {
         &'f self,
         _: &'f mut Txn,
         call: WrittenCall,
+        _: Option<&'f mut Unwritten>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
         let text = format!("nobody runs {}", call.function.name);
         Box::pin(async { Err(SqlError::internal(text)) })
@@ -171,7 +196,7 @@ pub struct ExecContext<'a> {
 }
 
 /// A plan that is being run, as expressions see it that have it as a subquery: they know no operators.
-pub(crate) trait Subplan: Send {
+pub(crate) trait Subplan: Send + Sync {
     /// The next rows; none at the end.
     fn next<'f>(
         &'f mut self,
@@ -182,6 +207,14 @@ pub(crate) trait Subplan: Send {
 
 /// Begins to run a plan.
 pub(crate) type OpenSubplan = fn(&Node) -> Box<dyn Subplan>;
+
+/// A WITH query that produces rows only when a reader requests them.
+pub(crate) struct LazyCte {
+    /// Boxed because cached subquery results are keyed by address.
+    pub(crate) node: Box<Node>,
+    /// None after the last row.
+    pub(crate) op: Option<Box<dyn Subplan>>,
+}
 
 /// What outlives a call into an execution: a portal keeps it between fetches.
 pub(crate) struct Shared {
@@ -209,6 +242,11 @@ pub(crate) struct Shared {
     pub(crate) in_batches: bool,
     /// The statement has WITH queries.
     pub(crate) has_ctes: bool,
+    /// The WITH queries that run on demand, by index.
+    pub(crate) lazy_ctes: BTreeMap<usize, LazyCte>,
+    pub(crate) pace: Pace,
+    /// The statement, or a function that it calls, may write.
+    pub(crate) writes: bool,
     /// What the statement has written.
     pub(crate) pending: Pending,
     /// For what the fields above hold.
@@ -230,6 +268,9 @@ impl Shared {
             row_indexes: LookupCache::new(),
             in_batches: false,
             has_ctes: false,
+            lazy_ctes: BTreeMap::new(),
+            pace: Pace::BATCHES,
+            writes: true,
             pending: Pending::new(&pool),
             held,
             pool,

@@ -5,7 +5,7 @@
 //!   Inner plans of an Apply run here too, so that a lookup for each row makes no batches.
 //! - D2. Expressions mean here what they mean in batches: the evaluator is the same, and so is everything that writes.
 
-use sql_plan::{Node, node};
+use sql_plan::{Effects, Node, node};
 use sql_values::error::{SqlError, SqlResult};
 
 use crate::context::{ExecContext, Run};
@@ -81,6 +81,9 @@ pub(crate) async fn write_each(
     run.begin_write(root).await.map_err(|error| (0, error))?;
     let mut rows = Vec::with_capacity(params.len());
     let mut failed = None;
+    let mut written = Written::new(run);
+    // A volatile default sees the rows that precede its own.
+    let singly = input.effects() == Effects::Tables;
     for (number, params) in params.iter().enumerate() {
         let ctx = ExecContext { params, ..*run.ctx };
         let shared = &mut *run.shared;
@@ -88,6 +91,12 @@ pub(crate) async fn write_each(
         shared.value_sets = LookupCache::new();
         let mut one = Run { txn: run.txn, ctx: &ctx, shared, outer: Vec::new() };
         match chain(input, &mut one).await {
+            Ok(Some(row)) if singly => {
+                written
+                    .write_all(root, vec![row], run)
+                    .await
+                    .map_err(|(_, error)| (number, error))?;
+            }
             Ok(Some(row)) => rows.push(row),
             Ok(None) => {
                 let text = "parameters that make no row";
@@ -100,7 +109,6 @@ pub(crate) async fn write_each(
             }
         }
     }
-    let mut written = Written::new(run);
     written.write_all(root, rows, run).await?;
     run.end_write(root).await.map_err(|error| (0, error))?;
     match failed {

@@ -41,6 +41,8 @@ mod answer;
 mod lookup_cache;
 mod materialized;
 
+mod pace;
+
 pub mod changes;
 mod context;
 mod eval;
@@ -161,6 +163,8 @@ pub struct Execution {
     held: Reservation,
     written: Option<u64>,
     given: u64,
+    /// Rows after which the statement ends early.
+    wanted: Option<usize>,
 }
 
 impl Execution {
@@ -170,6 +174,10 @@ impl Execution {
         shared.has_ctes = !plan.ctes.is_empty();
         shared.in_batches = plan.in_batches;
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && direct::is_direct(&plan.root);
+        shared.writes = plan.writes;
+        if !is_direct {
+            shared.pace = pace::Pace::of(plan);
+        }
         let state = if is_direct { State::Direct } else { State::Operators(Op::open(&plan.root)) };
         Execution {
             state,
@@ -179,7 +187,13 @@ impl Execution {
             ready: std::collections::VecDeque::new(),
             written: None,
             given: 0,
+            wanted: None,
         }
+    }
+
+    /// Ends the statement as soon as it has produced `rows` rows. Modifications still complete.
+    pub fn stop_after(&mut self, rows: usize) {
+        self.wanted = Some(rows);
     }
 
     /// The statement's memory.
@@ -301,11 +315,14 @@ impl Execution {
             }
             State::Operators(mut op) => {
                 if !self.started {
-                    run_ctes(&plan.ctes, &mut run).await?;
+                    run_ctes(plan, &mut run).await?;
                     self.started = true;
                 }
-                if let Some(batch) = op.next(&plan.root, &mut run).await? {
+                if self.wanted != Some(0)
+                    && let Some(batch) = op.next(&plan.root, &mut run).await?
+                {
                     let rows = batch.rows()?;
+                    self.wanted = self.wanted.map(|wanted| wanted.saturating_sub(rows.len()));
                     self.state = State::Operators(op);
                     return Ok(rows);
                 }
@@ -319,11 +336,24 @@ impl Execution {
     }
 }
 
-/// Runs the WITH queries and keeps their rows.
-async fn run_ctes(ctes: &[Node], run: &mut Run<'_>) -> SqlResult<()> {
-    for node in ctes {
+/// Runs the WITH queries and keeps their rows. A query whose calls have side effects is only
+/// opened: its readers advance it.
+async fn run_ctes(plan: &Plan, run: &mut Run<'_>) -> SqlResult<()> {
+    // CALL is planned as a WITH query without a reader.
+    let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
+    for (index, node) in plan.ctes.iter().enumerate() {
         let mut held = run.shared.pool.reserve();
-        let rows = Input::new(node).collect(node, run, &mut held).await?;
+        let is_lazy = !is_call
+            && run.shared.pace.reads_singly(node)
+            && !node.contains(&Node::is_modification);
+        let rows = if is_lazy {
+            let node = Box::new(sql_values::stack::grow_stack(|| node.clone()));
+            let op = Some(open_subplan(&node));
+            run.shared.lazy_ctes.insert(index, context::LazyCte { node, op });
+            Vec::new()
+        } else {
+            Input::new(node).collect(node, run, &mut held).await?
+        };
         run.shared.ctes.push(std::sync::Arc::new(rows));
         run.shared.ctes_held.push(held);
     }

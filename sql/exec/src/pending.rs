@@ -69,6 +69,11 @@ impl Unwritten {
             || self.entries.range(span).next().is_some()
     }
 
+    /// True after [`Unwritten::give`].
+    pub(crate) fn is_given(&self) -> bool {
+        self.given.is_some()
+    }
+
     /// Gives it to the transaction, which goes back to before it if the statement fails.
     pub fn give(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if self.given.is_some() {
@@ -128,17 +133,16 @@ impl Pending {
     }
 
     /// Lends what is not written to something that is called in the turn of a row of a table.
-    pub(crate) fn lend(&mut self, table: TableId) -> Unwritten {
+    pub(crate) fn lend(&mut self, table: Option<TableId>) -> Unwritten {
         Unwritten {
             entries: std::mem::take(&mut self.entries),
             through: self.through.take(),
-            table: Some(table),
+            table,
             ..Unwritten::default()
         }
     }
 
-    /// Takes it back, or what has become of it. What was given to the transaction is sent: reads of the statement see no
-    /// intents of that age, but everything that is buffered.
+    /// Takes back the writes that were lent, or records that the transaction has them now.
     pub(crate) async fn take_back(&mut self, lent: Unwritten, txn: &mut Txn) -> SqlResult<()> {
         self.through = lent.through;
         let Some(keys) = lent.given else {
@@ -150,7 +154,7 @@ impl Pending {
         self.known.clear();
         self.known_held.clear();
         self.note_own(keys)?;
-        txn.write_through([]).await.or_sql()
+        txn.make_room().await.or_sql()
     }
 
     /// True iff the statement has written this key: of those that were written through, as far as they were prefetched.

@@ -9,6 +9,7 @@ mod step;
 
 use sql_values::error::SqlResult;
 
+use crate::FetchDirection;
 use scan::Reader;
 
 /// `BEGIN … END`, with what stands around it.
@@ -22,6 +23,79 @@ pub struct Block {
     pub steps: Vec<Step>,
     /// EXCEPTION.
     pub handlers: Vec<Handler>,
+    /// `#variable_conflict`, on the outermost block.
+    pub conflict: Option<VariableConflict>,
+}
+
+/// How a name resolves that is both a variable and a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum VariableConflict {
+    /// The statement fails.
+    Error,
+    /// The name means the variable.
+    UseVariable,
+    /// The name means the column.
+    UseColumn,
+}
+
+impl VariableConflict {
+    /// Parses a value of `#variable_conflict` or `plpgsql.variable_conflict`.
+    pub fn named(word: &str) -> Option<Self> {
+        match word {
+            "error" => Some(Self::Error),
+            "use_variable" => Some(Self::UseVariable),
+            "use_column" => Some(Self::UseColumn),
+            _ => None,
+        }
+    }
+}
+
+/// The definition of a bound cursor.
+#[derive(Clone, Debug, PartialEq)]
+pub struct BoundCursor {
+    /// The names and types of its parameters.
+    pub parameters: Vec<(String, String)>,
+    /// Its query.
+    pub query: String,
+    /// False with NO SCROLL.
+    pub scrolls: bool,
+}
+
+/// The direction of FETCH or MOVE. A count is an expression.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(missing_docs, reason = "each is the keyword of the same name")]
+pub enum Direction {
+    Fixed(FetchDirection),
+    Absolute(String),
+    Relative(String),
+    Forward(String),
+    Backward(String),
+}
+
+/// One step from a variable to the part of it that is assigned.
+#[derive(Clone, Debug, PartialEq)]
+pub enum PathItem {
+    /// A label, a variable or a field.
+    Name(String),
+    /// Consecutive subscripts, each an expression.
+    Subscripts(Vec<String>),
+}
+
+/// Parses the target of an assignment.
+pub fn target_path(text: &str) -> SqlResult<Vec<PathItem>> {
+    let mut reader = Reader::new(text)?;
+    let path = reader.path()?;
+    reader.finish().map(|()| path)
+}
+
+/// An argument of a cursor or a procedure: its name, if given, and its expression.
+pub type Argument = (Option<String>, String);
+
+/// Returns the arguments of a CALL statement.
+pub fn call_arguments(text: &str) -> SqlResult<Vec<Argument>> {
+    let mut reader = Reader::new(text)?;
+    reader.until(&["("]);
+    reader.arguments()
 }
 
 /// A variable that a block declares.
@@ -37,6 +111,8 @@ pub struct Declared {
     pub not_null: bool,
     /// The expression of its first value.
     pub default: Option<String>,
+    /// COLLATE, as written.
+    pub collation: Option<String>,
     /// Where it stands.
     pub line: u32,
 }
@@ -55,7 +131,7 @@ pub enum DeclaredKind {
     /// ALIAS FOR another.
     Alias(String),
     /// CURSOR FOR a query, with its arguments.
-    Cursor(Vec<(String, String)>, String),
+    Cursor(BoundCursor),
 }
 
 /// WHEN … THEN, of EXCEPTION.
@@ -84,7 +160,7 @@ pub enum Rows {
     /// EXECUTE a text, with values for its parameters.
     Execute(String, Vec<String>),
     /// A cursor that is declared, with its arguments.
-    Cursor(String, Vec<String>),
+    Cursor(String, Vec<Argument>),
 }
 
 /// Where a statement's rows go.
@@ -152,10 +228,10 @@ pub enum Action {
     Execute(String, Vec<String>, Option<Destination>),
     /// GET DIAGNOSTICS: variables and what they get; STACKED ones are an error's.
     Diagnostics(bool, Vec<(String, String)>),
-    /// OPEN: a cursor, and what for.
-    Open(String, Rows),
-    /// FETCH or MOVE: the direction as SQL has it, the cursor, where to.
-    Fetch(String, String, Option<Destination>),
+    /// OPEN: the cursor, its rows, and false with NO SCROLL.
+    Open(String, Rows, bool),
+    /// FETCH or MOVE: the direction, the cursor and the targets.
+    Fetch(Direction, String, Option<Destination>),
     /// CLOSE.
     Close(String),
     /// NULL.
@@ -180,12 +256,14 @@ pub struct Raise {
 impl Block {
     /// Reads the text of a function, or of DO.
     pub fn read(text: &str) -> SqlResult<Block> {
+        Reader::new(text)?.function()
+    }
+
+    /// Like [`Block::read`], but also checks end labels, which stored bodies may have wrong.
+    pub fn read_strictly(text: &str) -> SqlResult<Block> {
         let mut reader = Reader::new(text)?;
-        let label = reader.label()?;
-        let block = reader.block(label)?;
-        reader.eat(";");
-        reader.finish()?;
-        Ok(block)
+        reader.is_strict = true;
+        reader.function()
     }
 }
 

@@ -27,10 +27,13 @@ pub mod walk;
 pub mod explain;
 mod look;
 
+mod effects;
+
 use sql_catalog::LooksUp;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_values::types::SqlType;
 
+pub use effects::Effects;
 pub use expr::{AggregateCall, Expr, Fold, SortKey, SubqueryKind};
 pub use frame::{Frame, FrameBound, FrameExclusion, FrameOffset, FrameUnit};
 pub use leaves::{Division, Leaf, Leaves, MORE_SLOTS, Part};

@@ -129,6 +129,8 @@ struct Table {
     /// Since version 10.
     #[prost(message, repeated, tag = "70")]
     triggers: Vec<Trigger>,
+    #[prost(uint32, repeated, tag = "120")]
+    disabled_foreign_keys: Vec<u32>,
     /// Since version 11.
     #[prost(message, optional, tag = "80")]
     rights: Option<OwnedTable>,
@@ -543,6 +545,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         layout,
         routines: table.routines.iter().map(encode_routine).collect(),
         triggers: table.triggers.iter().map(encode_trigger).collect(),
+        disabled_foreign_keys: table.disabled_foreign_keys.clone(),
         rights,
         roles,
         collation: table.collation().map(encode_collation),
@@ -762,6 +765,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         layout: decode_layout(table.layout)?,
         routines: table.routines.into_iter().map(decode_routine).collect::<SqlResult<_>>()?,
         triggers: table.triggers.into_iter().map(decode_trigger).collect::<SqlResult<_>>()?,
+        disabled_foreign_keys: table.disabled_foreign_keys,
         persistence: numbered(&PERSISTENCES, table.persistence)?,
         rights: decode_table_rights(table.rights),
         roles: table.roles.map(decode_roles).transpose()?,

@@ -100,8 +100,11 @@ macro_rules! dispatch {
         pub(crate) async fn run(mut work: Work<'_>, change: &Change) -> SqlResult<Done> {
             match change {
                 $(Change::$statement(statement) => {
-                    work.check_not_read_only(name_of(statement))?;
-                    work.enter().await?;
+                    // The statements of a DO block are checked one by one.
+                    if !matches!(change, Change::DoBlock(_)) {
+                        work.check_not_read_only(name_of(statement))?;
+                        work.enter().await?;
+                    }
                     // Made in a frame of its own, which ends: that of all changes would have room for each of them.
                     fn boxed<'w>(
                         statement: &'w sql_parse::$statement,

@@ -7,6 +7,8 @@
 //!
 //! [`KEPT_BYTES_MAX`]: super::kept::KEPT_BYTES_MAX
 
+mod procedural;
+
 use std::sync::Arc;
 
 use sql_parse::{DeclareCursor, FetchDirection, Statement};
@@ -65,6 +67,10 @@ impl Session {
         only_move: bool,
         sink: &mut dyn ResultSink,
     ) -> SqlResult<String> {
+        let verb = if only_move { "MOVE" } else { "FETCH" };
+        if let Some(count) = self.fetch_procedural(name, direction, only_move, sink).await? {
+            return Ok(format!("{verb} {count}"));
+        }
         let mut portal = self.take_portal(name)?;
         let sink = if only_move {
             None
@@ -78,7 +84,7 @@ impl Session {
         };
         let count = self.fetch_from(&mut portal, direction, sink).await?;
         self.portals.insert(name.to_owned(), portal);
-        Ok(format!("{} {count}", if only_move { "MOVE" } else { "FETCH" }))
+        Ok(format!("{verb} {count}"))
     }
 
     async fn fetch_from(

@@ -16,7 +16,6 @@ use super::reply::text_rows;
 use super::{Session, Step, control};
 use crate::catalog::store::schema_exists;
 use crate::ddl;
-use crate::settings::Assignment;
 use crate::work::Work;
 use crate::work::authority::{Acting, Who};
 use crate::work::routines::Depth;
@@ -53,9 +52,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         self.check_not_failed(&parsed.statement)?;
-        if matches!(parsed.statement, Statement::Change(_))
-            && self.settings.present().autocommit_before_ddl
-        {
+        if changes_schema(&parsed.statement) && self.settings.present().autocommit_before_ddl {
             return Box::pin(self.run_apart(parsed, mode, sink)).await;
         }
         self.run_attempts(parsed, mode, sink).await
@@ -324,7 +321,7 @@ impl Session {
         sink: &mut dyn ResultSink,
     ) -> SqlResult<Step> {
         self.note_whether_alone();
-        self.changing = matches!(parsed.statement, Statement::Change(_));
+        self.changing = changes_schema(&parsed.statement);
         let tag = match &parsed.statement {
             Statement::Query(query) => self.run_query(query, &parsed.text, mode, sink).await?,
             Statement::Execute { name, arguments } => {
@@ -372,7 +369,7 @@ impl Session {
                     self.ensure_temporary().await?;
                 }
                 // At every level: it rests on what it finds in the catalog, and on the rows that there are.
-                self.rely(true);
+                self.rely(self.changing);
                 let work = self.work()?;
                 work.open.change = work.open.alone.then(|| parsed.text.clone());
                 let (tag, notices) = Box::pin(ddl::run(work, change)).await?;
@@ -391,6 +388,7 @@ impl Session {
             }
             Statement::Unsupported(what) => return Err(SqlError::unsupported(what)),
         };
+        self.settle_asked(sink)?;
         if mode.last || self.is_alone_in_the_past() {
             self.finish_implicit(sink).await?;
         }
@@ -436,7 +434,6 @@ impl Session {
         }
         self.note_shown(&plan);
         let affected = self.work()?.run(&plan, params, sink).await?;
-        self.settle_asked(sink)?;
         Ok(match query.kind {
             QueryKind::Call => "CALL".into(),
             _ => sql_exec::tag(&plan, affected),
@@ -448,16 +445,16 @@ impl Session {
         self.advisory.notices().into_iter().try_for_each(|notice| self.notify(notice, sink))
     }
 
-    /// Changes the settings that `set_config` asked for, and tells what functions had to say.
+    /// Hands the notices, setting changes and cursors of function calls to the session.
     pub(super) fn settle_asked(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.tell_notices(sink)?;
         let State::Open(open) = &mut self.state else { return Ok(()) };
-        for Assignment { name, value, local, .. } in open.asked.replace(Vec::new()) {
-            if let Some((name, value)) = self.settings.set(&name, value.as_deref(), local)? {
+        for assignment in open.asked.replace(Vec::new()) {
+            if let Some((name, value)) = assignment.apply(&mut self.settings)? {
                 sink.parameter(&name, &value)?;
             }
         }
-        Ok(())
+        self.publish_cursors()
     }
 
     async fn explain(
@@ -475,6 +472,11 @@ impl Session {
         work.check_needs(&plan).await?;
         Ok(sql_plan::explain::explain(&plan, sql_functions::registry()))
     }
+}
+
+/// True for DDL. DO is dispatched like DDL, but only runs queries.
+fn changes_schema(statement: &Statement) -> bool {
+    matches!(statement, Statement::Change(change) if !matches!(change, Change::DoBlock(_)))
 }
 
 /// True iff a transaction that only ran this may begin anew.

@@ -1,83 +1,154 @@
-//! What `set_config` asks for while a statement runs. The session's settings change when that is done.
+//! Settings that functions change while a statement runs: by `set_config`, SET or a SET clause.
+//!
+//! The running statement borrows the session's settings, so the changes are kept in a list. Nested
+//! statements run with the list applied to a copy; the session applies it when the statement ends.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use sql_catalog::function::SettingChange;
 use sql_values::error::SqlResult;
 
-use super::Settings;
+use super::{Change, Settings};
 
-/// A change of a setting that waits for the end of its statement.
+/// The setting that switches off foreign keys and ordinary triggers. Only superusers may set it.
+pub(crate) const REPLICATION_ROLE: &str = "session_replication_role";
+
+/// A validated change of one setting.
 #[derive(Clone)]
 pub(crate) struct Assignment {
-    pub(crate) name: String,
-    /// None is back to what the session began with.
-    pub(crate) value: Option<String>,
-    /// For the transaction alone.
-    pub(crate) local: bool,
-    /// What SHOW will say.
-    shown: String,
+    change: SettingChange,
+    /// For a change of role: whether a schema has the new role's name.
+    has_user_schema: Option<bool>,
+    /// Increases with each assignment of the transaction.
+    number: u64,
 }
 
 impl Assignment {
-    fn is_among(&self, settings: &[(String, String)]) -> bool {
-        settings.iter().any(|(name, _)| name.eq_ignore_ascii_case(&self.name))
+    pub(crate) fn new(change: SettingChange, has_user_schema: Option<bool>) -> Self {
+        Assignment { change, has_user_schema, number: 0 }
+    }
+
+    /// Applies the change and returns the parameter status to report to the client.
+    pub(crate) fn apply(&self, settings: &mut Settings) -> SqlResult<Option<Change>> {
+        let SettingChange { name, value, local } = &self.change;
+        if !Settings::is_role(name) {
+            return settings.set(name, value.as_deref(), *local);
+        }
+        settings.set_role(name, value.as_deref().filter(|role| *role != "none"), *local);
+        settings.set_schema_of_user(self.has_user_schema);
+        Ok(None)
     }
 }
 
-/// Those of a statement, and of all that it calls: clones are the same list, so each sees what another has asked for.
+#[derive(Default)]
+struct State {
+    list: Vec<Assignment>,
+    /// The session's settings. Meaningful only while `list` is not empty.
+    base: Settings,
+    /// `base` with `list` applied, if that has been computed.
+    current: Option<Arc<Settings>>,
+    count: u64,
+}
+
+impl State {
+    fn current(&mut self) -> SqlResult<&mut Arc<Settings>> {
+        Ok(match &mut self.current {
+            Some(current) => current,
+            none => {
+                let mut settings = self.base.clone();
+                for assignment in &self.list {
+                    assignment.apply(&mut settings)?;
+                }
+                none.insert(Arc::new(settings))
+            }
+        })
+    }
+}
+
+/// The assignments of a statement and the functions that it calls. Clones share one list.
 #[derive(Clone, Default)]
-pub(crate) struct Assignments(Arc<Mutex<Vec<Assignment>>>);
+pub(crate) struct Assignments(Arc<Mutex<Option<Box<State>>>>);
 
 impl Assignments {
-    fn list(&self) -> MutexGuard<'_, Vec<Assignment>> {
+    fn state(&self) -> MutexGuard<'_, Option<Box<State>>> {
         // Nothing panics while it is held.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One more, if the setting takes the value. Gives that as SHOW will say it.
-    pub(crate) fn add(
-        &self,
-        settings: &Settings,
-        name: &str,
-        value: Option<&str>,
-        local: bool,
-    ) -> SqlResult<String> {
-        let shown = settings.assignable(name, value)?;
-        let mut list = self.list();
-        // A call for each of many rows leaves no more behind than one.
-        list.retain(|asked| asked.local != local || !asked.name.eq_ignore_ascii_case(name));
-        Settings::check_room(list.len())?;
-        let (name, value) = (name.to_owned(), value.map(str::to_owned));
-        list.push(Assignment { name, value, local, shown: shown.clone() });
+    /// Adds an assignment and returns the value as SHOW displays it. `settings` are the caller's.
+    pub(crate) fn add(&self, settings: &Settings, new: Assignment) -> SqlResult<String> {
+        let mut state = self.state();
+        let state = state.get_or_insert_default();
+        if state.list.is_empty() {
+            (state.base, state.current) = (settings.clone(), None);
+        }
+        let current = Arc::make_mut(state.current()?);
+        new.apply(current)?;
+        let SettingChange { name, local, .. } = &new.change;
+        let shown = current.get(name).unwrap_or_default();
+        // One call for each of many rows leaves only one entry.
+        state.list.retain(|old| old.change.local != *local || old.change.name != *name);
+        state.count += 1;
+        state.list.push(Assignment { number: state.count, ..new });
         Ok(shown)
     }
 
-    /// What SHOW will say of a setting, if it has been assigned to.
+    /// Returns the settings now in effect, or none if they are the session's.
+    pub(crate) fn current(&self) -> SqlResult<Option<Arc<Settings>>> {
+        let mut state = self.state();
+        let changed = state.as_mut().filter(|state| !state.list.is_empty());
+        changed.map(|state| state.current().cloned()).transpose()
+    }
+
+    /// Returns the value of a setting, or none if the session's settings are in effect.
     pub(crate) fn shown(&self, name: &str) -> Option<String> {
-        let list = self.list();
-        let last = list.iter().rfind(|asked| asked.name.eq_ignore_ascii_case(name));
-        last.map(|last| last.shown.clone())
+        self.current().ok()??.get(name)
     }
 
-    /// A function begins that has values of its own for some settings: takes out what has been assigned to these.
-    pub(crate) fn set_aside(&self, own: &[(String, String)]) -> Vec<Assignment> {
-        self.list().extract_if(.., |asked| asked.is_among(own)).collect()
+    /// Identifies the latest assignment that is still in effect.
+    pub(crate) fn latest(&self) -> Option<u64> {
+        Some(self.state().as_ref()?.list.last()?.number)
     }
 
-    /// It has ended: what was set aside holds again, and what it has assigned to the same settings for the transaction alone is over.
-    pub(crate) fn put_back(&self, own: &[(String, String)], aside: Vec<Assignment>) {
-        let mut list = self.list();
-        list.retain(|asked| !(asked.local && asked.is_among(own)));
-        list.splice(..0, aside);
+    /// Ends a function with SET clauses. The settings that they name return to their state in
+    /// `before`, unless the function changed them for the session.
+    pub(crate) fn end_clauses(&self, clauses: &[(String, String)], before: Vec<Assignment>) {
+        let is_scoped = |Assignment { change, .. }: &Assignment| {
+            change.local && clauses.iter().any(|(name, _)| name.eq_ignore_ascii_case(&change.name))
+        };
+        let mut list = self.so_far();
+        list.retain(|assignment| !is_scoped(assignment));
+        list.extend(before.into_iter().filter(is_scoped));
+        list.sort_by_key(|assignment| assignment.number);
+        self.replace(list);
     }
 
-    /// All so far, in their order.
+    /// Returns a copy of the list.
     pub(crate) fn so_far(&self) -> Vec<Assignment> {
-        self.list().clone()
+        self.state().as_ref().map_or_else(Vec::new, |state| state.list.clone())
     }
 
-    /// Puts others in their place, and gives them.
-    pub(crate) fn replace(&self, others: Vec<Assignment>) -> Vec<Assignment> {
-        std::mem::replace(&mut self.list(), others)
+    /// Replaces the list with an earlier copy, and returns it.
+    pub(crate) fn replace(&self, earlier: Vec<Assignment>) -> Vec<Assignment> {
+        let Some(state) = &mut *self.state() else { return Vec::new() };
+        state.current = None;
+        std::mem::replace(&mut state.list, earlier)
+    }
+}
+
+impl Settings {
+    /// True if `session_replication_role` is `replica`.
+    pub(crate) fn is_replica(&self) -> bool {
+        let mut maps = [&self.local, &self.session, &self.start].into_iter();
+        maps.find_map(|map| map.get(REPLICATION_ROLE)).is_some_and(|role| role == "replica")
+    }
+
+    /// Returns a copy in whose search path `$user` means `user`.
+    pub(crate) fn with_path_of(&self, user: &str, has_schema: bool) -> Settings {
+        let mut settings = self.clone();
+        (settings.present.role, settings.has_schema) = (Some(user.into()), Some(has_schema));
+        settings.present.search_path = settings.search_path().into();
+        (settings.present.role, settings.has_schema) = (self.present.role.clone(), self.has_schema);
+        settings
     }
 }

@@ -214,6 +214,7 @@ pub(super) const KNOWN: &[Known] = &[
     reported("server_version", "15.0", Kind::Internal),
     known("server_version_num", "150000", Kind::Internal),
     reported("session_authorization", "", Kind::Internal),
+    known("session_replication_role", "origin", Kind::OneOf(&["origin", "replica", "local"])),
     reported("standard_conforming_strings", "on", Kind::Only(true)),
     known("statement_timeout", "0", Kind::Amount(Unit::Time, 0)),
     known("synchronize_seqscans", "on", Kind::Bool),

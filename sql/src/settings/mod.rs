@@ -18,7 +18,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::memory::DEFAULT_STATEMENT_BYTES;
 use sql_values::types::TextStyle;
 
-pub(crate) use assignments::{Assignment, Assignments};
+pub(crate) use assignments::{Assignment, Assignments, REPLICATION_ROLE};
 use list::{KNOWN, Kind, Known, Unit};
 use value::{AMOUNT_MAX, LEVELS};
 pub(crate) use value::{level_name, level_named};
@@ -296,6 +296,8 @@ impl Settings {
     pub(super) fn wants(&self, notice: &SqlError) -> bool {
         let least = self.get("client_min_messages").unwrap_or_default();
         match least.as_str() {
+            // RAISE has applied the setting that was in effect when it ran.
+            _ if notice.object.as_ref().is_some_and(|object| object.severity.is_some()) => true,
             "error" => false,
             "warning" => notice.is_warning(),
             _ => true,

@@ -364,10 +364,22 @@ impl Work<'_> {
         }
     }
 
-    /// Whose name and rights a function's statements have that says so; none if they have the caller's.
-    pub(crate) async fn definer(&mut self, group: TableId, oid: u32) -> SqlResult<Definer> {
-        let group = self.open.catalog.table_by_id(&mut self.open.txn, group).await?;
-        let role = group.map_or(BOOTSTRAP_ROLE, |group| group.rights.of_routine(oid).owner);
+    /// Borrows the context to run statements as `role`, or as the current role if none is given.
+    pub(crate) fn as_role<'w>(&'w mut self, role: Option<&'w Definer>) -> Work<'w> {
+        let who = Who { definer: role.or(self.who.definer), ..self.who };
+        Work { who, ..self.with_settings(self.settings) }
+    }
+
+    /// Returns the owner of a table, or none if the session is the bootstrap role and owns it.
+    pub(crate) async fn owner_of(&mut self, table: &TableDescriptor) -> SqlResult<Option<Definer>> {
+        match table.rights.own.owner {
+            BOOTSTRAP_ROLE if self.who.is_first(self.settings.present()) => Ok(None),
+            owner => self.definer(owner).await.map(Some),
+        }
+    }
+
+    /// Returns the identity for statements that run with the privileges of `role`.
+    pub(crate) async fn definer(&mut self, role: u32) -> SqlResult<Definer> {
         let table = self.roles().await?;
         let none = Roles::default();
         let roles = table.as_ref().and_then(|table| table.roles.as_ref()).unwrap_or(&none);

@@ -24,6 +24,7 @@ use sql_exec::changes::{ChangeLog, Concern, Noted, Side};
 use sql_exec::row::encode_key_datum;
 use sql_exec::{OrSql, Row};
 use sql_parse::Name;
+use sql_plan::{Node, node};
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat};
 use txn::Mutant;
@@ -45,6 +46,8 @@ pub(crate) struct Constraints {
     all: Option<bool>,
     /// What it has said of some since, by their oids.
     each: BTreeMap<u32, bool>,
+    /// In a function: the caller has deferred checks, which the function cannot run.
+    pub(super) caller_has_deferred: bool,
     /// Triggers that are still to fire.
     pub(super) triggers: Waiting,
 }
@@ -64,11 +67,18 @@ impl Constraints {
 
     /// The same for statements that one of the transaction's calls: what SET CONSTRAINTS has said holds for them.
     pub(super) fn fork(&self) -> Constraints {
-        Constraints { all: self.all, each: self.each.clone(), ..Constraints::default() }
+        let caller_has_deferred = self.caller_has_deferred || self.are_waiting();
+        Constraints {
+            all: self.all,
+            each: self.each.clone(),
+            caller_has_deferred,
+            ..Constraints::default()
+        }
     }
 
     /// What those have left for the commit.
     pub(super) fn join(&mut self, other: Constraints) {
+        (self.all, self.each) = (other.all, other.each);
         self.later.extend(other.later);
         self.triggers.join(other.triggers);
     }
@@ -216,8 +226,14 @@ impl Work<'_> {
         if self.engine.env.mutation(Mutant::DeferredForgotten) {
             return Ok(());
         }
-        self.open.constraints.set(None, false);
-        self.settle().await
+        // A deferred trigger may defer further checks.
+        loop {
+            self.open.constraints.set(None, false);
+            self.settle().await?;
+            if !self.open.constraints.are_waiting() {
+                return Ok(());
+            }
+        }
     }
 
     /// SET CONSTRAINTS: of all that can be deferred if none are named. What must hold now is looked at.
@@ -682,7 +698,15 @@ impl Work<'_> {
         let query = super::own_query(text)?;
         let plan = self.plan(&query, text, types).await?;
         let mut rows = Collected::default();
-        self.execute_noting(values, &plan, RunMode::Run(&mut rows), true).await?;
+        // A referential action runs BEFORE triggers and defaults as the table's owner.
+        let owner = match &plan.root {
+            Node::Update(node::Update { table, .. }) | Node::Delete(node::Delete { table, .. }) => {
+                Box::pin(self.owner_of(table)).await?
+            }
+            _ => None,
+        };
+        let mut work = self.as_role(owner.as_ref());
+        work.execute_noting(values, &plan, RunMode::Run(&mut rows), true).await?;
         Ok(rows.0)
     }
 }

@@ -5,13 +5,17 @@
 
 pub(crate) mod advisory;
 pub(crate) mod authority;
+mod call_state;
 pub(crate) mod constraints;
+mod cursors;
 mod discreet;
 pub(crate) mod engine;
-mod procedural;
+pub(crate) mod nested;
+pub(crate) mod procedural;
 pub(crate) mod rehearsal;
 pub(crate) mod routines;
 pub(crate) mod sequences;
+pub(crate) mod set_config;
 pub(crate) mod sinks;
 mod table_locks;
 pub(crate) mod transaction;
@@ -104,11 +108,7 @@ struct Asked<'a> {
 impl SessionState for Asked<'_> {
     fn setting(&self, name: &str) -> Option<String> {
         let of_transaction = || self.settings.of_transaction(name, self.modes);
-        self.asked.shown(name).or_else(of_transaction).or_else(|| self.settings.get(name))
-    }
-
-    fn change_setting(&self, name: &str, value: Option<&str>, local: bool) -> SqlResult<String> {
-        self.asked.add(self.settings, name, value, local)
+        of_transaction().or_else(|| self.asked.shown(name)).or_else(|| self.settings.get(name))
     }
 
     fn say(&self, channel: &str, payload: &str) -> SqlResult<()> {
@@ -523,6 +523,7 @@ impl Work<'_> {
         let outer = Outer {
             catalog: &open.catalog,
             constraints: &open.constraints,
+            call_state: &open.call_state,
             asked: &open.asked,
             past,
             modes,
@@ -547,6 +548,7 @@ impl Work<'_> {
             calls: self.calls,
             tables: &plan.tables,
             inner: Mutex::default(),
+            has_changed_settings: false.into(),
         };
         let memory = match &mode {
             RunMode::Fetch(execution, _) => execution.memory().clone(),
@@ -554,7 +556,7 @@ impl Work<'_> {
         };
         // It may outlive the statement, whose memory is its own.
         let changes = ChangeLog::new(&engine.memory.statement(usize::MAX));
-        let changes = changes.after(open.constraints.begun());
+        let changes = changes.after(open.constraints.begun()).for_replica(settings.is_replica());
         let absent = BTreeSet::new();
         let identity = identity(&self.who, self.database, present);
         let view = StatementCatalog::new(&open.catalog, identity, &absent);
@@ -601,8 +603,7 @@ impl Work<'_> {
         let done = run_as(mode, plan, txn, &context).await;
         txn.rely(relied);
         sequences.give_back().await;
-        if let Some(inner) = routines.end() {
-            open.txn.unpin();
+        if let Some(inner) = routines.end(&mut open.txn) {
             open.join(*inner, &engine.memory)?;
         }
         if plan.writes && done.is_ok() {

@@ -1,20 +1,24 @@
 //! Functions that users wrote: their statements run within the one that calls them.
 //!
-//! - F1. The caller's transaction is lent to them, and goes back whatever becomes of them (S1 of `session`). They see all that it
-//!   has written so far; the caller sees nothing of what they write.
+//! - F1. The caller's transaction is lent to them, and goes back whatever becomes of them (S1 of `session`). What they see depends on
+//!   their volatility (`nested`); the caller sees nothing of what they write.
 //! - F2. Each is a statement like others: it is planned, run, and its constraints are looked at, before the next one.
 //! - F3. What they have found out of the catalog, and what waits for the commit, is the transaction's when the caller is done.
 //! - F4. Calls within calls are bounded (54001).
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures::future::BoxFuture;
-use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::BOOTSTRAP_ROLE;
 use sql_catalog::descriptor::routine::{Language, RoutineDescriptor};
-use sql_catalog::function::{Body, Generator, ParamType, WrittenCall};
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::{
+    Body, EvalContext, Generator, ParamType, SettingChange, Volatility, WrittenCall,
+};
 use sql_exec::changes::Firing;
-use sql_exec::{Execution, Routines, Row, Unwritten};
+use sql_exec::{OrSql, Routines, Unwritten};
 use sql_parse::{Parsed, Statement};
 use sql_plan::{Expr, Plan};
 use sql_planner::bind::{self, Arguments, Environment};
@@ -22,23 +26,28 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, Names, Record, SqlType};
-use txn::db::{Suspended, Txn};
+use txn::db::{Savepoint, Suspended, Txn};
 
-use super::Work;
 use super::advisory::SessionAdvisory;
-use super::authority::{Acting, Who};
+use super::authority::{Acting, Definer, Who};
+use super::call_state::Location;
 use super::engine::{Shape, SqlEngine};
+use super::nested::{self, Wanted};
 use super::sequences::SessionSequences;
+use super::set_config::Clauses;
 use super::transaction::{OpenTxn, Outer};
+use super::{Work, set_config};
 use crate::catalog::store::Gates;
 use crate::catalog::temporary::TemporarySchema;
+use crate::catalog::view::StatementCatalog;
 use crate::notify::Listening;
 use crate::settings::Settings;
 
 /// How many calls may be under way, each within the one before.
 const MAX_CALLS: usize = 100;
-/// Rows that are asked for at a time.
-const PORTION: usize = 1_000;
+/// At READ COMMITTED, this many calls of one statement take new snapshots. Each new snapshot
+/// revalidates the statement's reads, which would be quadratic for one call per row.
+pub(super) const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
 
 /// The statements of a function.
 pub(crate) fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
@@ -50,18 +59,14 @@ pub(crate) fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed
 pub(crate) fn query_of(statement: &Parsed) -> SqlResult<&sql_parse::Query> {
     match &statement.statement {
         Statement::Query(query) => Ok(query),
-        _ => {
-            let words: Vec<&str> = statement.text.split_whitespace().take(2).collect();
-            let text = format!("{} in a function", words.join(" ").to_uppercase());
-            Err(SqlError::unsupported(text))
-        }
+        _ => Err(nested::refusal(statement)),
     }
 }
 
 /// The names by which its statements may use a function's arguments.
 pub(crate) fn arguments_of(name: &str, routine: &RoutineDescriptor) -> Arc<Arguments> {
     let names = routine.inputs().map(|input| input.name.clone()).collect();
-    Arc::new(Arguments { function: name.to_owned(), names, tables: Vec::new() })
+    Arc::new(Arguments { function: name.to_owned(), names, ..Arguments::default() })
 }
 
 /// The types of a function's columns are known, whatever it is given.
@@ -74,12 +79,18 @@ pub(crate) fn is_row(ty: SqlType) -> bool {
     matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record)
 }
 
-/// How many calls are under way, each within the one before.
+/// The number of nested calls, and the rules for the statements of the innermost one.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Depth {
     all: usize,
     /// Those of triggers' functions.
     pub(super) triggers: i32,
+    /// The function is STABLE or IMMUTABLE.
+    pub(super) is_read_only: bool,
+    /// For such a function, the transaction's writes that the calling statement sees.
+    pub(super) pin: Option<Suspended>,
+    /// See [`MAX_CALLS_WITH_SNAPSHOTS`].
+    pub(super) keeps_snapshot: bool,
 }
 
 impl Depth {
@@ -89,6 +100,9 @@ impl Depth {
             return Ok(Depth {
                 all: self.all + 1,
                 triggers: self.triggers + i32::from(is_trigger),
+                is_read_only: false,
+                pin: None,
+                keeps_snapshot: self.keeps_snapshot,
             });
         }
         let text = "stack depth limit exceeded";
@@ -116,15 +130,25 @@ pub(super) struct StatementRoutines<'a> {
     pub(super) calls: Depth,
     /// The tables that the statement is about.
     pub(super) tables: &'a [(TableId, u64)],
-    /// What they have left behind, since there was one.
-    pub(super) inner: Mutex<Option<Box<OpenTxn>>>,
+    pub(super) inner: Mutex<Progress>,
+    pub(super) has_changed_settings: AtomicBool,
+}
+
+/// The state that a statement keeps between its calls.
+#[derive(Default)]
+pub(super) struct Progress {
+    open: Option<Box<OpenTxn>>,
+    /// Taken before the first call. It preserves the row versions that the statement still reads.
+    savepoint: Option<Savepoint>,
+    calls: usize,
 }
 
 /// What is called.
 enum Called<'c> {
     Written(WrittenCall),
     /// The function of a trigger, which gives the values of a row or nothing.
-    Trigger(Firing<'c>, &'c mut Unwritten),
+    Trigger(Firing<'c>),
+    Setting(SettingChange),
 }
 
 /// A transaction that is lent. Dropped, it goes back (F1).
@@ -151,25 +175,45 @@ impl Drop for Lent<'_> {
 
 impl StatementRoutines<'_> {
     /// What all calls have left behind, if there were any.
-    pub(super) fn end(self) -> Option<Box<OpenTxn>> {
-        self.inner.into_inner().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn end(self, txn: &mut Txn) -> Option<Box<OpenTxn>> {
+        let progress = self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
+        if let Some(savepoint) = progress.savepoint {
+            txn.unpin();
+            // The statement may already have released an earlier savepoint, and this one with it.
+            drop(txn.release(savepoint));
+        }
+        progress.open
     }
 
-    async fn run(&self, txn: &mut Txn, called: Called<'_>) -> SqlResult<Vec<Datum>> {
-        let calls = self.calls.deeper(matches!(called, Called::Trigger(..)))?;
-        let known = self.inner.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let mut inner = known.unwrap_or_else(|| OpenTxn::within(self.engine, &self.outer));
-        let mut gates = Gates::default();
-        let (called, unwritten) = match called {
-            Called::Written(call) => (Ok(call), None),
-            Called::Trigger(firing, unwritten) => {
-                unwritten.know_reads(self.tables.iter().map(|(id, _)| *id));
-                inner.unwritten = Some(std::mem::take(unwritten));
-                (Err(firing), Some(unwritten))
+    fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn run(
+        &self,
+        txn: &mut Txn,
+        called: Called<'_>,
+        mut unwritten: Option<&mut Unwritten>,
+    ) -> SqlResult<Vec<Datum>> {
+        let mut calls = self.calls.deeper(matches!(called, Called::Trigger(..)))?;
+        let mut inner = {
+            let mut progress = self.progress();
+            if progress.savepoint.is_none() {
+                progress.savepoint = Some(txn.savepoint().or_sql()?);
             }
+            progress.calls += 1;
+            calls.keeps_snapshot |= progress.calls > MAX_CALLS_WITH_SNAPSHOTS;
+            progress.open.take().unwrap_or_else(|| OpenTxn::within(self.engine, &self.outer))
         };
+        let mut gates = Gates::default();
+        if let Some(unwritten) = unwritten.as_deref_mut() {
+            unwritten.know_reads(self.tables.iter().map(|(id, _)| *id));
+            inner.unwritten = Some(std::mem::take(unwritten));
+        }
+        let latest_setting = self.outer.asked.latest();
         let values = {
             let lent = Lent::new(txn, &mut inner);
+            calls.pin = Some(lent.suspended);
             let mut work = Work {
                 engine: self.engine,
                 settings: self.settings,
@@ -190,15 +234,21 @@ impl StatementRoutines<'_> {
                 calls,
             };
             match called {
-                Ok(call) => work.run_written(call).await,
-                Err(firing) => work.run_trigger(&firing).await.map(|value| vec![value]),
+                Called::Written(call) => work.run_written(call).await,
+                Called::Setting(change) => set_config::assign(&mut work, change)
+                    .await
+                    .map(|value| vec![Datum::text(value)]),
+                Called::Trigger(firing) => work.run_trigger(&firing).await.map(|value| vec![value]),
             }
         };
         if let (Some(place), Some(unwritten)) = (unwritten, inner.unwritten.take()) {
             *place = unwritten;
         }
         let values = values?;
-        *self.inner.lock().unwrap_or_else(PoisonError::into_inner) = Some(inner);
+        self.progress().open = Some(inner);
+        if self.outer.asked.latest() != latest_setting {
+            self.has_changed_settings.store(true, Ordering::Relaxed);
+        }
         Ok(values)
     }
 }
@@ -208,8 +258,31 @@ impl Routines for StatementRoutines<'_> {
         &'f self,
         txn: &'f mut Txn,
         call: WrittenCall,
+        unwritten: Option<&'f mut Unwritten>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
-        Box::pin(GrowStack::new(self.run(txn, Called::Written(call))))
+        Box::pin(GrowStack::new(self.run(txn, Called::Written(call), unwritten)))
+    }
+
+    fn set_config<'f>(
+        &'f self,
+        txn: &'f mut Txn,
+        change: SettingChange,
+    ) -> BoxFuture<'f, SqlResult<Datum>> {
+        Box::pin(async move {
+            Ok(self.run(txn, Called::Setting(change), None).await?.pop().unwrap_or(Datum::Null))
+        })
+    }
+
+    fn has_changed_settings(&self) -> bool {
+        self.has_changed_settings.load(Ordering::Relaxed)
+    }
+
+    fn with_current_settings(&self, eval: EvalContext<'_>, run: &mut dyn FnMut(EvalContext<'_>)) {
+        let Ok(Some(settings)) = self.outer.asked.current() else { return run(eval) };
+        let (present, absent) = (settings.present(), BTreeSet::new());
+        let identity = super::identity(&self.who, self.database, present);
+        let catalog = &StatementCatalog::new(self.outer.catalog, identity, &absent);
+        run(EvalContext { time_zone: &present.time_zone, style: present.style, catalog, ..eval });
     }
 
     fn fire<'f>(
@@ -219,7 +292,7 @@ impl Routines for StatementRoutines<'_> {
         unwritten: &'f mut Unwritten,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {
         Box::pin(GrowStack::new(async move {
-            let given = self.run(txn, Called::Trigger(firing, unwritten)).await?.pop();
+            let given = self.run(txn, Called::Trigger(firing), Some(unwritten)).await?.pop();
             Ok(match given {
                 Some(Datum::Record(values)) => Some(values.to_vec()),
                 _ => None,
@@ -240,32 +313,31 @@ impl Work<'_> {
             let text = "trigger functions can only be called as triggers";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text));
         }
-        let found = group.as_ref().and_then(|group| group.routine(call.function.oid));
-        let routine = found.ok_or_else(|| {
+        let found =
+            group.as_ref().and_then(|group| Some((group, group.routine(call.function.oid)?)));
+        let (group, routine) = found.ok_or_else(|| {
             let text = format!("function {} does not exist any more", call.function.name);
             SqlError::new(SqlState::UNDEFINED_FUNCTION, text)
         })?;
-        self.arguments = Some(arguments_of(call.function.name, routine));
-        let is_definers = routine.options.iter().any(|option| option == "SECURITY DEFINER");
-        let definer = match is_definers {
-            true => Some(self.definer(TableId(written.group), call.function.oid).await?),
-            false => None,
-        };
-        if let Some(definer) = &definer {
-            self.who = Who { definer: Some(definer), ..self.who };
+        let definer = self.enter_routine(group, routine).await?;
+        let mut work = self.as_role(definer.as_ref());
+        work.arguments = Some(arguments_of(call.function.name, routine));
+        let _clauses = Clauses::apply(&mut work, &routine.settings).await?;
+        work.run_routine(routine, &call).await
+    }
+
+    /// Applies a function's volatility, and returns its owner if it is SECURITY DEFINER.
+    pub(super) async fn enter_routine(
+        &mut self,
+        group: &TableDescriptor,
+        routine: &RoutineDescriptor,
+    ) -> SqlResult<Option<Definer>> {
+        self.calls.is_read_only = routine.volatility != Volatility::Volatile;
+        self.calls.pin = self.calls.pin.filter(|_| self.calls.is_read_only);
+        match routine.options.iter().any(|option| option == "SECURITY DEFINER") {
+            true => self.definer(group.rights.of_routine(routine.oid).owner).await.map(Some),
+            false => Ok(None),
         }
-        if routine.settings.is_empty() {
-            return self.run_routine(routine, &call).await;
-        }
-        let mut settings = self.settings.clone();
-        for (name, value) in &routine.settings {
-            settings.set(name, Some(value), true)?;
-        }
-        let mut work = Work { settings: &settings, ..self };
-        let aside = work.open.asked.set_aside(&routine.settings);
-        let values = work.run_routine(routine, &call).await;
-        work.open.asked.put_back(&routine.settings, aside);
-        values
     }
 
     async fn run_routine(
@@ -290,19 +362,37 @@ impl Work<'_> {
             Some((last, before)) if !gives_nothing => (Some(last), before),
             _ => (None, statements.as_slice()),
         };
-        for statement in before {
-            let plan = self.plan(query_of(statement)?, &statement.text, &call.types).await?;
-            self.take_rows(&plan, &call.args, true, &mut |_| Ok(())).await?;
+        let name = call.function.name;
+        let frame = self.open.call_state.push(Location::Sql(name, 1));
+        for (statement, next) in before.iter().zip(2..) {
+            let done =
+                nested::run(self, statement, Shape::Said, (&call.types, &call.args), Wanted::Count)
+                    .await;
+            done.map_err(|error| frame.locate(error))?;
+            frame.move_to(Location::Sql(name, next));
         }
         let Some(last) = last else { return Ok(vec![Datum::Null]) };
-        let (plan, names) = self.plan_of_result(last, call).await?;
+        let wanted = if routine.is_set { Wanted::All } else { Wanted::First(1) };
+        self.run_last(last, call, wanted).await.map_err(|error| frame.locate(error))
+    }
+
+    /// Runs the statement whose rows are the result of a SQL function.
+    async fn run_last(
+        &mut self,
+        last: &Parsed,
+        call: &WrittenCall,
+        wanted: Wanted,
+    ) -> SqlResult<Vec<Datum>> {
+        let settings = set_config::current(self).await?;
+        let settings = settings.as_deref();
+        let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;
+        let outcome =
+            nested::run_plan(self, settings, query_of(last)?, plan, &call.args, wanted).await?;
         // Whoever calls takes rows for what they consist of, or for what they are.
         let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
-        let pool = self.memory();
-        let mut held = pool.reserve();
         let mut values = Vec::new();
-        self.take_rows(&plan, &call.args, routine.is_set, &mut |mut row| {
-            held.grow_row(&row)?;
+        for mut row in outcome.rows {
+            row.truncate(outcome.columns.len());
             values.push(match &names {
                 Some(names) if !is_wanted_whole => {
                     Datum::Record(Arc::new(Record::named(row, Some(names.clone()))))
@@ -315,9 +405,7 @@ impl Work<'_> {
                     value => value,
                 },
             });
-            Ok(())
-        })
-        .await?;
+        }
         Ok(values)
     }
 
@@ -373,34 +461,6 @@ impl Work<'_> {
         }
     }
 
-    /// Runs a statement of a function: its columns, its rows if they are wanted, and how many it was about. Without `all` the first
-    /// row is enough.
-    pub(super) async fn run_with(
-        &mut self,
-        parsed: &Parsed,
-        shape: Shape,
-        types: &[SqlType],
-        params: &[Datum],
-        keeps: bool,
-        all: bool,
-    ) -> SqlResult<(Vec<(String, SqlType)>, Vec<Row>, u64)> {
-        let query = query_of(parsed)?;
-        let plan = self.plan_shaped(query, &parsed.text, types, shape).await?.0;
-        let pool = self.memory();
-        let (mut held, mut rows) = (pool.reserve(), Vec::new());
-        let count = self
-            .take_rows(&plan, params, all, &mut |row| {
-                if keeps {
-                    held.grow_row(&row)?;
-                    rows.push(row);
-                }
-                Ok(())
-            })
-            .await?;
-        let columns = plan.columns.iter().map(|column| (column.name.clone(), column.ty));
-        Ok((columns.collect(), rows, count))
-    }
-
     /// A value as one of another type.
     pub(super) async fn cast(
         &mut self,
@@ -414,35 +474,9 @@ impl Work<'_> {
         let bind = |environment: &Environment<'_>| {
             bind::bind_cast(Expr::Const(value.clone(), from), to, environment)
         };
-        let cast = self.bind_with(&[], bind).await?;
-        self.value_of(cast, to).await
-    }
-
-    /// Runs a statement, and hands its rows over: the first, or all. How many it was about.
-    async fn take_rows(
-        &mut self,
-        plan: &Plan,
-        params: &[Datum],
-        all: bool,
-        take: &mut (dyn FnMut(Row) -> SqlResult<()> + Send),
-    ) -> SqlResult<u64> {
-        if plan.parameters.len() > params.len() {
-            let text = format!("there is no parameter ${}", params.len() + 1);
-            return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
-        }
-        let mut execution = Execution::new(plan, &self.memory());
-        loop {
-            let most = if all { PORTION } else { 1 };
-            let rows = self.fetch_rows(plan, &mut execution, params, most).await?;
-            let is_last = rows.is_empty() || !all;
-            for mut row in rows {
-                // Behind them are the names of what is sent as such.
-                row.truncate(plan.columns.len());
-                take(row)?;
-            }
-            if is_last {
-                return Ok(execution.affected());
-            }
-        }
+        let settings = self.open.asked.current()?;
+        let mut work = set_config::using(self, settings.as_deref());
+        let cast = work.bind_with(&[], bind).await?;
+        work.value_of(cast, to).await
     }
 }

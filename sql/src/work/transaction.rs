@@ -20,6 +20,7 @@ use sql_values::memory::Memory;
 use txn::db::{Isolation, Savepoint, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
+use super::call_state::CallState;
 use super::constraints::Constraints;
 use super::engine::SqlEngine;
 use super::rehearsal::Rehearsal;
@@ -73,6 +74,7 @@ struct Mark {
     /// How much had been said.
     notes: usize,
     asked: Vec<Assignment>,
+    cursors: u64,
     /// Shared with the savepoint before, if nothing has been set since.
     settings: Arc<Saved>,
     /// Bytes of the settings that it and those before it keep.
@@ -96,6 +98,7 @@ pub(crate) struct OpenTxn {
     pub(crate) statements: usize,
     /// Settings that `set_config` asked for.
     pub(crate) asked: Assignments,
+    pub(crate) call_state: CallState,
     /// The statement that runs is all of an implicit transaction.
     pub(crate) alone: bool,
     /// Its text, if it is a change of the schema: a job may have to run it again.
@@ -133,6 +136,7 @@ pub(crate) struct Outer<'a> {
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) constraints: &'a Constraints,
     pub(crate) asked: &'a Assignments,
+    pub(crate) call_state: &'a CallState,
     pub(crate) past: Option<Past>,
     pub(crate) modes: Modes,
     pub(crate) started: i64,
@@ -177,6 +181,7 @@ impl OpenTxn {
             restarts,
             statements: 0,
             asked: Assignments::default(),
+            call_state: CallState::default(),
             alone: false,
             change: None,
             rehearsal: None,
@@ -214,6 +219,7 @@ impl OpenTxn {
         open.catalog = outer.catalog.fork();
         open.constraints = outer.constraints.fork();
         open.asked = outer.asked.clone();
+        open.call_state = outer.call_state.clone();
         open.past = outer.past.clone();
         (open.below, open.statements) = (outer.depth, 1);
         open.shown = outer.shown.clone();
@@ -352,6 +358,7 @@ impl OpenTxn {
         let Some((mark, notes)) = self.mark else { return Ok(()) };
         self.catalog.forget_read();
         self.asked.replace(Vec::new());
+        self.call_state.lock().cursors.rewind();
         self.jobs.clear();
         self.notes.truncate(notes);
         self.restarts = self.restarts.saturating_add(1);
@@ -412,6 +419,7 @@ impl OpenTxn {
             read_only: self.read_only,
             notes: self.notes.len(),
             asked: self.asked.so_far(),
+            cursors: self.call_state.lock().cursors.mark(),
             settings,
             settings_size,
         });
@@ -450,6 +458,7 @@ impl OpenTxn {
         self.read_only = self.savepoints[at].read_only;
         self.notes.truncate(self.savepoints[at].notes);
         self.asked.replace(self.savepoints[at].asked.clone());
+        self.call_state.lock().cursors.close_since(self.savepoints[at].cursors);
         self.txn.released().await;
         Ok(at)
     }

@@ -16,12 +16,14 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::trigger::{Event, Timing};
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_exec::changes::{Calls, Fired, Firing, Shown};
+use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Reservation;
 use sql_values::stack::GrowStack;
-use sql_values::types::Datum;
+use sql_values::types::{Datum, SqlType};
 
 use super::Work;
+use super::set_config::Clauses;
 
 /// `suppress_redundant_updates_trigger`, the only one that is built in.
 const SUPPRESS: u32 = 1_291;
@@ -34,6 +36,8 @@ pub(crate) struct Waiting {
     shown: BTreeMap<(TableId, Event), Arc<Shown>>,
     begun: BTreeSet<(TableId, Event)>,
     held: Vec<Arc<Reservation>>,
+    /// Triggers fired since the queue was last empty.
+    calls: usize,
 }
 
 impl Waiting {
@@ -63,7 +67,9 @@ impl Waiting {
     /// The next one. When there is none, the statement is done.
     pub(super) fn next(&mut self) -> Option<Arc<Fired>> {
         let next = self.now.pop_front();
+        self.calls += 1;
         if next.is_none() {
+            self.calls = 0;
             self.shown.clear();
             self.begun.clear();
             if self.later.is_empty() {
@@ -138,8 +144,18 @@ impl Work<'_> {
         timing: Timing,
     ) -> SqlResult<()> {
         for trigger in &table.triggers {
-            let is_on = matches!(trigger.enabled.letter(), 'O' | 'A');
+            let is_on = trigger.enabled.fires(self.settings.is_replica());
             if is_on && trigger.events.has(event) && trigger.timing == timing && !trigger.is_row {
+                if let Some(text) = &trigger.condition {
+                    let table = Arc::new(table.clone());
+                    let bind = |environment: &Environment<'_>| {
+                        bind::bind_trigger_condition(&table, text, environment)
+                    };
+                    let condition = self.bind_with(&[], bind).await?;
+                    if self.value_of(condition, SqlType::Bool).await? != Datum::Bool(true) {
+                        continue;
+                    }
+                }
                 let firing = Firing { table, trigger, event, old: None, new: None, shown: None };
                 self.call_trigger(&firing).await?;
             }
@@ -155,6 +171,8 @@ impl Work<'_> {
         let outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
         self.calls = within;
+        self.calls.keeps_snapshot |=
+            outside.triggers.calls > super::routines::MAX_CALLS_WITH_SNAPSHOTS;
         let done = self.run_trigger(firing).await;
         self.calls = around;
         self.arguments = arguments;
@@ -177,14 +195,9 @@ impl Work<'_> {
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text));
         };
         let name = group.routine_name();
-        if routine.settings.is_empty() {
-            return Box::pin(self.run_for_trigger(routine, name, firing)).await;
-        }
-        let mut settings = self.settings.clone();
-        for (name, value) in &routine.settings {
-            settings.set(name, Some(value), true)?;
-        }
-        let mut work = self.with_settings(&settings);
+        let definer = self.enter_routine(group, routine).await?;
+        let mut work = self.as_role(definer.as_ref());
+        let _clauses = Clauses::apply(&mut work, &routine.settings).await?;
         Box::pin(work.run_for_trigger(routine, name, firing)).await
     }
 }

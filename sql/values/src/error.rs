@@ -364,6 +364,9 @@ impl SqlError {
 
     /// As a notice, whether it is more than that. A code of class 00 or 42 is not.
     pub fn is_warning(&self) -> bool {
+        if let Some(severity) = self.object.as_ref().and_then(|object| object.severity) {
+            return severity == "WARNING";
+        }
         !self.state.0.starts_with("00") && !self.state.0.starts_with("42")
     }
 

@@ -24,6 +24,8 @@ struct Entry {
     sequence: u32,
     /// None deletes.
     value: Option<Bytes>,
+    /// Position in the undo log of the key's state at the preceding savepoint.
+    previous: Option<usize>,
 }
 
 impl Entry {
@@ -94,13 +96,36 @@ impl WriteBuffer {
         self.entries.get(key).map(|entry| &entry.value)
     }
 
-    /// The buffered writes within a half-open span that is not empty, ascending.
+    /// Like [`WriteBuffer::get`], but ignores the writes numbered above `until`.
+    pub(crate) fn get_until(&self, key: &Bytes, until: u32) -> Option<&Option<Bytes>> {
+        self.version(self.entries.get(key)?, until)
+    }
+
+    /// Follows the undo log back to the last write numbered `until` or lower. The result is exact
+    /// only if a savepoint taken at `until` is live.
+    fn version<'b>(&'b self, mut entry: &'b Entry, until: u32) -> Option<&'b Option<Bytes>> {
+        while entry.sequence > until
+            && let Some((_, previous)) = entry.previous.and_then(|at| self.undo.get(at))
+        {
+            entry = previous.as_ref()?;
+        }
+        Some(&entry.value)
+    }
+
+    /// Returns the number of the buffered write of `key`.
+    pub(crate) fn sequence_of(&self, key: &Bytes) -> Option<u32> {
+        self.entries.get(key).map(|entry| entry.sequence)
+    }
+
+    /// The buffered writes up to number `until` within a non-empty half-open span, ascending.
     pub(crate) fn range(
         &self,
         start: &Bytes,
         end: &Bytes,
+        until: u32,
     ) -> impl DoubleEndedIterator<Item = (&Bytes, &Option<Bytes>)> {
-        self.entries.range::<Bytes, _>(start..end).map(|(key, entry)| (key, &entry.value))
+        let entries = self.entries.range::<Bytes, _>(start..end);
+        entries.filter_map(move |(key, entry)| Some((key, self.version(entry, until)?)))
     }
 
     /// Every write with its number, ascending by key.
@@ -157,7 +182,7 @@ impl WriteBuffer {
     /// Buffers a write. On `TooLarge` nothing has changed.
     pub(crate) fn put(&mut self, key: Bytes, value: Option<Bytes>) -> Result<(), TxnError> {
         let sequence = self.sequence.checked_add(1).ok_or(TxnError::TooLarge)?;
-        let entry = Entry { sequence, value };
+        let mut entry = Entry { sequence, value, previous: None };
         let old = self.entries.get(&key);
         let grown = self.bytes + key.len() + entry.size();
         if grown > self.max_bytes || (old.is_none() && self.entries.len() >= self.max_keys) {
@@ -171,6 +196,8 @@ impl WriteBuffer {
             // Written after the last savepoint: the log already holds what was there before.
             (Some(mark), Some(old)) => old.sequence <= mark.sequence,
         };
+        entry.previous =
+            if must_log { Some(self.undo.len()) } else { old.and_then(|old| old.previous) };
         let old = self.entries.insert(key.clone(), entry);
         if must_log {
             if old.is_none() {
@@ -233,6 +260,9 @@ impl WriteBuffer {
         self.marks.clear();
         for (key, old) in self.undo.drain(..) {
             self.bytes -= key.len() + old.map_or(0, |entry| entry.size());
+            if let Some(entry) = self.entries.get_mut(&key) {
+                entry.previous = None;
+            }
         }
     }
 

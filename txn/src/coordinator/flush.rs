@@ -10,6 +10,10 @@ use bytes::Bytes;
 use super::Txn;
 use super::error::TxnError;
 use super::row_lock::RowLock;
+use super::spans::SpanSet;
+
+/// The read set of the statements that enclose a nested statement.
+pub struct OuterReads(SpanSet);
 
 /// What a statement sees that another runs within ([`Txn::suspend`]).
 #[derive(Clone, Copy, Debug)]
@@ -58,12 +62,39 @@ impl Txn {
     /// [`Txn::resume`].
     pub fn suspend(&mut self) -> Suspended {
         self.pin();
+        self.lift_pin()
+    }
+
+    /// Makes all of the transaction's writes visible until [`Txn::resume`].
+    pub fn lift_pin(&mut self) -> Suspended {
         Suspended(self.pinned.take())
+    }
+
+    /// Returns the number of the last write that the read in progress may see.
+    pub(super) fn last_visible(&self) -> u32 {
+        self.pinned.map_or(u32::MAX, |_| self.state.meta.sequence)
     }
 
     /// Goes on with a statement that was suspended. It sees what it has seen before, until [`Txn::unpin`].
     pub fn resume(&mut self, suspended: Suspended) {
         self.pinned = suspended.0;
+    }
+
+    /// Begins a nested statement at READ COMMITTED. It reads the latest committed data, unless
+    /// that would invalidate a read of an enclosing statement.
+    pub async fn begin_nested_statement(&mut self) -> Result<OuterReads, TxnError> {
+        if self.try_catch_up().await? {
+            self.state.begin_statement(&self.sender.env);
+        }
+        Ok(OuterReads(self.state.reads.clone()))
+    }
+
+    /// Forgets the reads of a finished nested statement, except those that the commit depends on.
+    pub fn end_nested_statement(&mut self, outer: OuterReads) {
+        self.state.reads = outer.0;
+        for span in self.firm.iter() {
+            self.state.reads.insert(span.start, span.end);
+        }
     }
 
     /// Writes keys, at once: they are intents when this returns, and so is everything that was buffered.
@@ -91,7 +122,7 @@ impl Txn {
         self.see_until(None);
         let read = self.read_keys(keys, Some(RowLock::UPDATE), None).await;
         let read = self.settle(read)?;
-        Ok((read.values, self.since_pin(read.own)))
+        Ok((read.values, self.since_pin(keys, read.own)))
     }
 
     /// Those of the keys that were written since [`Txn::pin`].
@@ -100,10 +131,12 @@ impl Txn {
         self.see_until(None);
         let read = self.read_keys(keys, None, None).await;
         let own = self.settle(read)?.own;
-        Ok(self.since_pin(own))
+        Ok(self.since_pin(keys, own))
     }
 
-    fn since_pin(&self, own: Vec<(Bytes, u32)>) -> BTreeSet<Bytes> {
+    fn since_pin(&self, keys: &[Bytes], mut own: Vec<(Bytes, u32)>) -> BTreeSet<Bytes> {
+        let buffered = |key: &Bytes| self.buffer.sequence_of(key).map(|at| (key.clone(), at));
+        own.extend(keys.iter().filter_map(buffered));
         let is_later = |sequence| self.pinned.is_some_and(|pinned| sequence > pinned);
         own.into_iter().filter(|(_, sequence)| is_later(*sequence)).map(|(key, _)| key).collect()
     }

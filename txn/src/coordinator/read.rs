@@ -52,7 +52,7 @@ impl Txn {
         key: Bytes,
         lock: Option<RowLock>,
     ) -> Result<Option<Bytes>, TxnError> {
-        let buffered = self.buffer.get(&key).cloned();
+        let buffered = self.buffer.get_until(&key, self.last_visible()).cloned();
         if let Some(value) = &buffered
             && (lock.is_none() || self.locks.contains_key(&key))
         {
@@ -111,7 +111,7 @@ impl Txn {
             self.land().await?;
         }
         let is_known = |key: &&Bytes| {
-            let is_buffered = self.buffer.get(key).is_some();
+            let is_buffered = self.buffer.get_until(key, self.last_visible()).is_some();
             let is_nowhere = key.len() > MAX_KEY_BYTES;
             is_nowhere || is_buffered && (lock.is_none() || self.locks.contains_key(*key))
         };
@@ -153,7 +153,7 @@ impl Txn {
             }
             rest = &rest[read..];
         }
-        let value = |key: &Bytes| match self.buffer.get(key) {
+        let value = |key: &Bytes| match self.buffer.get_until(key, self.last_visible()) {
             Some(buffered) => buffered.clone(),
             None => found.get(key).cloned(),
         };
@@ -304,7 +304,7 @@ impl Txn {
                 true => &covered.end,
                 false => &covered.start,
             };
-            let written = self.buffer.range(seen_from, &covered.end);
+            let written = self.buffer.range(seen_from, &covered.end, self.last_visible());
             match order {
                 Order::Ascending => {
                     merge(&mut rows, found, written, limit, |a, b| a < b);

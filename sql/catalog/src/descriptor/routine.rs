@@ -184,7 +184,10 @@ impl RoutineDescriptor {
 
     /// The function as those know it who call it. `group` has its descriptor.
     pub fn function(&self, group: &TableDescriptor) -> SqlResult<&'static Function> {
-        let content = format!("function {} {} {self:?}", group.id.0, group.name);
+        // Interned values are never freed, so the key leaves out the body and the options.
+        let signature = (self.oid, &self.parameters, self.result, &self.aggregate);
+        let flags = (self.is_set, self.is_procedure, self.writes, self.strict, self.volatility);
+        let content = format!("function {} {} {signature:?} {flags:?}", group.id.0, group.name);
         let outputs: Vec<&Parameter> = self.outputs().collect();
         // A function's single one is the value, and lends it its name.
         let has_fields = outputs.len() > 1 || self.is_procedure;
@@ -248,5 +251,37 @@ impl TableDescriptor {
     /// A function of these, by its oid.
     pub fn routine(&self, oid: u32) -> Option<&RoutineDescriptor> {
         self.routines.iter().find(|routine| routine.oid == oid)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::descriptor::{TableId, TableKind};
+
+    #[test]
+    fn replacing_a_body_interns_no_new_function() {
+        let group = TableDescriptor::new(TableId(20_000), "public", "f\0", TableKind::Routines);
+        let function = |text: &str, strict| {
+            let routine = RoutineDescriptor {
+                oid: 20_001,
+                is_procedure: false,
+                parameters: Vec::new(),
+                result: ParamType::Exact(SqlType::Int4),
+                is_set: false,
+                volatility: Volatility::Stable,
+                strict,
+                options: Vec::new(),
+                settings: Vec::new(),
+                language: Language::Sql,
+                form: BodyForm::Text,
+                text: text.to_owned(),
+                writes: false,
+                aggregate: None,
+            };
+            routine.function(&group).unwrap()
+        };
+        assert!(std::ptr::eq(function("select 1", false), function("select 2", false)));
+        assert!(function("select 1", true).strict);
     }
 }

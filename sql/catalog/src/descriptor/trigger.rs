@@ -146,6 +146,16 @@ impl Events {
 }
 
 impl Enabled {
+    /// True if the trigger fires, given whether `session_replication_role` is `replica`.
+    pub fn fires(self, is_replica: bool) -> bool {
+        match self {
+            Enabled::Origin => !is_replica,
+            Enabled::Replica => is_replica,
+            Enabled::Always => true,
+            Enabled::Disabled => false,
+        }
+    }
+
     /// As `tgenabled` has it.
     pub fn letter(self) -> char {
         match self {

@@ -188,6 +188,11 @@ impl BatchBuilder {
         Ok(())
     }
 
+    /// True if another row may be added. With `singly`, a batch has only one row.
+    pub(crate) fn wants_more(&self, singly: bool) -> bool {
+        if singly { self.len == 0 } else { !self.is_full() }
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.len >= MAX_ROWS || self.bytes >= FULL_BYTES
     }

@@ -6,8 +6,7 @@
 //!   yet, it stops and says which ([`Stop::Subquery`]); whoever drives it ([`subquery`]) runs that subquery and
 //!   evaluates again from the start, now knowing its value. So laziness has one implementation, and subqueries in
 //!   branches that are not taken are never run. Calls that ask something are the same ([`question`]).
-//!   What was evaluated before is evaluated once more: no other function has effects, but for changes of the session
-//!   that are asked for ([`sql_catalog::function::SessionState`]), and are the same asked twice.
+//!   The parts before the wait are evaluated again, except volatile calls, whose values are kept.
 //! - V2. AND and OR look at their parts from left to right and at no more than they need; CASE and COALESCE
 //!   likewise. All arguments of a call are evaluated, also of a strict one with a NULL among them.
 //! - V3. Strict functions are never called with a NULL.
@@ -21,9 +20,10 @@ mod rule;
 mod subquery;
 mod vector;
 
+use std::cell::RefCell;
 use std::sync::Arc;
 
-use sql_catalog::function::{Body, Question};
+use sql_catalog::function::{Body, Question, Volatility};
 use sql_plan::{Expr, SubqueryKind};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::grow_stack;
@@ -63,6 +63,8 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) outer: &'a [Row],
     /// What is known of this row's subqueries.
     pub(crate) answers: Answers<'a>,
+    /// Collects the values of volatile calls by address, if the evaluation may be repeated.
+    evaluated: Option<&'a RefCell<Vec<(usize, Datum)>>>,
     /// The statement's hashed IN lists.
     pub(crate) sets: Option<&'a LookupCache<ValueSet>>,
 }
@@ -70,7 +72,7 @@ pub(crate) struct Evaluator<'a> {
 impl<'a> Evaluator<'a> {
     /// Evaluates expressions that never wait ([`Expr::waits`]).
     pub(crate) fn new(ctx: &'a ExecContext<'a>, outer: &'a [Row]) -> Self {
-        Evaluator { ctx, outer, answers: Answers::none(), sets: None }
+        Evaluator { ctx, outer, answers: Answers::none(), evaluated: None, sets: None }
     }
 
     /// The value of an expression that never waits.
@@ -111,6 +113,11 @@ impl<'a> Evaluator<'a> {
             Expr::Call { function, args, ty } => match function.body {
                 Body::Asks(body) => self.question(expr, function, body, args, row),
                 Body::Written(_) => self.written(expr, function, args, *ty, row),
+                _ if function.volatility == Volatility::Volatile
+                    || function.name == "current_setting" =>
+                {
+                    self.call_once(expr, function, args, row)
+                }
                 _ => self.call(function, args, row),
             },
             Expr::Cast { input, ty, explicit } => {

@@ -44,6 +44,25 @@ impl Evaluator<'_> {
         Err(Stop::Question(call, body(&self.ctx.eval, &args)?))
     }
 
+    /// Evaluates a built-in call whose value may change between two evaluations. An expression
+    /// is evaluated again after each wait, and must then see the first value.
+    pub(super) fn call_once<'e>(
+        &self,
+        call: &'e Expr,
+        function: &Function,
+        args: &'e [Expr],
+        row: &[Datum],
+    ) -> Value<'e> {
+        if let Some(value) = self.answers.of_call(address(call)) {
+            return Ok(value.clone());
+        }
+        let value = self.call(function, args, row)?;
+        if let Some(evaluated) = self.evaluated {
+            evaluated.borrow_mut().push((address(call), value.clone()));
+        }
+        Ok(value)
+    }
+
     /// The value of a function that a user wrote, if it is known; or else the question for it.
     pub(super) fn written<'e>(
         &self,
@@ -83,10 +102,31 @@ impl Run<'_> {
         Ok(Datum::Int8(i64::try_from(bytes).unwrap_or(i64::MAX)))
     }
 
+    /// Calls a user-defined function. The statement's pending writes are lent to it.
+    pub(crate) async fn call_function(&mut self, call: WrittenCall) -> SqlResult<Vec<Datum>> {
+        if !self.shared.writes {
+            return self.ctx.routines.call(self.txn, call, None).await;
+        }
+        let mut unwritten = self.shared.pending.lend(None);
+        let values = self.ctx.routines.call(self.txn, call, Some(&mut unwritten)).await;
+        if unwritten.is_given() {
+            self.shared.pending.keep_own();
+        }
+        let returned = self.shared.pending.take_back(unwritten, self.txn).await;
+        values.and_then(|values| returned.map(|()| values))
+    }
+
     /// Has a question answered.
     pub(super) async fn ask(&mut self, question: Question) -> SqlResult<Datum> {
         match question {
-            Question::Sequence(request) => self.ctx.sequences.ask(self.txn, request).await,
+            Question::Sequence(request) => {
+                // A sequence that this transaction created keeps its state among its writes.
+                let pin = self.txn.lift_pin();
+                let value = self.ctx.sequences.ask(self.txn, request).await;
+                self.txn.resume(pin);
+                value
+            }
+            Question::Setting(change) => self.ctx.routines.set_config(self.txn, *change).await,
             Question::Advisory(request) => self.ctx.locks.ask(self.txn, request).await,
             Question::Sleep(micros) => {
                 self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
@@ -97,7 +137,7 @@ impl Run<'_> {
             Question::Transaction { .. } => Ok(Datum::Int8(self.txn.meta().min_ts as i64)),
             Question::Size(of) => Box::pin(self.size(of)).await,
             Question::Written(call) => {
-                let values = self.ctx.routines.call(self.txn, *call).await?;
+                let values = self.call_function(*call).await?;
                 Ok(values.into_iter().next().unwrap_or(Datum::Null))
             }
         }

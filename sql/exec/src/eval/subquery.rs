@@ -5,6 +5,7 @@
 //! - Q2. A subquery is known by the address of its plan, which neither moves nor changes while it is run; or by its number, if
 //!   the assignments to a row share it.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,9 +14,9 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{datum_bytes, row_bytes};
 use sql_values::types::{Array, Datum, SqlType};
 
-use super::{Evaluator, Stop, question};
+use super::{Evaluator, Stop, Value, question};
 use crate::answer::{Answer, Answers, Rows, address, identity};
-use crate::context::Run;
+use crate::context::{ExecContext, Run};
 use crate::keys::KeyTable;
 use crate::row::Row;
 
@@ -45,10 +46,7 @@ impl Run<'_> {
         loop {
             // What a subquery has stopped is made again.
             self.shared.pool.set_scratch(scratch);
-            let answers = Answers::new(&self.shared.answers, local, &calls);
-            let sets = Some(&self.shared.value_sets);
-            let evaluator = Evaluator { ctx: self.ctx, outer: &self.outer, answers, sets };
-            let needed = match evaluator.eval(expr, row) {
+            let needed = match self.try_eval(expr, row, local, &mut calls) {
                 Ok(value) => return Ok(value),
                 Err(Stop::Error(error)) => return Err(error),
                 Err(Stop::Subquery(needed)) => needed,
@@ -81,6 +79,37 @@ impl Run<'_> {
                 local.insert(id, answer);
             }
         }
+    }
+
+    /// Evaluates an expression with the current settings, up to its first wait.
+    fn try_eval<'e>(
+        &self,
+        expr: &'e Expr,
+        row: &[Datum],
+        local: &BTreeMap<usize, Answer>,
+        calls: &mut BTreeMap<usize, Datum>,
+    ) -> Value<'e> {
+        let evaluated = RefCell::default();
+        let answers = Answers::new(&self.shared.answers, local, calls);
+        let evaluator = Evaluator {
+            ctx: self.ctx,
+            outer: &self.outer,
+            answers,
+            evaluated: Some(&evaluated),
+            sets: Some(&self.shared.value_sets),
+        };
+        let mut value = None;
+        if self.ctx.routines.has_changed_settings() {
+            self.ctx.routines.with_current_settings(self.ctx.eval, &mut |eval| {
+                let ctx = &ExecContext { eval, ..*self.ctx };
+                value = Some(Evaluator { ctx, ..evaluator }.eval(expr, row));
+            });
+        }
+        let value = value.unwrap_or_else(|| evaluator.eval(expr, row));
+        if value.is_err() {
+            calls.extend(evaluated.into_inner());
+        }
+        value
     }
 
     /// True iff a condition is true, neither false nor NULL.

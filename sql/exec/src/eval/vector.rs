@@ -30,7 +30,7 @@ mod tests;
 impl Run<'_> {
     /// The values of an expression for all rows of a batch.
     pub(crate) async fn eval_batch(&mut self, expr: &Expr, batch: &Batch) -> SqlResult<ArrayRef> {
-        if !expr.waits() {
+        if !expr.waits() && (!self.ctx.routines.has_changed_settings() || has_kernels(expr)) {
             let sets = Some(&self.shared.value_sets);
             let evaluator = Evaluator { sets, ..Evaluator::new(self.ctx, &self.outer) };
             return evaluator.eval_batch(expr, batch);

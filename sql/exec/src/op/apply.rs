@@ -77,7 +77,11 @@ impl Apply {
             self.types = node.types();
         }
         let mut builder = BatchBuilder::new(&self.types, &run.shared.pool);
-        while !builder.is_full() {
+        let pace = run.shared.pace;
+        let singly = pace.reads_singly(input)
+            || pace.reads_singly(inner)
+            || pace.evaluates_singly(condition);
+        while builder.wants_more(singly) {
             let Some(current) = &mut self.current else {
                 let Some(row) = self.input.next(input, run).await? else {
                     break;

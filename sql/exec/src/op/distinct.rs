@@ -33,7 +33,8 @@ impl Distinct {
             (KeyTable::new(keys), run.shared.pool.reserve())
         });
         let mut builder = BatchBuilder::new(&types, &run.shared.pool);
-        while !builder.is_full() {
+        let singly = run.shared.pace.reads_singly(input);
+        while builder.wants_more(singly) {
             let Some(row) = self.input.next(input, run).await? else {
                 break;
             };

@@ -3,13 +3,13 @@
 use sql_plan::node;
 use sql_values::error::SqlResult;
 
-use super::Op;
+use super::Input;
 use crate::batch::Batch;
 use crate::context::Run;
 
 /// A filter that is being run.
 pub(crate) struct Filter {
-    input: Op,
+    input: Input,
     /// The condition reads no column and has not been found true yet.
     test_first: bool,
 }
@@ -17,7 +17,7 @@ pub(crate) struct Filter {
 impl Filter {
     pub(super) fn open(node: &node::Filter) -> Self {
         Filter {
-            input: Op::open(&node.input),
+            input: Input::new(&node.input),
             test_first: node::Filter::is_one_time(&node.predicate),
         }
     }
@@ -31,7 +31,8 @@ impl Filter {
             return Ok(None);
         }
         self.test_first = false;
-        while let Some(batch) = self.input.next(&node.input, run).await? {
+        let singly = run.shared.pace.evaluates_singly([&node.predicate]);
+        while let Some(batch) = self.input.next_batch(&node.input, singly, run).await? {
             if let Some(batch) = run.select(&node.predicate, batch).await? {
                 return Ok(Some(batch));
             }

@@ -47,6 +47,23 @@ impl Input {
         }
     }
 
+    /// Returns the next batch, or only its next row if `singly`.
+    pub(crate) async fn next_batch(
+        &mut self,
+        node: &Node,
+        singly: bool,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Option<Batch>> {
+        if !singly {
+            return self.op.next(node, run).await;
+        }
+        if self.batch.as_ref().is_none_or(|batch| self.at == batch.len()) {
+            (self.batch, self.at) = (self.op.next(node, run).await?, 0);
+        }
+        self.at += 1;
+        Ok(self.batch.as_ref().and_then(|batch| batch.slice(self.at - 1, 1)))
+    }
+
     /// All further rows, counted.
     pub(crate) async fn collect(
         &mut self,

@@ -22,8 +22,8 @@ use sql_values::error::{SqlError, SqlResult};
 use sql_values::memory::Reservation;
 use sql_values::types::SqlType;
 
-use super::Op;
 use super::parts::Parts;
+use super::{Input, Op};
 use crate::batch::{Batch, FULL_BYTES, Kept, MAX_ROWS, NONE};
 use crate::context::Run;
 use crate::keys::KeyIndex;
@@ -33,7 +33,7 @@ const PAIRS_PER_UNIT: usize = 16;
 
 /// A join that is being run.
 pub(crate) struct Join {
-    left: Op,
+    left: Input,
     right: Op,
     build: Option<Build>,
     probe: Option<Probe>,
@@ -83,7 +83,7 @@ struct Pairs {
 
 impl Join {
     pub(super) fn open(node: &node::Join) -> Self {
-        let (left, right) = (Op::open(&node.left), Op::open(&node.right));
+        let (left, right) = (Input::new(&node.left), Op::open(&node.right));
         Join { left, right, build: None, probe: None, rest: None }
     }
 
@@ -106,7 +106,8 @@ impl Join {
                 return build.unmatched(seen, &left.types(), run);
             }
             let Some(probe) = &mut self.probe else {
-                match self.left.next(left, run).await? {
+                let singly = run.shared.pace.evaluates_singly(condition);
+                match self.left.next_batch(left, singly, run).await? {
                     Some(batch) => self.probe = Some(build.probe(batch, equal, run).await?),
                     None if *kind == JoinKind::Full => self.rest = Some(0),
                     None => return Ok(None),
@@ -282,7 +283,8 @@ impl Probe {
     ) -> SqlResult<Option<Batch>> {
         let is_outer = kind != JoinKind::Inner;
         let mut pairs = Pairs::default();
-        while !pairs.is_full() && !self.is_done() {
+        let most = if run.shared.pace.evaluates_singly(condition) { 1 } else { MAX_ROWS };
+        while pairs.len() < most && !pairs.is_full() && !self.is_done() {
             let right = self.candidate.unwrap_or_else(|| build.first(self, self.row));
             if right != NONE {
                 pairs.push(self, build, self.row, right);
@@ -385,7 +387,9 @@ impl Probe {
             self.look(condition, &pairs, build, &mut found, run).await?;
             let is_open = |(row, right): &(u32, u32)| !found[*row as usize] && *right != NONE;
             waiting.extend(next.into_iter().filter(is_open));
-            quota = (quota * 2).min(MAX_ROWS);
+            if !run.shared.pace.evaluates_singly([condition]) {
+                quota = (quota * 2).min(MAX_ROWS);
+            }
         }
         Ok(found)
     }
@@ -406,6 +410,7 @@ impl Probe {
                     found[*row as usize] |= holds;
                 }
             }
+            Err(error) if condition.has_effects() => return Err(error),
             // Perhaps of a pair that nobody has to look at.
             Err(_) => {
                 for (at, row) in pairs.left.iter().enumerate() {

@@ -46,6 +46,9 @@ impl Parts {
     ) -> SqlResult<Option<Part>> {
         let pool = run.shared.pool.clone();
         let before = pool.scratch();
+        if run.shared.pace.evaluates_singly(exprs.clone()) {
+            self.rows = 1;
+        }
         loop {
             let Some(mut rows) = batch.slice(done, self.rows) else { return Ok(None) };
             let len = rows.len();
@@ -86,7 +89,10 @@ async fn columns_of<'e>(
     let asking = exprs.clone().filter(|expr| expr.asks_sequence()).count();
     // What a user's function gives may be long, and it is not called twice for a row.
     let is_written = |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::Written(_)));
-    if asking > 1 || exprs.clone().any(|expr| expr.any(&mut |part| is_written(part))) {
+    if asking > 1
+        || run.shared.pace.evaluates_singly(exprs.clone())
+        || exprs.clone().any(|expr| expr.any(&mut |part| is_written(part)))
+    {
         *has_asked = true;
         return rows_of(batch, exprs, run).await;
     }

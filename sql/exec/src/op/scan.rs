@@ -117,6 +117,9 @@ impl Scan {
                 started.read = page;
             }
             if started.rows.is_empty() {
+                if run.shared.pace.evaluates_singly(filter) {
+                    started.fetch = 1;
+                }
                 let entries = started.read.take(started.fetch);
                 started.rows = read::rows_of(table, index, entries, how, run).await?;
                 started.fetch = next_count(started.fetch, &started.rows, MAX_ROWS);

@@ -44,6 +44,9 @@ impl TableFunction {
                         let call = WrittenCall { function, args, types: given, result };
                         written(call, run).await?
                     }
+                    _ if unnests_one_field(function, &given, &result) => {
+                        Box::new(start(function, &args, run)?.map(|row| row.map(only_field)))
+                    }
                     _ => start(function, &args, run)?,
                 }));
             }
@@ -89,6 +92,21 @@ impl TableFunction {
     }
 }
 
+/// True for `unnest` of a composite type with one field, if that field is the result column.
+fn unnests_one_field(function: &Function, args: &[SqlType], result: &[SqlType]) -> bool {
+    let element = args.first().and_then(|array| array.element()).map(SqlType::underlying);
+    function.name == "unnest"
+        && matches!((element, result), (Some(SqlType::Composite(row)), [column])
+                if row.fields.len() == 1 && row.fields[0].ty == *column)
+}
+
+fn only_field(row: Row) -> Row {
+    match row.as_slice() {
+        [Datum::Record(fields)] => fields.to_vec(),
+        _ => row,
+    }
+}
+
 /// The rows of a function that a user wrote.
 async fn written(call: WrittenCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
     if call.function.strict && call.args.iter().any(Datum::is_null) {
@@ -96,7 +114,7 @@ async fn written(call: WrittenCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
         let is_set = matches!(call.function.body, Body::Written(written) if written.is_set);
         return Ok(Box::new((!is_set).then(|| Ok(vec![Datum::Null])).into_iter()));
     }
-    let values = run.ctx.routines.call(run.txn, call).await?;
+    let values = run.call_function(call).await?;
     Ok(Box::new(values.into_iter().map(|value| Ok(vec![value]))))
 }
 

@@ -29,6 +29,10 @@ impl Values {
         {
             builder.push(&run.eval_all(exprs, &[]).await?)?;
             self.at += 1;
+            let next = rows.get(self.at).into_iter().flatten();
+            if run.shared.pace.evaluates_singly(exprs.iter().chain(next)) {
+                break;
+            }
         }
         Ok(builder.finish())
     }

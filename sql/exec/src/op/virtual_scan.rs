@@ -37,7 +37,8 @@ impl VirtualScan {
             self.keep(rows, run)?;
         }
         let types = node.types();
-        while let Some(batch) = self.take(&types, run)? {
+        let most = if run.shared.pace.evaluates_singly(&node.filter) { 1 } else { usize::MAX };
+        while let Some(batch) = self.take(&types, most, run)? {
             run.step().await?;
             let batch = match &node.filter {
                 Some(filter) => run.select(filter, batch).await?,
@@ -57,9 +58,9 @@ impl VirtualScan {
         Ok(())
     }
 
-    fn take(&mut self, types: &[SqlType], run: &Run<'_>) -> SqlResult<Option<Batch>> {
+    fn take(&mut self, types: &[SqlType], most: usize, run: &Run<'_>) -> SqlResult<Option<Batch>> {
         match &mut self.made {
-            Some((rows, _)) => next_batch(types, rows, &run.shared.pool),
+            Some((rows, _)) => next_batch(types, &mut rows.take(most), &run.shared.pool),
             None => Ok(None),
         }
     }

@@ -1,6 +1,6 @@
 //! INSERT, UPDATE and DELETE as operators: what their inputs give is written in portions, all of it before the first row.
 
-use sql_plan::Node;
+use sql_plan::{Effects, Node};
 use sql_values::error::SqlResult;
 use sql_values::memory::row_bytes;
 
@@ -40,8 +40,11 @@ impl Write {
             let mut written = Written::new(run);
             let mut may_erase = true;
             run.begin_write(node).await?;
+            // A volatile function sees the rows that the statement wrote before the call.
+            let singly = run.shared.pace.effects_of(input_of(node)?) == Effects::Tables;
+            let most = if singly { 1 } else { PORTION_ROWS };
             loop {
-                let more = self.portion(node, &mut written, run).await?;
+                let more = self.portion(node, most, &mut written, run).await?;
                 if may_erase && written.affected >= run.txn.erases_from() as u64 {
                     if run.erase(node, &mut written).await? {
                         break;
@@ -68,6 +71,7 @@ impl Write {
     async fn portion(
         &mut self,
         node: &Node,
+        most: usize,
         written: &mut Written,
         run: &mut Run<'_>,
     ) -> SqlResult<bool> {
@@ -75,7 +79,7 @@ impl Write {
         let mut rows = Vec::new();
         let mut bytes = 0;
         let mut end = Ok(true);
-        while rows.len() < PORTION_ROWS && bytes < PORTION_BYTES {
+        while rows.len() < most && bytes < PORTION_BYTES {
             match self.input.next(input, run).await {
                 Ok(Some(row)) => {
                     bytes += row_bytes(&row);

@@ -132,7 +132,9 @@ impl Run<'_> {
         };
         let moved: Vec<_> = table.maintained().filter(is_assigned).collect();
         let mut keys = Vec::new();
-        if moved.is_empty() {
+        // A volatile expression must not be evaluated twice.
+        let is_volatile = |(_, value): &(usize, Expr)| value.is_volatile() || value.has_effects();
+        if moved.is_empty() || assignments.iter().any(is_volatile) {
             return keys;
         }
         for row in rows {

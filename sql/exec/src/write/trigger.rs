@@ -5,7 +5,7 @@
 //! - G2. Those BEFORE and INSTEAD OF are called in the row's turn. Those AFTER are noted ([`crate::changes`]), and called when the
 //!   statement is done.
 //! - G3. What is called sees the rows that the statement has written before, and the statement sees nothing of what is written there: as
-//!   in PostgreSQL. The first costs a round, and so it is paid only by functions that look at the statement's tables
+//!   in PostgreSQL. The first discards prefetched keys, so it is done only for functions that use the statement's tables
 //!   ([`crate::Unwritten`]).
 //! - G4. A row that something called has written behind the statement's back is not written over: 27000.
 
@@ -72,7 +72,7 @@ fn adopt(table: &TableDescriptor, row: &mut [Datum], values: Vec<Datum>) {
 impl Run<'_> {
     /// Calls a trigger's function: what it has made of the row, or none if it gives nothing.
     async fn call(&mut self, firing: Firing<'_>) -> SqlResult<Option<Vec<Datum>>> {
-        let mut unwritten = self.shared.pending.lend(firing.table.id);
+        let mut unwritten = self.shared.pending.lend(Some(firing.table.id));
         let given = self.ctx.routines.fire(self.txn, firing, &mut unwritten).await;
         let back = self.shared.pending.take_back(unwritten, self.txn).await;
         let given = given?;
@@ -83,12 +83,15 @@ impl Run<'_> {
     async fn applies(
         &mut self,
         fires: &Fires,
-        width: usize,
+        table: &TableDescriptor,
         old: Option<&[Datum]>,
         new: Option<&[Datum]>,
     ) -> SqlResult<bool> {
+        if !table.triggers[fires.at].enabled.fires(self.ctx.changes.is_replica) {
+            return Ok(false);
+        }
         let Some(when) = &fires.when else { return Ok(true) };
-        let nothing = vec![Datum::Null; width];
+        let nothing = vec![Datum::Null; table.columns.len()];
         let both = [old, new].map(|side| side.unwrap_or(&nothing)).concat();
         self.holds(when, &both).await
     }
@@ -101,7 +104,8 @@ impl Run<'_> {
         old: Option<&[Datum]>,
         new: Option<&mut Row>,
     ) -> SqlResult<bool> {
-        if rules.fires.is_empty() {
+        // A function in the SET list may have changed the row, too.
+        if rules.fires.is_empty() && !self.shared.pending.is_touched() {
             return Ok(true);
         }
         Box::pin(self.call_before((table, rules), event, old, new)).await
@@ -119,7 +123,7 @@ impl Run<'_> {
             let row = new.as_deref().map(Vec::as_slice);
             if !trigger.is_row
                 || trigger.timing == Timing::After
-                || !self.applies(fires, table.columns.len(), old, row).await?
+                || !self.applies(fires, table, old, row).await?
             {
                 continue;
             }
@@ -166,7 +170,7 @@ impl Run<'_> {
             let trigger = &table.triggers[fires.at];
             if trigger.is_row
                 && trigger.timing == Timing::After
-                && self.applies(fires, table.columns.len(), old, new).await?
+                && self.applies(fires, table, old, new).await?
             {
                 let (old, new) = (old.map(Box::from), new.map(Box::from));
                 let trigger = trigger.oid;
@@ -203,7 +207,7 @@ impl Run<'_> {
             let trigger = &table.triggers[fires.at];
             if trigger.is_row
                 || trigger.timing != Timing::Before
-                || !self.applies(fires, table.columns.len(), None, None).await?
+                || !self.applies(fires, table, None, None).await?
             {
                 continue;
             }
@@ -224,7 +228,7 @@ impl Run<'_> {
                 let trigger = &table.triggers[fires.at];
                 if !trigger.is_row
                     && trigger.timing == Timing::After
-                    && self.applies(fires, table.columns.len(), None, None).await?
+                    && self.applies(fires, table, None, None).await?
                 {
                     let trigger = trigger.oid;
                     let fired = Fired { table: table.id, trigger, event, old: None, new: None };

@@ -266,9 +266,10 @@ fn triggers(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     let Some((_, enabled)) = ways.into_iter().find(|(words, _)| cursor.eat(words)) else {
         return Ok(None);
     };
-    let triggers = match cursor.eat("all") || cursor.eat("user") {
-        true => Triggers::All,
-        false => Triggers::Named(cursor.ident()?),
+    let triggers = match () {
+        () if cursor.eat("all") => Triggers::All,
+        () if cursor.eat("user") => Triggers::User,
+        () => Triggers::Named(cursor.ident()?),
     };
     cursor.finish()?;
     Ok(Some(AlterAction::EnableTriggers { triggers, enabled }))

@@ -8,7 +8,7 @@ use super::role::RoleSpec;
 use crate::cursor::Cursor;
 use crate::relation::plainly;
 use crate::types::{NamedType, resolve_or_name};
-use crate::{Name, VARIADIC};
+use crate::{Name, Reset, Set, VARIADIC};
 
 /// Which kinds of them a statement is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +51,8 @@ pub struct TypeSpec {
     pub ty: SqlType,
     /// Or its name.
     pub named: Option<NamedType>,
+    /// Or `table.column%TYPE`: the table and the column.
+    pub of_column: Option<Box<(Name, String)>>,
 }
 
 /// A parameter.
@@ -86,8 +88,19 @@ pub struct RoutineOptions {
     pub strict: Option<bool>,
     /// SECURITY, LEAKPROOF, PARALLEL, COST and ROWS, with what a definition has of each: nothing if it is as it is anyway.
     pub others: Vec<(String, Option<String>)>,
-    /// SET: settings with their values; none is RESET.
-    pub settings: Vec<(String, Option<String>)>,
+    /// The SET and RESET clauses, in order.
+    pub settings: Vec<SettingClause>,
+}
+
+/// A SET or RESET clause of a function.
+#[derive(Clone, Debug)]
+pub enum SettingClause {
+    /// SET with a value, or TO DEFAULT.
+    Set(Set),
+    /// SET ... FROM CURRENT.
+    FromCurrent(String),
+    /// RESET.
+    Reset(Reset),
 }
 
 /// How the statements of a function are written.
@@ -163,9 +176,19 @@ fn redundant() -> SqlError {
 
 /// A type that takes all the tokens.
 pub(super) fn type_of(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<TypeSpec> {
+    if tokens.iter().any(|token| token.token == Token::Mod) {
+        let mut own = Cursor { tokens, index: 0, ..*cursor };
+        let Name { database: schema, schema: table, name: column, position } = own.name()?;
+        let name = table.ok_or_else(|| own.error())?;
+        own.expect_token(&Token::Mod)?;
+        own.expect("type")?;
+        own.finish()?;
+        let of_column = Some(Box::new((Name { database: None, schema, name, position }, column)));
+        return Ok(TypeSpec { ty: SqlType::Unknown, named: None, of_column });
+    }
     let ty = cursor.source.parse(tokens, cursor.end, |parser| parser.parse_data_type())?;
     let (ty, named) = resolve_or_name(&ty, &cursor.source.places)?;
-    Ok(TypeSpec { ty, named })
+    Ok(TypeSpec { ty, named, of_column: None })
 }
 
 /// The tokens up to a comma or the end of what is in parentheses.
@@ -307,13 +330,17 @@ fn returns(
     Ok(Some((ty, is_set)))
 }
 
-/// The value of a setting, as SET has it.
-fn value(cursor: &mut Cursor<'_>) -> SqlResult<String> {
-    let one = |cursor: &mut Cursor<'_>| match (cursor.string(), cursor.number()) {
-        (Some(text), _) | (None, Some(text)) => Ok(text),
-        _ => cursor.ident(),
-    };
-    Ok(cursor.list(one)?.join(", "))
+/// Parses a SET clause, after its first word.
+fn set_clause(cursor: &mut Cursor<'_>) -> SqlResult<SettingClause> {
+    let start = cursor.index;
+    if let Some(Reset(Some(name))) = Reset::parse(cursor, "reset")?
+        && cursor.eat("from current")
+    {
+        return Ok(SettingClause::FromCurrent(name));
+    }
+    cursor.index = start;
+    let error = cursor.error();
+    Set::parse(cursor, "set")?.filter(|set| !set.local).map(SettingClause::Set).ok_or(error)
 }
 
 /// One option of how a function runs; false if something else is next.
@@ -366,21 +393,10 @@ fn option(cursor: &mut Cursor<'_>, options: &mut RoutineOptions) -> SqlResult<bo
         }
         (word, Some(format!("{word} {number}")))
     } else if cursor.eat("set") {
-        let mut name = cursor.ident()?;
-        while cursor.eat_token(&Token::Period) {
-            name = format!("{name}.{}", cursor.ident()?);
-        }
-        if cursor.eat("from current") {
-            return Err(SqlError::unsupported("SET … FROM CURRENT"));
-        }
-        if !cursor.eat("to") {
-            cursor.expect_token(&Token::Eq)?;
-        }
-        let value = if cursor.eat("default") { None } else { Some(value(cursor)?) };
-        options.settings.push((name, value));
+        options.settings.push(set_clause(cursor)?);
         return Ok(true);
     } else if cursor.eat("reset") {
-        options.settings.push((cursor.ident()?, None));
+        options.settings.extend(Reset::parse(cursor, "reset")?.map(SettingClause::Reset));
         return Ok(true);
     } else if cursor.is("window") || cursor.is("transform") || cursor.is("support") {
         let word = cursor.ident()?.to_uppercase();
@@ -436,7 +452,7 @@ impl CreateRoutine {
             } else if cursor.eat("as") {
                 let text = cursor.string().ok_or_else(|| cursor.error())?;
                 if cursor.eat_token(&Token::Comma) {
-                    cursor.string().ok_or_else(|| cursor.error())?;
+                    return Err(SqlError::unsupported("a function in an object file"));
                 }
                 RoutineBody::Text(text)
             } else if cursor.eat("return") {

@@ -61,8 +61,8 @@ pub struct AlterTrigger {
     pub name: String,
     /// Its table.
     pub table: Name,
-    /// The new name; none if only something was said that means nothing here.
-    pub to: Option<String>,
+    /// The new name.
+    pub to: String,
 }
 
 /// Which triggers ALTER TABLE is about.
@@ -70,7 +70,9 @@ pub struct AlterTrigger {
 pub enum Triggers {
     /// One.
     Named(String),
-    /// ALL, or USER: constraints have none here.
+    /// USER: all triggers.
+    User,
+    /// ALL: all triggers, and the checks and actions of foreign keys.
     All,
 }
 
@@ -223,21 +225,23 @@ impl AlterTrigger {
         cursor.expect("on")?;
         let table = cursor.name()?;
         if cursor.eat("rename to") {
-            return Ok(Some(AlterTrigger { name, table, to: Some(cursor.ident()?) }));
+            return Ok(Some(AlterTrigger { name, table, to: cursor.ident()? }));
         }
         cursor.eat("no");
         cursor.expect("depends on extension")?;
         cursor.ident()?;
-        Ok(Some(AlterTrigger { name, table, to: None }))
+        Err(SqlError::unsupported("ALTER TRIGGER ... DEPENDS ON EXTENSION"))
     }
 }
 
 pub(super) fn deferrable(cursor: &mut Cursor<'_>) -> Option<DeferrableInitial> {
     if cursor.eat("not deferrable") {
+        cursor.eat("initially immediate");
         return None;
     }
     let is_deferrable = cursor.eat("deferrable");
     if cursor.eat("initially deferred") {
+        cursor.eat("deferrable");
         return Some(DeferrableInitial::Deferred);
     }
     cursor.eat("initially immediate");

@@ -1,11 +1,44 @@
 //! Blocks: declarations, statements, handlers of errors.
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::scan::Reader;
-use super::{Block, Declared, DeclaredKind, Handler};
+use super::{Block, BoundCursor, Declared, DeclaredKind, Handler, VariableConflict};
 
 impl Reader<'_> {
+    /// Reads a whole body: compiler options and the outermost block.
+    pub(super) fn function(&mut self) -> SqlResult<Block> {
+        let mut conflict = None;
+        while self.eat("#") {
+            if self.eat("print_strict_params off") {
+                continue;
+            }
+            if self.is("print_strict_params") || self.is("option") {
+                return Err(SqlError::unsupported(format!("#{}", self.expect_name()?)));
+            }
+            self.expect("variable_conflict")?;
+            let error = self.error();
+            conflict = Some(VariableConflict::named(&self.expect_name()?).ok_or(error)?);
+        }
+        let label = self.label()?;
+        let block = self.block(label)?;
+        self.eat(";");
+        self.finish()?;
+        Ok(Block { conflict, ..block })
+    }
+
+    /// Reads the optional label after END.
+    pub(super) fn end_label(&mut self, label: Option<&str>) -> SqlResult<()> {
+        let text = match (self.name().filter(|_| self.is_strict), label) {
+            (Some(end), None) => format!("end label \"{end}\" specified for unlabeled block"),
+            (Some(end), Some(label)) if end != label => {
+                format!("end label \"{end}\" differs from block's label \"{label}\"")
+            }
+            _ => return Ok(()),
+        };
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
+    }
+
     /// `<<label>>`, if it is next.
     pub(super) fn label(&mut self) -> SqlResult<Option<String>> {
         if !self.eat("<<") {
@@ -38,8 +71,8 @@ impl Reader<'_> {
             }
         }
         self.expect("end")?;
-        self.name();
-        Ok(Block { label, declared, steps, handlers })
+        self.end_label(label.as_deref())?;
+        Ok(Block { label, declared, steps, handlers, conflict: None })
     }
 
     /// A condition by its name, or by SQLSTATE.
@@ -56,10 +89,19 @@ impl Reader<'_> {
         if self.eat("alias for") {
             let of = self.until(&[]);
             self.expect(";")?;
-            let kind = DeclaredKind::Alias(of.to_lowercase());
+            let kind = DeclaredKind::Alias(of);
             let (is_constant, not_null) = (false, false);
-            return Ok(Declared { name, kind, is_constant, not_null, default: None, line });
+            return Ok(Declared {
+                name,
+                kind,
+                is_constant,
+                not_null,
+                default: None,
+                collation: None,
+                line,
+            });
         }
+        let scrolls = !self.is("no");
         if self.eat("cursor") || self.eat("no scroll cursor") || self.eat("scroll cursor") {
             let mut args = Vec::new();
             if self.eat("(") {
@@ -75,18 +117,31 @@ impl Reader<'_> {
             if !self.eat("for") {
                 self.expect("is")?;
             }
-            let kind = DeclaredKind::Cursor(args, self.until(&[]));
+            let kind = DeclaredKind::Cursor(BoundCursor {
+                parameters: args,
+                query: self.until(&[]),
+                scrolls,
+            });
             self.expect(";")?;
-            let (is_constant, not_null) = (true, false);
-            return Ok(Declared { name, kind, is_constant, not_null, default: None, line });
+            let (is_constant, not_null) = (false, false);
+            return Ok(Declared {
+                name,
+                kind,
+                is_constant,
+                not_null,
+                default: None,
+                collation: None,
+                line,
+            });
         }
         let is_constant = self.eat("constant");
         let kind = self.kind()?;
+        let collation = self.eat("collate").then(|| self.until(&[":=", "=", "default", "not"]));
         let not_null = self.eat("not null");
         let has_default = self.eat(":=") || self.eat("=") || self.eat("default");
         let default = has_default.then(|| self.until(&[]));
         self.expect(";")?;
-        Ok(Declared { name, kind, is_constant, not_null, default, line })
+        Ok(Declared { name, kind, is_constant, not_null, default, collation, line })
     }
 
     fn kind(&mut self) -> SqlResult<DeclaredKind> {
@@ -94,9 +149,6 @@ impl Reader<'_> {
             return Ok(DeclaredKind::Record);
         }
         let text = self.until(&[":=", "=", "default", "not", "%", "collate"]);
-        if self.eat("collate") {
-            self.expect_name()?;
-        }
         if !self.eat("%") {
             return Ok(DeclaredKind::Of(text));
         }

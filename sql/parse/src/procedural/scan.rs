@@ -1,6 +1,10 @@
 //! A function's text as words and signs, with the places of each.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sqlparser::dialect::PostgreSqlDialect;
+use sqlparser::tokenizer::{Token, Tokenizer};
+
+use super::PathItem;
 
 /// What a piece is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +36,8 @@ pub(super) struct Reader<'t> {
     pieces: Vec<Piece>,
     at: usize,
     depth: usize,
+    /// End labels are checked.
+    pub(super) is_strict: bool,
 }
 
 /// Signs of two letters that are one piece.
@@ -83,6 +89,19 @@ fn end_of(text: &str, from: usize) -> (Kind, usize) {
     }
 }
 
+/// Decodes a string literal; none if it is malformed.
+fn string_value(literal: &str) -> Option<String> {
+    if let Some(plain) = literal.strip_prefix('\'') {
+        return Some(plain.strip_suffix('\'')?.replace("''", "'"));
+    }
+    let tokens = Tokenizer::new(&PostgreSqlDialect {}, literal).tokenize().ok()?;
+    match tokens.into_iter().next()? {
+        Token::EscapedStringLiteral(text) => Some(text),
+        Token::DollarQuotedString(text) => Some(text.value),
+        _ => None,
+    }
+}
+
 /// The end of blanks and comments that begin at a byte.
 fn behind_blanks(text: &str, from: usize) -> usize {
     let mut at = from;
@@ -91,7 +110,7 @@ fn behind_blanks(text: &str, from: usize) -> usize {
         let blanks = rest.len() - rest.trim_start().len();
         let rest = &rest[blanks..];
         let comment = if rest.starts_with("--") {
-            rest.find('\n').unwrap_or(rest.len())
+            rest.find(['\n', '\r']).unwrap_or(rest.len())
         } else if rest.starts_with("/*") {
             let (mut depth, mut end) = (0, 0);
             while end < rest.len() {
@@ -130,7 +149,7 @@ impl<'t> Reader<'t> {
             pieces.push(Piece { kind, from: at, to, line });
             at = to;
         }
-        Ok(Reader { text, pieces, at: 0, depth: 0 })
+        Ok(Reader { text, pieces, at: 0, depth: 0, is_strict: false })
     }
 
     fn peek(&self) -> Option<&Piece> {
@@ -189,8 +208,10 @@ impl<'t> Reader<'t> {
         let text = &self.text[piece.from..piece.to];
         let name = match piece.kind {
             Kind::Quoted => text.trim_matches('"').replace("\"\"", "\""),
-            Kind::Plain if text.starts_with(|c: char| c.is_alphabetic() || c == '_') => {
-                text.to_lowercase()
+            Kind::Plain
+                if text.starts_with(|c: char| c.is_alphabetic() || c == '_' || c == '$') =>
+            {
+                text.to_ascii_lowercase()
             }
             _ => return None,
         };
@@ -206,12 +227,10 @@ impl<'t> Reader<'t> {
     pub(super) fn string(&mut self) -> Option<String> {
         let piece = self.peek().filter(|piece| piece.kind == Kind::Text)?;
         let text = &self.text[piece.from..piece.to];
+        let value = string_value(text)?;
         self.at += 1;
-        if let Some(mark) = text.strip_prefix('$').and_then(|rest| rest.find('$')) {
-            return Some(text[mark + 2..text.len() - mark - 2].to_owned());
-        }
-        let bare = text.trim_start_matches(['e', 'E']);
-        Some(bare[1..bare.len() - 1].replace("''", "'"))
+        // Adjacent literals are concatenated.
+        Some(value + &self.deeper(|reader| Ok(reader.string())).ok()?.unwrap_or_default())
     }
 
     /// The text up to one of these words outside of parentheses and CASE, or up to the semicolon; that is not taken.
@@ -289,16 +308,27 @@ impl<'t> Reader<'t> {
     /// A variable, or a part of one.
     pub(super) fn target(&mut self) -> SqlResult<String> {
         let first = self.at;
-        self.expect_name()?;
-        while self.eat(".") {
-            self.expect_name()?;
-        }
-        while self.is("[") {
-            self.at += 1;
-            self.until(&["]"]);
-            self.expect("]")?;
-        }
+        self.path()?;
         Ok(self.slice(first, self.at))
+    }
+
+    /// Reads a name with its fields and subscripts.
+    pub(super) fn path(&mut self) -> SqlResult<Vec<PathItem>> {
+        let mut path = vec![PathItem::Name(self.expect_name()?)];
+        loop {
+            let mut subscripts = Vec::new();
+            while self.eat("[") {
+                subscripts.push(self.until(&["]"]));
+                self.expect("]")?;
+            }
+            if !subscripts.is_empty() {
+                path.push(PathItem::Subscripts(subscripts));
+            }
+            if !self.eat(".") {
+                return Ok(path);
+            }
+            path.push(PathItem::Name(self.expect_name()?));
+        }
     }
 
     /// `target :=`, if that is next: a name, its fields and places before the sign.

@@ -3,7 +3,8 @@
 use sql_values::error::SqlResult;
 
 use super::scan::Reader;
-use super::{Action, Destination, Raise, Rows, Step};
+use super::{Action, Argument, Destination, Direction, Raise, Rows, Step};
+use crate::FetchDirection;
 
 /// Words that end a list of statements.
 const ENDS: [&str; 6] = ["end", "exception", "elsif", "elseif", "else", "when"];
@@ -31,11 +32,11 @@ impl Reader<'_> {
         Ok(match () {
             () if self.eat("if") => self.conditional()?,
             () if self.eat("case") => self.case()?,
-            () if self.eat("loop") => Action::Loop(label, self.body()?),
+            () if self.eat("loop") => Action::Loop(label.clone(), self.body(label)?),
             () if self.eat("while") => {
                 let condition = self.until(&["loop"]);
                 self.expect("loop")?;
-                Action::While(label, condition, self.body()?)
+                Action::While(label.clone(), condition, self.body(label)?)
             }
             () if self.eat("for") => self.count_or_each(label)?,
             () if self.eat("foreach") => {
@@ -46,7 +47,7 @@ impl Reader<'_> {
                 self.expect("in array")?;
                 let array = self.until(&["loop"]);
                 self.expect("loop")?;
-                Action::Elements(label, targets, array, self.body()?)
+                Action::Elements(label.clone(), targets, array, self.body(label)?)
             }
             () if self.eat("exit") => {
                 let (label, when) = self.leaving();
@@ -82,26 +83,22 @@ impl Reader<'_> {
                 Action::Diagnostics(is_stacked, items)
             }
             () if self.eat("open") => {
-                let cursor = self.expect_name()?;
-                let _ = self.eat("no scroll") || self.eat("scroll");
-                if self.eat("for") {
-                    return Ok(Action::Open(cursor, self.rows(&[])?));
-                }
-                let args = self.arguments()?;
-                Action::Open(cursor.clone(), Rows::Cursor(cursor, args))
+                let cursor = self.target()?;
+                let scrolls = self.eat("scroll") || !self.eat("no scroll");
+                let rows = match self.eat("for") {
+                    true => self.rows(&[])?,
+                    false => Rows::Cursor(cursor.clone(), self.arguments()?),
+                };
+                Action::Open(cursor, rows, scrolls)
             }
             () if self.eat("fetch") => {
-                let text = self.until(&["into"]);
-                let (direction, cursor) = direction(&text);
+                let (direction, cursor) = (self.direction(), self.target()?);
                 self.expect("into")?;
                 let into = Destination { targets: self.targets()?, is_strict: false };
                 Action::Fetch(direction, cursor, Some(into))
             }
-            () if self.eat("move") => {
-                let (direction, cursor) = direction(&self.until(&[]));
-                Action::Fetch(direction, cursor, None)
-            }
-            () if self.eat("close") => Action::Close(self.expect_name()?),
+            () if self.eat("move") => Action::Fetch(self.direction(), self.target()?, None),
+            () if self.eat("close") => Action::Close(self.target()?),
             () if self.eat("null") => Action::Nothing,
             () => {
                 let (text, into) = self.with_into(&[])?;
@@ -127,10 +124,10 @@ impl Reader<'_> {
     }
 
     /// Up to END LOOP and its label.
-    fn body(&mut self) -> SqlResult<Vec<Step>> {
+    fn body(&mut self, label: Option<String>) -> SqlResult<Vec<Step>> {
         let steps = self.steps()?;
         self.expect("end loop")?;
-        self.name();
+        self.end_label(label.as_deref())?;
         Ok(steps)
     }
 
@@ -171,7 +168,7 @@ impl Reader<'_> {
         if self.is("execute") {
             let rows = self.rows(&["loop"])?;
             self.expect("loop")?;
-            return Ok(Action::Each(label, targets, rows, self.body()?));
+            return Ok(Action::Each(label.clone(), targets, rows, self.body(label)?));
         }
         let is_reverse = self.eat("reverse");
         let from = self.until(&["..", "loop"]);
@@ -179,13 +176,13 @@ impl Reader<'_> {
             let to = self.until(&["by", "loop"]);
             let step = self.eat("by").then(|| self.until(&["loop"]));
             self.expect("loop")?;
-            let variable = targets.into_iter().next().unwrap_or_default().to_lowercase();
+            let variable = Reader::new(&targets[0])?.expect_name()?;
             let bounds = [from, to];
-            let steps = self.body()?;
+            let steps = self.body(label.clone())?;
             return Ok(Action::Count { label, variable, is_reverse, bounds, step, steps });
         }
         self.expect("loop")?;
-        let first = from.split_whitespace().next().unwrap_or_default().to_lowercase();
+        let first = Reader::new(&from)?.name().unwrap_or_default();
         let is_query =
             ["select", "with", "values", "table", "insert", "update", "delete", "show", "explain"]
                 .contains(&first.as_str())
@@ -194,14 +191,11 @@ impl Reader<'_> {
             true => Rows::Query(from),
             // A cursor, with its arguments.
             false => {
-                let (name, args) = from.split_once('(').unwrap_or((&from, ""));
-                let args = args.trim().trim_end_matches(')');
-                let mut args = Reader::new(args)?.list(&[]);
-                args.retain(|arg| !arg.is_empty());
-                Rows::Cursor(name.trim().to_lowercase(), args)
+                let mut reader = Reader::new(&from)?;
+                Rows::Cursor(reader.target()?, reader.arguments()?)
             }
         };
-        Ok(Action::Each(label, targets, rows, self.body()?))
+        Ok(Action::Each(label.clone(), targets, rows, self.body(label)?))
     }
 
     fn leaving(&mut self) -> (Option<String>, Option<String>) {
@@ -238,13 +232,47 @@ impl Reader<'_> {
     }
 
     /// What stands in parentheses, if they are next.
-    fn arguments(&mut self) -> SqlResult<Vec<String>> {
-        if !self.eat("(") {
-            return Ok(Vec::new());
+    pub(super) fn arguments(&mut self) -> SqlResult<Vec<Argument>> {
+        let mut args = Vec::new();
+        if !self.eat("(") || self.eat(")") {
+            return Ok(args);
         }
-        let args = self.list(&[")"]);
+        while args.is_empty() || self.eat(",") {
+            let mut name = None;
+            if self.is_at(1, ":=") || self.is_at(1, "=") && self.is_at(2, ">") {
+                name = self.name();
+                let _ = self.eat(":=") || self.eat("= >");
+            }
+            args.push((name, self.until(&[",", ")"])));
+        }
         self.expect(")")?;
         Ok(args)
+    }
+
+    /// Reads the direction of FETCH or MOVE, up to the cursor.
+    fn direction(&mut self) -> Direction {
+        use FetchDirection as D;
+        const ENDS: &[&str] = &["from", "in", "into"];
+        let is_end = |reader: &Self| reader.is("from") || reader.is("in");
+        let is_cursor = self.is_at(1, "into") || self.is_at(1, ";");
+        let direction = match () {
+            () if is_cursor || is_end(self) || self.eat("next") => Direction::Fixed(D::Relative(1)),
+            () if self.eat("prior") => Direction::Fixed(D::Relative(-1)),
+            () if self.eat("first") => Direction::Fixed(D::Absolute(1)),
+            () if self.eat("last") => Direction::Fixed(D::Absolute(-1)),
+            () if self.eat("all") || self.eat("forward all") => Direction::Fixed(D::All),
+            () if self.eat("backward all") => Direction::Fixed(D::BackwardAll),
+            () if self.eat("absolute") => Direction::Absolute(self.until(ENDS)),
+            () if self.eat("relative") => Direction::Relative(self.until(ENDS)),
+            () if self.eat("backward") => match is_end(self) {
+                true => Direction::Fixed(D::Relative(-1)),
+                false => Direction::Backward(self.until(ENDS)),
+            },
+            () if self.eat("forward") && is_end(self) => Direction::Fixed(D::Relative(1)),
+            () => Direction::Forward(self.until(ENDS)),
+        };
+        let _ = self.eat("from") || self.eat("in");
+        direction
     }
 
     fn raise(&mut self) -> SqlResult<Raise> {
@@ -273,15 +301,4 @@ impl Reader<'_> {
         }
         Ok(raise)
     }
-}
-
-/// The direction of FETCH, and the cursor behind it.
-fn direction(text: &str) -> (String, String) {
-    let words: Vec<&str> = text.split_whitespace().collect();
-    let Some((cursor, direction)) = words.split_last() else { return Default::default() };
-    let direction = match direction {
-        [rest @ .., "from" | "in" | "FROM" | "IN"] => rest,
-        all => all,
-    };
-    (direction.join(" "), cursor.to_lowercase())
 }

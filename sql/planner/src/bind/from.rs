@@ -238,11 +238,12 @@ impl Binder<'_> {
         let Some(ident) = part.as_ident() else { return Ok(None) };
         let name = name::fold(ident);
         let is_with = || self.withs.iter().any(|with| with.name == name);
-        if self.view.is_some() || !arguments.tables.contains(&name) || is_with() {
+        let found = arguments.tables.iter().find(|(known, _)| *known == name);
+        let Some((_, at)) = found.filter(|_| self.view.is_none() && !is_with()) else {
             return Ok(None);
-        }
-        let rows =
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(ident.clone())));
+        };
+        let parameter = ast::Expr::value(ast::Value::Placeholder(format!("${}", at + 1)));
+        let rows = FunctionArg::Unnamed(FunctionArgExpr::Expr(parameter));
         let unnest = Callee { schema: None, name: "unnest".to_owned() };
         let call = (unnest, vec![rows], self.places.of_name(written));
         let mut source = self.function_source(vec![call], Vec::new(), false, None, None)?;

@@ -125,7 +125,8 @@ impl Binder<'_> {
             return None;
         }
         let names = routine.inputs().map(|input| input.name.clone()).collect();
-        let arguments = Arguments { function: function.name.to_owned(), names, tables: Vec::new() };
+        let arguments =
+            Arguments { function: function.name.to_owned(), names, ..Arguments::default() };
         let types: Vec<SqlType> = args.iter().map(Expr::ty).collect();
         let catalog: &dyn CatalogView = self.catalog;
         let environment = Environment {

@@ -22,6 +22,8 @@ impl Binder<'_> {
         let Some(first) = said.map(|positioned| positioned.parameters) else {
             return self.where_clause(condition);
         };
+        // In a function, the key follows the variables.
+        let first = first.max(self.arguments.map_or(0, |arguments| arguments.names.len()));
         let primary = target.primary().ok_or_else(|| SqlError::internal("a table without rows"))?;
         let mut parts = Vec::new();
         for ((id, _), index) in primary.key.iter().zip(first..) {

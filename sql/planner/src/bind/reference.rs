@@ -12,6 +12,9 @@ use super::suggest::Missing;
 impl Binder<'_> {
     /// An unqualified column, or a whole row by its table's name.
     pub(crate) fn column(&mut self, name: &str, position: Option<u32>) -> SqlResult<Expr> {
+        if let Some(variable) = self.procedural_variable(None, None, name, position)? {
+            return Ok(variable);
+        }
         let mut found = None;
         for (level, query) in self.levels.iter().rev().enumerate() {
             if query.closed {
@@ -139,6 +142,9 @@ impl Binder<'_> {
         name: &str,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
+        if let Some(variable) = self.procedural_variable(schema, Some(table), name, position)? {
+            return Ok(variable);
+        }
         let mut found = None;
         for (level, query) in self.levels.iter().rev().enumerate() {
             let Some(item) = query.scope.item(schema, table).filter(|_| !query.closed) else {

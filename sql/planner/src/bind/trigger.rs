@@ -49,9 +49,9 @@ impl Deeds {
     }
 }
 
-/// It is to fire in a session that no replication runs.
+/// True if the trigger may fire. The executor checks `session_replication_role`.
 fn is_on(trigger: &TriggerDescriptor) -> bool {
-    matches!(trigger.enabled, Enabled::Origin | Enabled::Always)
+    trigger.enabled != Enabled::Disabled
 }
 
 impl Binder<'_> {

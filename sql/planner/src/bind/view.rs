@@ -73,7 +73,19 @@ impl Binder<'_> {
     /// The source of a view's rows where a table is named; 55000 if it has none yet.
     pub(crate) fn rows_of(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Node> {
         if table.kind == TableKind::View {
-            return self.view_rows(table);
+            let rows = self.view_rows(table)?;
+            let mut options = table.view.iter().flat_map(|view| &view.options);
+            if !options.any(|(name, is_on)| name == "security_barrier" && *is_on) {
+                return Ok(rows);
+            }
+            // Only leakproof conditions are pushed through a limit without bounds.
+            let input = Box::new(rows);
+            return Ok(Node::Limit(node::Limit {
+                input,
+                limit: None,
+                offset: None,
+                ties: Vec::new(),
+            }));
         }
         if table.view.as_ref().is_some_and(|view| !view.populated) {
             let text = format!("materialized view \"{}\" has not been populated", table.name);

@@ -1,5 +1,7 @@
 //! Expressions that ask sequences are evaluated last: after rows are put in order, and only for those that LIMIT leaves. So
 //! values are taken in the order of the rows that are seen, and none for rows that nobody wants.
+//! Other calls with side effects are treated alike. As in PostgreSQL, they do run for the rows that
+//! OFFSET skips.
 
 use sql_plan::{Expr, Node, SortKey, node};
 
@@ -10,7 +12,9 @@ pub(crate) fn last(node: Node) -> Node {
     let node = over_inputs(node, &mut last);
     match node {
         Node::Sort(node::Sort { input, keys, limit }) => sorted(*input, keys, limit),
-        Node::Limit(node::Limit { input, limit, offset, ties }) if ties.is_empty() => {
+        Node::Limit(node::Limit { input, limit, offset, ties })
+            if ties.is_empty() && offset.is_none() =>
+        {
             match *input {
                 Node::Project(node::Project { input, exprs }) if asks(&exprs, &input) => {
                     let limited = last(Node::Limit(node::Limit { input, limit, offset, ties }));
@@ -23,9 +27,13 @@ pub(crate) fn last(node: Node) -> Node {
     }
 }
 
+fn is_postponed(expr: &Expr) -> bool {
+    expr.asks_sequence() || expr.has_effects()
+}
+
 /// True iff the expressions ask, or those of a projection right below.
 fn asks(exprs: &[Expr], input: &Node) -> bool {
-    exprs.iter().any(Expr::asks_sequence)
+    exprs.iter().any(is_postponed)
         || matches!(input, Node::Project(below) if asks(&below.exprs, &below.input))
 }
 
@@ -33,7 +41,7 @@ fn asks(exprs: &[Expr], input: &Node) -> bool {
 fn sorted(input: Node, mut keys: Vec<SortKey>, limit: Option<Expr>) -> Node {
     let (input, exprs) = match input {
         Node::Project(node::Project { input, exprs })
-            if exprs.iter().any(Expr::asks_sequence) && !sorts_by_answers(&exprs, &keys) =>
+            if exprs.iter().any(is_postponed) && !sorts_by_answers(&exprs, &keys) =>
         {
             (input, exprs)
         }
@@ -50,7 +58,7 @@ fn sorted(input: Node, mut keys: Vec<SortKey>, limit: Option<Expr>) -> Node {
     let after: Vec<Expr> = exprs
         .into_iter()
         .map(|mut expr| {
-            if expr.asks_sequence() {
+            if is_postponed(&expr) {
                 expr.map_slots(&mut |slot, ty| Expr::Slot(place(Expr::Slot(slot, ty)), ty));
                 return expr;
             }
@@ -70,6 +78,6 @@ fn sorted(input: Node, mut keys: Vec<SortKey>, limit: Option<Expr>) -> Node {
 }
 
 fn sorts_by_answers(exprs: &[Expr], keys: &[SortKey]) -> bool {
-    let asks = |slot: &usize| exprs.get(*slot).is_none_or(Expr::asks_sequence);
-    keys.iter().any(|key| key.expr.asks_sequence() || key.expr.slots().iter().any(asks))
+    let asks = |slot: &usize| exprs.get(*slot).is_none_or(is_postponed);
+    keys.iter().any(|key| is_postponed(&key.expr) || key.expr.slots().iter().any(asks))
 }

@@ -6,6 +6,7 @@ mod computed;
 mod constraint;
 mod defer;
 mod disjunction;
+mod effects;
 mod extremes;
 mod facts;
 mod grouped;
@@ -57,6 +58,7 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = grouped::join_groups(node, facts);
     let mut node = defer::subqueries(pushdown::push(node, Vec::new(), facts));
     inner_plans(&mut node, facts);
+    let node = effects::calls_last(node);
     let node = order::inner_joins(node, facts);
     let node = extremes::first_and_last(node, facts);
     let node = computed::read_columns(node, facts);

@@ -63,6 +63,12 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             let input = Box::new(push(*input, down, facts));
             filtered(Node::Sort(node::Sort { input, keys, limit: None }), up)
         }
+        // The boundary of a security-barrier view.
+        Node::Limit(mut barrier @ node::Limit { limit: None, offset: None, .. }) => {
+            let (down, up) = parts.into_iter().partition(|part| is_leakproof(part, facts));
+            *barrier.input = push(super::take(&mut barrier.input), down, facts);
+            filtered(Node::Limit(barrier), up)
+        }
         Node::Append(append) => {
             let (down, up) = steady(parts);
             let types = append.types();
@@ -114,6 +120,25 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(node, parts)
         }
     }
+}
+
+/// True if a condition cannot reveal a row's values through an error or a side effect.
+fn is_leakproof(condition: &Expr, facts: &Facts<'_>) -> bool {
+    let mut may_leak = |part: &Expr| match part {
+        Expr::Slot(..)
+        | Expr::And(_)
+        | Expr::Or(_)
+        | Expr::Not(_)
+        | Expr::IsNull(_)
+        | Expr::InList { .. } => false,
+        Expr::Call { function, .. } | Expr::Quantified { function, .. }
+            if facts.comparison(function).is_some() =>
+        {
+            false
+        }
+        other => !other.slots().is_empty(),
+    };
+    !condition.is_volatile() && !condition.any(&mut may_leak)
 }
 
 /// Conditions that may be evaluated elsewhere and for other rows, and those that may not.

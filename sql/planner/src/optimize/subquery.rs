@@ -89,6 +89,8 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
     let width = left.types().len();
     let join = if negated { JoinKind::Anti } else { JoinKind::Semi };
     match kind {
+        // A join would evaluate the calls for all rows, not only up to the first match.
+        SubqueryKind::Exists if rows_only(plan).effects() > sql_plan::Effects::None => None,
         SubqueryKind::Exists => {
             let (right, outer) = free(rows_only(plan))?;
             let condition =

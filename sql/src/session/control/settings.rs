@@ -10,6 +10,7 @@ use super::{Run, Tag};
 use crate::session::Session;
 use crate::session::reply::{tell, text_column, text_rows};
 use crate::settings::{Settings, level_named};
+use crate::work::set_config::check_may_set;
 use crate::work::transaction::State;
 
 impl Run for Set {
@@ -28,6 +29,7 @@ impl Run for Set {
             session.become_role(name, value.as_deref(), *local).await?;
             return Ok("SET".into());
         }
+        check_may_set(&mut session.work()?, name).await?;
         if session.set_of_transaction(name, value.as_deref())? {
             return Ok("SET".into());
         }
@@ -50,7 +52,10 @@ impl Run for Reset {
                 session.become_role(name, None, false).await?;
                 Vec::new()
             }
-            Some(name) => session.settings.set(name, None, false)?.into_iter().collect(),
+            Some(name) => {
+                check_may_set(&mut session.work()?, name).await?;
+                session.settings.set(name, None, false)?.into_iter().collect()
+            }
             None => session.settings.reset(),
         };
         tell(sink, &changes)?;

@@ -6,14 +6,15 @@ use sql_values::types::{Datum, SqlType};
 
 use super::values::Variable;
 use super::{Flow, Machine};
+use crate::work::engine::Shape;
 
 /// What a loop does after its steps have ended so: go on, or end as a whole.
-enum Turn {
+pub(super) enum Turn {
     Again,
     Over(Flow),
 }
 
-fn turn(flow: Flow, label: Option<&str>) -> Turn {
+pub(super) fn turn(flow: Flow, label: Option<&str>) -> Turn {
     let is_own = |name: &Option<String>| name.as_deref().is_none_or(|name| Some(name) == label);
     match flow {
         Flow::Next => Turn::Again,
@@ -116,6 +117,7 @@ impl Machine<'_, '_> {
         let by = if *is_reverse { -by } else { by };
         let is_within = |at: i64| if *is_reverse { at >= to } else { at <= to };
         let before = self.variables.len();
+        self.label = label.clone().unwrap_or_default();
         self.declare(Variable::new(variable, SqlType::Int4, Datum::Null))?;
         let (mut at, mut was_run, mut ended) = (from, false, Flow::Next);
         while is_within(at) {
@@ -140,7 +142,11 @@ impl Machine<'_, '_> {
         rows: &Rows,
         steps: &[Step],
     ) -> SqlResult<Flow> {
-        let (columns, rows) = self.rows_of(rows).await?;
+        if let Rows::Cursor(cursor, _) = rows {
+            return Box::pin(self.each_of_cursor(label, targets, cursor, rows, steps)).await;
+        }
+        let outcome = self.rows_of(rows, Shape::Said).await?.1;
+        let (columns, rows) = (outcome.columns, outcome.rows);
         let was_run = !rows.is_empty();
         let mut ended = Flow::Next;
         if !was_run {
@@ -177,8 +183,7 @@ impl Machine<'_, '_> {
         };
         let mut ended = Flow::Next;
         for value in array.iter() {
-            let column = [("".to_owned(), element)];
-            self.put(targets, &column, Some(vec![value.clone()])).await?;
+            self.put_value(targets, value.clone(), element).await?;
             if let Turn::Over(flow) = turn(self.steps(steps).await?, label) {
                 ended = flow;
                 break;

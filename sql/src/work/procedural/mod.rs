@@ -4,12 +4,17 @@
 //!   is planned as others are, and its plan is kept as long as the variables have the same types.
 //! - M2. A handler's block is a savepoint: what it has written is gone when the handler begins.
 //! - M3. Whatever asks for another attempt of the transaction is no handler's affair.
+//! - M4. WHEN OTHERS does not catch the refusal of a feature that Meridian lacks: the function
+//!   would report success without having done what it does on PostgreSQL.
 
 mod conditions;
+mod cursors;
 mod loops;
 mod raise;
 mod result;
+mod statements;
 mod trigger;
+mod validation;
 mod values;
 
 use std::collections::BTreeMap;
@@ -19,14 +24,17 @@ use futures::future::BoxFuture;
 use sql_catalog::descriptor::routine::{ParameterMode, RoutineDescriptor};
 use sql_catalog::function::{ParamType, WrittenCall};
 use sql_parse::Parsed;
-use sql_parse::procedural::{Action, Block, Step};
+use sql_parse::procedural::{Action, Block, Rows, Step, VariableConflict};
 use sql_planner::bind::Arguments;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::GrowStack;
 use sql_values::types::{Datum, SqlType};
 
 use super::Work;
+use super::call_state::{Frame, Location};
+use super::nested::Wanted;
 use super::routines::is_row;
+pub(crate) use validation::validate;
 use values::Variable;
 
 /// How a list of statements has ended.
@@ -43,8 +51,13 @@ enum Flow {
 pub(super) struct Machine<'m, 'w> {
     work: &'m mut Work<'w>,
     /// As errors show it: `f(integer)`.
-    signature: String,
+    signature: Arc<str>,
+    frame: Frame,
     variables: Vec<Variable>,
+    /// The positions of the output parameters among the variables.
+    outputs: Vec<usize>,
+    /// The label that qualifies the variables declared next.
+    label: String,
     names: Arc<Arguments>,
     /// Statements that have been parsed, by their texts.
     parsed: BTreeMap<String, Arc<Parsed>>,
@@ -74,6 +87,8 @@ fn name_of(action: &Action) -> &'static str {
         Action::Loop(..) => "LOOP",
         Action::While(..) => "WHILE",
         Action::Count { .. } => "FOR with integer loop variable",
+        Action::Each(_, _, Rows::Cursor(..), _) => "FOR over cursor",
+        Action::Each(_, _, Rows::Execute(..), _) => "FOR over EXECUTE statement",
         Action::Each(..) => "FOR over SELECT rows",
         Action::Elements(..) => "FOREACH over array",
         Action::Exit(..) => "EXIT",
@@ -86,8 +101,10 @@ fn name_of(action: &Action) -> &'static str {
         Action::Perform(_) => "PERFORM",
         Action::Sql(..) => "SQL statement",
         Action::Execute(..) => "EXECUTE",
+        Action::Diagnostics(true, _) => "GET STACKED DIAGNOSTICS",
         Action::Diagnostics(..) => "GET DIAGNOSTICS",
         Action::Open(..) => "OPEN",
+        Action::Fetch(.., None) => "MOVE",
         Action::Fetch(..) => "FETCH",
         Action::Close(_) => "CLOSE",
         Action::Nothing => "NULL",
@@ -105,21 +122,31 @@ impl Work<'_> {
         let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
         let signature = format!("{}({})", call.function.name, types.join(","));
         let mut machine = Machine::new(self, signature, call);
-        let given = call.args.iter().zip(&call.types).zip(routine.inputs());
-        for ((value, ty), input) in given {
-            machine.declare(Variable::new(&input.name, *ty, value.clone()))?;
-        }
-        let mut own = machine.columns.clone().unwrap_or_else(|| vec![machine.result]).into_iter();
-        for output in routine.outputs() {
-            let found = own.next().unwrap_or(SqlType::Text);
-            let ty = match output.ty {
-                ParamType::Exact(ty) => ty,
-                _ => found,
+        let mut given = call.args.iter().zip(&call.types);
+        let mut columns = machine
+            .columns
+            .clone()
+            .filter(|_| routine.is_procedure || routine.outputs().count() > 1)
+            .unwrap_or_else(|| vec![machine.result])
+            .into_iter();
+        // `$n` counts the output parameters too.
+        for (at, parameter) in routine.parameters.iter().enumerate() {
+            let mode = parameter.mode;
+            let input = (mode.is_input() || routine.is_procedure).then(|| given.next()).flatten();
+            let column = mode.is_output().then(|| columns.next()).flatten();
+            machine.outputs.extend(mode.is_output().then_some(at));
+            let (value, ty) = match (input.filter(|_| mode != ParameterMode::Out), parameter.ty) {
+                (Some((value, ty)), ParamType::Exact(SqlType::Record)) => {
+                    values::as_row(value.clone(), *ty)?
+                }
+                (Some((value, ty)), _) => (value.clone(), ty.with_typmod(-1)),
+                (None, ParamType::Exact(ty)) => (Datum::Null, ty),
+                (None, _) => (Datum::Null, column.unwrap_or(SqlType::Text)),
             };
-            if output.mode == ParameterMode::InOut {
-                continue;
-            }
-            machine.declare(Variable::new(&output.name, ty, Datum::Null))?;
+            machine.declare(Variable::new(&parameter.name, ty, value))?;
+        }
+        if !matches!(routine.result, ParamType::Exact(_)) {
+            machine.declare(Variable::new("$0", machine.result, Datum::Null))?;
         }
         machine.declare(Variable::new(FOUND, SqlType::Bool, Datum::Bool(false)))?;
         if routine.is_set {
@@ -141,10 +168,10 @@ impl Work<'_> {
 
     /// DO.
     pub(crate) async fn run_block(&mut self, text: &str) -> SqlResult<()> {
-        let block = Block::read(text)?;
+        let block = validate(text, None)?;
         let mut machine = Machine::of(self, "inline_code_block".to_owned(), None, SqlType::Void);
         machine.declare(Variable::new(FOUND, SqlType::Bool, Datum::Bool(false)))?;
-        machine.block(&block).await.map(|_| ())
+        machine.body(&block).await.map(|_| ())
     }
 }
 
@@ -161,9 +188,13 @@ impl<'m, 'w> Machine<'m, 'w> {
         result: SqlType,
     ) -> Self {
         let name = signature.split('(').next().unwrap_or_default().to_owned();
+        let signature: Arc<str> = signature.into();
         Machine {
+            frame: work.open.call_state.push(Location::Procedural(signature.clone(), 0, "")),
             work,
             signature,
+            outputs: Vec::new(),
+            label: name.clone(),
             variables: Vec::new(),
             names: Arc::new(Arguments { function: name, ..Arguments::default() }),
             parsed: BTreeMap::new(),
@@ -176,16 +207,21 @@ impl<'m, 'w> Machine<'m, 'w> {
         }
     }
 
-    /// Where an error has come up, behind what is known of that.
-    fn within(&self, error: SqlError, line: u32, what: &str) -> SqlError {
-        let known = error.object.as_ref().and_then(|object| object.context.clone());
-        let place = match self.signature.as_str() {
-            "inline_code_block" => "PL/pgSQL function inline_code_block".to_owned(),
-            signature => format!("PL/pgSQL function {signature}"),
-        };
-        let place = format!("{place} line {line} at {what}");
-        let context = known.map_or(place.clone(), |known| format!("{known}\n{place}"));
-        SqlError { position: None, ..error }.context(context)
+    /// Runs the outermost block.
+    async fn body(&mut self, block: &Block) -> SqlResult<Flow> {
+        let configured = || VariableConflict::named(&self.setting("plpgsql.variable_conflict")?);
+        let conflict = block.conflict.or_else(configured).unwrap_or(VariableConflict::Error);
+        Arc::make_mut(&mut self.names).conflict = Some(conflict);
+        self.block(block).await
+    }
+
+    fn setting(&self, name: &str) -> Option<String> {
+        self.work.open.asked.shown(name).or_else(|| self.work.settings.get(name))
+    }
+
+    /// Records the running statement in the call stack, and returns the previous entry.
+    fn move_to(&self, line: u32, what: &'static str) -> Location {
+        self.frame.move_to(Location::Procedural(self.signature.clone(), line, what))
     }
 
     fn steps<'s>(&'s mut self, steps: &'s [Step]) -> BoxFuture<'s, SqlResult<Flow>> {
@@ -196,28 +232,10 @@ impl<'m, 'w> Machine<'m, 'w> {
                 if interrupt.is_due() {
                     interrupt.give_way().await?;
                 }
-                let is_around = matches!(
-                    step.action,
-                    Action::Block(_)
-                        | Action::If(..)
-                        | Action::Case(..)
-                        | Action::Loop(..)
-                        | Action::While(..)
-                        | Action::Count { .. }
-                        | Action::Each(..)
-                        | Action::Elements(..)
-                );
-                let flow = self.step(&step.action).await.map_err(|error| {
-                    // What has come up in a step within has its place.
-                    let has_place = error.object.as_ref().is_some_and(|object| {
-                        let own = format!("PL/pgSQL function {} line", self.signature);
-                        object.context.as_ref().is_some_and(|context| context.contains(&own))
-                    });
-                    match is_around && has_place {
-                        true => error,
-                        false => self.within(error, step.line, name_of(&step.action)),
-                    }
-                })?;
+                let outer = self.move_to(step.line, name_of(&step.action));
+                let flow =
+                    self.step(&step.action).await.map_err(|error| self.frame.locate(error))?;
+                self.frame.move_to(outer);
                 if !matches!(flow, Flow::Next) {
                     return Ok(flow);
                 }
@@ -275,25 +293,35 @@ impl<'m, 'w> Machine<'m, 'w> {
             Action::ReturnQuery(rows) => self.return_query(rows).await?,
             Action::Raise(raise) => self.raise(raise).await?,
             Action::Assert(condition, message) => {
-                if !self.holds(condition).await? {
+                let is_off = matches!(
+                    self.setting("plpgsql.check_asserts").as_deref(),
+                    Some("off" | "false")
+                );
+                if !is_off && !self.holds(condition).await? {
                     let text = match message {
                         Some(message) => self.text_of(message).await?,
-                        None => "assertion failed".to_owned(),
+                        None => None,
                     };
+                    let text = text.unwrap_or_else(|| "assertion failed".to_owned());
                     return Err(SqlError::new(SqlState("P0004"), text));
                 }
             }
             Action::Perform(query) => {
                 let text = format!("SELECT {query}");
-                let (_, _, count) = self.query(&text, true).await?;
+                let count =
+                    self.query(&text, super::engine::Shape::Said, Wanted::Count).await?.count;
                 self.note(count)?;
             }
             Action::Sql(text, into) => self.sql(text, into.as_ref()).await?,
             Action::Execute(text, using, into) => self.execute(text, using, into.as_ref()).await?,
             Action::Diagnostics(is_stacked, items) => self.diagnostics(*is_stacked, items).await?,
-            Action::Open(..) | Action::Fetch(..) | Action::Close(_) => {
-                return Err(SqlError::unsupported("a cursor variable"));
+            Action::Open(cursor, rows, scrolls) => {
+                Box::pin(self.open(cursor, rows, *scrolls)).await?
             }
+            Action::Fetch(direction, cursor, into) => {
+                Box::pin(self.fetch(direction, cursor, into.as_ref())).await?
+            }
+            Action::Close(cursor) => self.close(cursor)?,
         }
         Ok(Flow::Next)
     }
@@ -301,15 +329,12 @@ impl<'m, 'w> Machine<'m, 'w> {
     /// A block: its variables end with it.
     async fn block(&mut self, block: &Block) -> SqlResult<Flow> {
         let before = self.variables.len();
+        self.label = block.label.clone().unwrap_or_default();
         for declared in &block.declared {
-            let made = self.declared(declared).await;
-            made.map_err(|error| {
-                self.within(
-                    error,
-                    declared.line,
-                    "during statement block local variable initialization",
-                )
-            })?;
+            let outer =
+                self.move_to(declared.line, "during statement block local variable initialization");
+            self.declared(declared).await.map_err(|error| self.frame.locate(error))?;
+            self.frame.move_to(outer);
         }
         let flow = match block.handlers.is_empty() {
             true => self.steps(&block.steps).await,
@@ -336,9 +361,17 @@ impl<'m, 'w> Machine<'m, 'w> {
             Err(error) if error.asks_for_another_attempt() => return Err(error),
             Err(error) => error,
         };
-        let fits = |condition: &String| conditions::catches(condition, error.state.0);
+        let is_refusal = raise::is_refusal(&error);
+        let fits = |condition: &String| {
+            !(is_refusal && condition == "others") && conditions::catches(condition, error.state.0)
+        };
         let handler = block.handlers.iter().find(|handler| handler.conditions.iter().any(fits));
-        let Some(handler) = handler else { return Err(error) };
+        let Some(handler) = handler else {
+            // An enclosing block must roll back to its own savepoint. If the release fails, the
+            // transaction has ended and `error` says why.
+            drop(self.work.open.release(NAME));
+            return Err(error);
+        };
         self.work.open.rollback_to(NAME).await?;
         self.work.open.release(NAME)?;
         self.forget(before);

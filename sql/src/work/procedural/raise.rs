@@ -7,8 +7,19 @@ use sql_values::types::{Datum, SqlType, TextFormat, kept};
 use super::Machine;
 use super::conditions::state_of;
 
+/// The source routine that PostgreSQL reports for RAISE.
+const RAISE_ROUTINE: &str = "exec_stmt_raise";
+
+/// True for an error made by [`SqlError::unsupported`].
+pub(super) fn is_refusal(error: &SqlError) -> bool {
+    let routine = error.object.as_ref().and_then(|object| object.routine.as_deref());
+    error.state == SqlState::FEATURE_NOT_SUPPORTED
+        && error.message.ends_with(" is not supported")
+        && routine != Some(RAISE_ROUTINE)
+}
+
 /// A SQLSTATE that a function names.
-fn named(condition: &str) -> SqlResult<SqlState> {
+pub(super) fn named(condition: &str) -> SqlResult<SqlState> {
     let Some(state) = state_of(condition) else {
         let text = format!("unrecognized exception condition \"{condition}\"");
         return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
@@ -36,18 +47,28 @@ impl Machine<'_, '_> {
             None => None,
         };
         let mut error = SqlError::new(SqlState("P0001"), "");
-        for (option, value) in &raise.options {
-            let value = self.text_of(value).await?;
+        error.object.get_or_insert_default().routine = Some(RAISE_ROUTINE.to_owned());
+        let mut condition = raise.condition.clone();
+        for (at, (option, value)) in raise.options.iter().enumerate() {
+            let value = self.text_of(value).await?.ok_or_else(|| {
+                SqlError::new(
+                    SqlState::NULL_VALUE_NOT_ALLOWED,
+                    "RAISE statement option cannot be null",
+                )
+            })?;
+            if option == "message" && message.is_some()
+                || option == "errcode" && state.is_some()
+                || raise.options[..at].iter().any(|(earlier, _)| earlier == option)
+            {
+                let text = format!("RAISE option already specified: {}", option.to_uppercase());
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
+            }
             let object = error.object.get_or_insert_default();
             match option.as_str() {
-                "message" if message.is_some() => {
-                    let text = "RAISE option already specified: MESSAGE";
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-                }
                 "message" => message = Some(value),
                 "detail" => error.detail = Some(value),
                 "hint" => error.hint = Some(value),
-                "errcode" => state = Some(named(&value)?),
+                "errcode" => (state, condition) = (Some(named(&value)?), Some(value)),
                 "column" => object.column = Some(value),
                 "constraint" => object.constraint = Some(value),
                 "datatype" => object.datatype = Some(value),
@@ -59,24 +80,19 @@ impl Machine<'_, '_> {
                 }
             }
         }
-        let is_error = level == "exception";
-        let said = state.map(|state| state.0.to_owned());
-        let condition = raise.condition.clone().filter(|_| message.is_none());
-        error.message = message.or(condition).or(said).unwrap_or_default();
-        if is_error {
-            error.state = state.unwrap_or(error.state);
-            return Err(error);
-        }
-        error.state = match level {
-            "warning" => state.unwrap_or(SqlState::WARNING),
+        error.state = state.unwrap_or(match level {
+            "exception" => error.state,
+            "warning" => SqlState::WARNING,
             _ => SqlState::SUCCESSFUL_COMPLETION,
-        };
-        if level == "info" {
-            error.object.get_or_insert_default().severity = Some("INFO");
-        }
-        let wanted = self.work.settings.get("client_min_messages").unwrap_or_default();
-        if matches!(level, "notice" | "warning" | "info") || wanted.starts_with("debug") {
-            self.work.advisory.say(error);
+        });
+        error.message = message.or(condition).unwrap_or_else(|| error.state.0.to_owned());
+        const LEVELS: [&str; 6] = ["DEBUG", "LOG", "NOTICE", "WARNING", "ERROR", "INFO"];
+        let rank =
+            |name: &str| LEVELS.iter().position(|known| name.to_uppercase().starts_with(known));
+        let Some(level) = rank(level) else { return Err(error) };
+        if Some(level) >= rank(&self.setting("client_min_messages").unwrap_or_default()) {
+            error.object.get_or_insert_default().severity = Some(LEVELS[level]);
+            self.work.advisory.say(self.frame.locate(error));
         }
         Ok(())
     }
@@ -107,10 +123,12 @@ impl Machine<'_, '_> {
     /// A value as clients see it.
     async fn shown(&mut self, text: &str) -> SqlResult<String> {
         let (value, ty) = self.value(text, None).await?;
-        if ty.holds_names() {
-            return self.text_of(text).await;
-        }
-        let present = self.work.settings.present();
+        let (value, ty) = match ty.holds_names() {
+            true => (self.work.cast(value, ty, SqlType::Text).await?, SqlType::Text),
+            false => (value, ty),
+        };
+        let settings = self.work.open.asked.current()?;
+        let present = settings.as_deref().unwrap_or(self.work.settings).present();
         let format = TextFormat::new(&present.time_zone, self.work.time).with_style(present.style);
         Ok(match value {
             Datum::Null => "<NULL>".to_owned(),
@@ -129,6 +147,9 @@ impl Machine<'_, '_> {
             let of = |text: Option<String>| Datum::text(text.unwrap_or_default());
             let (value, ty) = match (item.as_str(), &error) {
                 ("row_count", _) if !is_stacked => (Datum::Int8(self.count as i64), SqlType::Int8),
+                ("pg_context", _) => {
+                    (Datum::text(self.work.open.call_state.context()), SqlType::Text)
+                }
                 (_, Some(error)) if is_stacked => {
                     let value = match item.as_str() {
                         "returned_sqlstate" => Datum::text(error.state.0),

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::routine::{Parameter, RoutineDescriptor};
+use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::function::{ParamType, WrittenCall};
 use sql_parse::procedural::{Block, Rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Names, Record, SqlType};
 
 use super::{Flow, Machine};
+use crate::work::engine::Shape;
 use crate::work::routines::{has_types, is_row};
 
 /// The types of the columns of a call's result, if it has rows; and its type.
@@ -36,35 +37,31 @@ impl Machine<'_, '_> {
         block: &Block,
         routine: &RoutineDescriptor,
     ) -> SqlResult<Vec<Datum>> {
-        let flow = self.block(block).await?;
-        let outputs: Vec<&Parameter> = routine.outputs().collect();
+        let flow = self.body(block).await?;
         if routine.is_set {
             return Ok(std::mem::take(&mut self.rows));
         }
         let value = match flow {
-            _ if !outputs.is_empty() => self.of_outputs(&outputs),
+            _ if !self.outputs.is_empty() => self.of_outputs(routine.is_procedure),
             _ if self.result == SqlType::Void => Datum::text(""),
             Flow::Return(Some(value)) => value,
             _ => {
                 let text = "control reached end of function without RETURN";
                 let error = SqlError::new(SqlState("2F005"), text);
-                return Err(error.context(format!("PL/pgSQL function {}", self.signature)));
+                return Err(self.frame.locate(error));
             }
         };
         Ok(vec![value])
     }
 
     /// The values of the variables that are the result.
-    fn of_outputs(&self, outputs: &[&Parameter]) -> Datum {
-        let value = |output: &&Parameter| {
-            let found = self.variables.iter().find(|variable| variable.name == output.name);
-            found.map_or(Datum::Null, |variable| variable.value.clone())
-        };
-        if let ([only], None) = (outputs, &self.columns) {
-            return value(only);
+    fn of_outputs(&self, is_procedure: bool) -> Datum {
+        if let ([only], false) = (self.outputs.as_slice(), is_procedure) {
+            return self.variables[*only].value.clone();
         }
-        let names: Names = outputs.iter().map(|output| Arc::from(output.name.as_str())).collect();
-        let values = outputs.iter().map(value).collect();
+        let outputs = self.outputs.iter().map(|at| &self.variables[*at]);
+        let names: Names = outputs.clone().map(|output| Arc::from(output.name.as_str())).collect();
+        let values = outputs.map(|output| output.value.clone()).collect();
         Datum::Record(Arc::new(Record::named(values, Some(names))))
     }
 
@@ -114,6 +111,9 @@ impl Machine<'_, '_> {
         for (value, (from, to)) in values.iter_mut().zip(from.iter().zip(to)) {
             *value = self.work.cast(std::mem::replace(value, Datum::Null), *from, *to).await?;
         }
+        if let SqlType::Composite(ty) = self.result.underlying() {
+            return Ok(ty.row(values));
+        }
         Ok(Datum::Record(Arc::new(Record::named(values, names))))
     }
 
@@ -121,22 +121,7 @@ impl Machine<'_, '_> {
     pub(super) async fn return_next(&mut self, value: Option<&str>) -> SqlResult<()> {
         let value = match value {
             Some(value) => self.returned(value).await?,
-            None => {
-                // The variables that the result has names for stand behind the arguments.
-                let count = self.columns.as_ref().map_or(1, Vec::len);
-                let found =
-                    self.variables.iter().position(|variable| variable.name == super::FOUND);
-                let end = found.unwrap_or(self.variables.len());
-                let own = &self.variables[end.saturating_sub(count)..end];
-                match (&self.columns, own) {
-                    (None, [only]) => only.value.clone(),
-                    _ => {
-                        let names = own.iter().map(|own| Arc::from(own.name.as_str())).collect();
-                        let values = own.iter().map(|own| own.value.clone()).collect();
-                        Datum::Record(Arc::new(Record::named(values, Some(names))))
-                    }
-                }
-            }
+            None => self.of_outputs(false),
         };
         self.rows.push(value);
         Ok(())
@@ -144,7 +129,8 @@ impl Machine<'_, '_> {
 
     /// RETURN QUERY.
     pub(super) async fn return_query(&mut self, rows: &Rows) -> SqlResult<()> {
-        let (columns, rows) = self.rows_of(rows).await?;
+        let outcome = self.rows_of(rows, Shape::Said).await?.1;
+        let (columns, rows) = (outcome.columns, outcome.rows);
         let from: Vec<SqlType> = columns.iter().map(|(_, ty)| *ty).collect();
         let wanted = self.columns.clone().unwrap_or_else(|| vec![self.result]);
         if from.len() != wanted.len() {
@@ -159,6 +145,7 @@ impl Machine<'_, '_> {
         let names: Names = columns.iter().map(|(name, _)| Arc::from(name.as_str())).collect();
         let count = rows.len() as u64;
         for mut row in rows {
+            row.truncate(from.len());
             let value = match &self.columns {
                 None => {
                     let value = row.pop().unwrap_or(Datum::Null);

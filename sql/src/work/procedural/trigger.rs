@@ -94,12 +94,12 @@ impl Work<'_> {
         let columns = firing.trigger.is_row.then(|| row.fields.iter().map(|f| f.ty).collect());
         let mut machine = Machine::of(self, format!("{name}()"), columns, SqlType::Trigger);
         machine.declare_all(variables(firing, row)?);
-        match machine.block(&block).await? {
+        match machine.body(&block).await? {
             Flow::Return(Some(value)) => Ok(value),
             _ => {
                 let text = "control reached end of trigger procedure without RETURN";
                 let error = SqlError::new(SqlState("2F005"), text);
-                Err(error.context(format!("PL/pgSQL function {name}()")))
+                Err(machine.frame.locate(error))
             }
         }
     }

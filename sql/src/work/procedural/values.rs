@@ -3,15 +3,13 @@
 use std::sync::Arc;
 
 use sql_exec::Row;
-use sql_parse::Parsed;
-use sql_parse::procedural::{Declared, DeclaredKind, Destination, Rows};
-use sql_planner::bind::Arguments;
+use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{CompositeType, Datum, Field, SqlType};
+use sql_values::types::{Array, CompositeType, Datum, SqlType};
 
 use super::{FOUND, Machine};
 use crate::work::engine::Shape;
-use crate::work::routines::query_of;
+use crate::work::nested::Wanted;
 
 /// A variable with its value.
 pub(super) struct Variable {
@@ -22,17 +20,35 @@ pub(super) struct Variable {
     not_null: bool,
     /// It takes any row, and has that one's type then.
     is_record: bool,
-    /// Of a cursor: the names and types of its arguments, and its query.
-    cursor: Option<(Vec<(String, String)>, String)>,
+    pub(super) cursor: Option<BoundCursor>,
     /// Its elements are rows that can be read as those of a table.
-    is_table: bool,
+    pub(super) is_table: bool,
+    /// The label of the declaring block or loop.
+    label: String,
+    /// For ALIAS FOR: the position of the variable that holds the value.
+    pub(super) alias_of: Option<usize>,
 }
 
 impl Variable {
     pub(super) fn new(name: &str, ty: SqlType, value: Datum) -> Variable {
         let (is_constant, not_null, is_record, cursor) = (false, false, false, None);
         let (name, is_table) = (name.to_owned(), false);
-        Variable { name, ty, value, is_constant, not_null, is_record, cursor, is_table }
+        Variable {
+            name,
+            ty,
+            value,
+            is_constant,
+            not_null,
+            is_record,
+            cursor,
+            is_table,
+            label: String::new(),
+            alias_of: None,
+        }
+    }
+
+    pub(super) fn record(name: &str) -> Variable {
+        Variable { is_record: true, ..Variable::new(name, SqlType::Text, Datum::Null) }
     }
 
     pub(super) fn table(name: &str, ty: SqlType, value: Datum) -> Variable {
@@ -40,14 +56,21 @@ impl Variable {
     }
 }
 
-/// Columns with their types.
-pub(super) type Columns = Vec<(String, SqlType)>;
+/// The target of an assignment: a variable, and the path to a part of it.
+pub(super) struct Place {
+    pub(super) variable: usize,
+    path: Vec<PathItem>,
+}
 
-/// A variable that is named, and what in it: fields, and at last a place in an array.
-struct Place {
-    variable: usize,
-    fields: Vec<String>,
-    subscript: Option<String>,
+/// Gives an anonymous record a row type, so that statements can select its fields.
+pub(super) fn as_row(value: Datum, ty: SqlType) -> SqlResult<(Datum, SqlType)> {
+    let (Datum::Record(fields), SqlType::Record) = (&value, ty) else { return Ok((value, ty)) };
+    let column = |(at, field): (usize, &Datum)| {
+        let ty = Some(field.natural_type()).filter(|ty| *ty != SqlType::Unknown);
+        (fields.name(at).to_string(), ty.unwrap_or(SqlType::Text))
+    };
+    let columns: Vec<_> = fields.iter().enumerate().map(column).collect();
+    Ok((value, SqlType::Composite(CompositeType::of_columns(&columns)?)))
 }
 
 impl Machine<'_, '_> {
@@ -58,14 +81,15 @@ impl Machine<'_, '_> {
             let text = format!("a function may have {MAX} variables at most");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        self.variables.push(variable);
+        self.variables.push(Variable { label: self.label.clone(), ..variable });
         self.rename();
         Ok(())
     }
 
     /// Those that a function begins with.
     pub(super) fn declare_all(&mut self, variables: Vec<Variable>) {
-        self.variables.extend(variables);
+        let labelled = |variable| Variable { label: self.label.clone(), ..variable };
+        self.variables.extend(variables.into_iter().map(labelled));
         self.rename();
     }
 
@@ -77,12 +101,20 @@ impl Machine<'_, '_> {
         }
     }
 
-    fn rename(&mut self) {
-        let names = self.variables.iter().map(|variable| variable.name.clone()).collect();
-        let function = self.names.function.clone();
-        let tables = self.variables.iter().filter(|variable| variable.is_table);
-        let tables = tables.map(|variable| variable.name.clone()).collect();
-        self.names = Arc::new(Arguments { function, names, tables });
+    pub(super) fn rename(&mut self) {
+        let variables = self.variables.iter();
+        // Transition tables are not variables: a column may have the same name.
+        let name = |variable: &Variable| {
+            if variable.is_table { String::new() } else { variable.name.clone() }
+        };
+        let tables = variables.clone().enumerate().filter(|(_, variable)| variable.is_table);
+        self.names = Arc::new(sql_planner::bind::Arguments {
+            function: self.names.function.clone(),
+            names: variables.clone().map(name).collect(),
+            labels: variables.map(|variable| variable.label.clone()).collect(),
+            tables: tables.map(|(at, table)| (table.name.clone(), at)).collect(),
+            conflict: self.names.conflict,
+        });
     }
 
     pub(super) async fn declared(&mut self, declared: &Declared) -> SqlResult<()> {
@@ -91,26 +123,21 @@ impl Machine<'_, '_> {
             DeclaredKind::Of(text) => variable.ty = self.type_of(text).await?,
             DeclaredKind::Record => variable.is_record = true,
             DeclaredKind::Alias(other) => {
-                let at = match other.strip_prefix('$') {
-                    Some(number) => number.parse::<usize>().ok().and_then(|at| at.checked_sub(1)),
-                    None => self.variable(other),
-                };
-                let known = at.and_then(|at| self.variables.get(at));
-                let known = known.ok_or_else(|| {
+                let place = self.place_of(other).map_err(|_| {
                     let text = format!("variable \"{other}\" does not exist");
                     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
                 })?;
-                (variable.ty, variable.value) = (known.ty, known.value.clone());
+                variable.alias_of = Some(place.variable);
             }
-            DeclaredKind::Cursor(args, query) => {
-                variable.cursor = Some((args.clone(), query.clone()));
+            DeclaredKind::Cursor(cursor) => {
+                (variable.ty, variable.value) =
+                    (SqlType::Refcursor, Datum::text(declared.name.as_str()));
+                variable.cursor = Some(cursor.clone());
             }
             DeclaredKind::RowOf(parts) => variable.ty = self.type_of(&joined(parts)).await?,
             DeclaredKind::Like(parts) => {
-                let known = match parts.as_slice() {
-                    [only] => self.variable(only).map(|at| self.variables[at].ty),
-                    _ => None,
-                };
+                let known =
+                    self.place_of(&joined(parts)).and_then(|place| self.type_within(&place)).ok();
                 variable.ty = match (known, parts.split_last()) {
                     (Some(ty), _) => ty,
                     (None, Some((column, table))) if !table.is_empty() => {
@@ -132,10 +159,16 @@ impl Machine<'_, '_> {
                 };
             }
         }
+        if let Some(collation) = &declared.collation {
+            let text = format!("NULL::{} COLLATE {collation}", variable.ty.name());
+            variable.ty = self.value(&text, None).await?.1;
+        }
         if let Some(default) = &declared.default {
             let wanted = (!variable.is_record).then_some(variable.ty);
             let (value, ty) = self.value(default, wanted).await?;
-            (variable.value, variable.ty) = (value, ty);
+            (variable.value, variable.ty) = as_row(value, ty)?;
+        } else if matches!(variable.ty, SqlType::Domain(_)) {
+            self.work.cast(Datum::Null, SqlType::Unknown, variable.ty).await?;
         }
         (variable.is_constant, variable.not_null) = (declared.is_constant, declared.not_null);
         if variable.not_null && variable.value.is_null() {
@@ -145,104 +178,138 @@ impl Machine<'_, '_> {
     }
 
     /// A type by its name, or that of a table's rows.
-    async fn type_of(&mut self, text: &str) -> SqlResult<SqlType> {
-        let text = format!("NULL::{text}");
+    pub(super) async fn type_of(&mut self, text: &str) -> SqlResult<SqlType> {
+        // The cast must not be evaluated: a domain may forbid NULL.
+        let text = format!("NULL::{text} LIMIT 0");
         Ok(self.value(&text, None).await?.1)
     }
 
-    /// The last variable of a name.
+    /// Returns the innermost variable of a name, or the parameter for `$n`.
     fn variable(&self, name: &str) -> Option<usize> {
-        self.variables.iter().rposition(|variable| variable.name == name)
+        if let Some(Ok(number @ 1..)) = name.strip_prefix('$').map(str::parse::<usize>) {
+            return (number <= self.variables.len()).then_some(number - 1);
+        }
+        self.find(|variable| variable.name == name)
     }
 
-    fn place_of(&self, target: &str) -> SqlResult<Place> {
-        let (path, subscript) = match target.split_once('[') {
-            Some((path, rest)) => (path, Some(rest.trim_end().trim_end_matches(']').to_owned())),
-            None => (target, None),
-        };
-        let mut parts = path.split('.').map(|part| match part.trim().strip_prefix('"') {
-            Some(quoted) => quoted.trim_end_matches('"').to_owned(),
-            None => part.trim().to_lowercase(),
-        });
-        let name = parts.next().unwrap_or_default();
-        let mut fields: Vec<String> = parts.collect();
-        let variable = match self.variable(&name) {
-            Some(found) => Some(found),
-            // A block's label, or the function's name, may stand before it.
-            None if !fields.is_empty() => self.variable(&fields.remove(0)),
-            None => None,
-        };
-        let variable = variable.ok_or_else(|| {
-            let text = format!("\"{target}\" is not a known variable");
-            SqlError::new(SqlState::SYNTAX_ERROR, text)
-        })?;
-        Ok(Place { variable, fields, subscript })
+    fn find(&self, is_it: impl Fn(&Variable) -> bool) -> Option<usize> {
+        let at =
+            self.variables.iter().rposition(|variable| !variable.is_table && is_it(variable))?;
+        Some(self.variables[at].alias_of.unwrap_or(at))
+    }
+
+    pub(super) fn place_of(&self, target: &str) -> SqlResult<Place> {
+        let path = target_path(target)?;
+        if let [PathItem::Name(label), PathItem::Name(name), rest @ ..] = path.as_slice()
+            && let Some(variable) = self.find(|known| known.label == *label && known.name == *name)
+        {
+            return Ok(Place { variable, path: rest.to_vec() });
+        }
+        if let [PathItem::Name(name), rest @ ..] = path.as_slice()
+            && let Some(variable) = self.variable(name)
+        {
+            return Ok(Place { variable, path: rest.to_vec() });
+        }
+        Err(unknown_variable(target))
     }
 
     /// `target := value`.
     pub(super) async fn assign(&mut self, target: &str, value: &str) -> SqlResult<()> {
         let place = self.place_of(target)?;
-        let known = &self.variables[place.variable];
-        let is_whole = place.fields.is_empty() && place.subscript.is_none();
-        let wanted = match (is_whole, known.is_record) {
-            (true, true) => None,
-            (true, false) => Some(known.ty),
-            (false, _) => self.type_within(&place),
-        };
-        let (value, ty) = self.value(value, wanted).await?;
+        let ty = self.type_within(&place)?;
+        let takes_any_row = place.path.is_empty()
+            && (self.variables[place.variable].is_record || matches!(ty, SqlType::Composite(_)));
+        if takes_any_row {
+            let (value, ty) = self.value(value, None).await?;
+            return self.put_value(&[target.to_owned()], value, ty).await;
+        }
+        let (value, ty) = self.value(value, Some(ty)).await?;
         self.store(place, value, ty).await
     }
 
-    /// The type of a part of a variable.
-    fn type_within(&self, place: &Place) -> Option<SqlType> {
-        let mut ty = self.variables[place.variable].ty;
-        for name in &place.fields {
-            let SqlType::Composite(row) = ty.underlying() else { return None };
-            ty = row.fields.iter().find(|field| *field.name == **name)?.ty;
+    /// Assigns one value. The fields of a row are matched with the target's by position.
+    pub(super) async fn put_value(
+        &mut self,
+        targets: &[String],
+        value: Datum,
+        ty: SqlType,
+    ) -> SqlResult<()> {
+        let (value, ty) = as_row(value, ty)?;
+        let place = self.place_of(&targets[0])?;
+        let to = self.type_within(&place)?;
+        if place.path.is_empty() && self.variables[place.variable].is_record {
+            // A NULL keeps the fields that the record has.
+            let ty = if value.is_null() && !matches!(ty, SqlType::Composite(_)) { to } else { ty };
+            return self.store(place, value, ty).await;
         }
-        if place.subscript.is_some() { ty.element() } else { Some(ty) }
+        let takes_fields = targets.len() > 1
+            || place.path.is_empty() && to != ty && matches!(to, SqlType::Composite(_));
+        match (&value, ty.underlying()) {
+            (Datum::Record(values), SqlType::Composite(row)) if takes_fields => {
+                let columns: Vec<_> =
+                    row.fields.iter().map(|field| (field.name.to_string(), field.ty)).collect();
+                self.put(targets, &columns, Some(values.to_vec())).await
+            }
+            (Datum::Null, _) if targets.len() > 1 => self.put(targets, &[], None).await,
+            _ => {
+                let value = self.work.cast(value, ty, to).await?;
+                self.store(place, value, to).await
+            }
+        }
     }
 
-    async fn store(&mut self, place: Place, value: Datum, ty: SqlType) -> SqlResult<()> {
-        let subscript = match &place.subscript {
-            Some(text) => match self.value(text, Some(SqlType::Int4)).await?.0 {
-                Datum::Int4(at @ 1..) => Some(at as usize - 1),
-                _ => return Err(SqlError::unsupported("an assignment to this place of an array")),
-            },
-            None => None,
-        };
+    /// The type of a part of a variable.
+    fn type_within(&self, place: &Place) -> SqlResult<SqlType> {
+        let variable = &self.variables[place.variable];
+        place.path.iter().try_fold(variable.ty, |ty, item| match item {
+            PathItem::Name(name) => {
+                field_of(ty, name).map(|(row, at)| row.fields[at].ty).ok_or_else(|| {
+                    let text = format!("record \"{}\" has no field \"{name}\"", variable.name);
+                    SqlError::new(SqlState::UNDEFINED_COLUMN, text)
+                })
+            }
+            PathItem::Subscripts(_) => ty.underlying().element().ok_or_else(|| {
+                SqlError::unsupported(format!("assignment to a subscript of type {}", ty.name()))
+            }),
+        })
+    }
+
+    pub(super) async fn store(
+        &mut self,
+        place: Place,
+        mut value: Datum,
+        ty: SqlType,
+    ) -> SqlResult<()> {
+        let mut subscripts = Vec::new();
+        for item in &place.path {
+            let PathItem::Subscripts(texts) = item else { continue };
+            for text in texts {
+                let Datum::Int4(at) = self.value(text, Some(SqlType::Int4)).await?.0 else {
+                    let text = "array subscript in assignment must not be null";
+                    return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
+                };
+                subscripts.push(at);
+            }
+        }
+        if !place.path.is_empty() {
+            let Variable { value: whole, ty, .. } = &self.variables[place.variable];
+            value = replaced(whole, *ty, &place.path, &subscripts, value)?;
+            if matches!(ty, SqlType::Domain(_)) {
+                value = self.work.cast(value, ty.underlying(), *ty).await?;
+            }
+        }
         let variable = &mut self.variables[place.variable];
         if variable.is_constant {
-            let text = format!("variable \"{}\" is declared CONSTANT", variable.name);
-            return Err(SqlError::new(SqlState("22005"), text));
+            return Err(constant_refused(&variable.name));
         }
         if variable.not_null && value.is_null() {
             return Err(null_refused(&variable.name));
         }
-        if place.fields.is_empty() && subscript.is_none() {
-            if variable.is_record {
-                variable.ty = ty;
-            }
-            variable.value = value;
-            return Ok(());
+        if variable.is_record && place.path.is_empty() {
+            variable.ty = ty;
         }
-        let before = std::mem::replace(&mut variable.value, Datum::Null);
-        variable.value = replaced(before, variable.ty, &place.fields, subscript, value)?;
+        variable.value = value;
         Ok(())
-    }
-
-    /// A statement, parsed once.
-    fn parsed(&mut self, text: &str) -> SqlResult<Arc<Parsed>> {
-        if let Some(known) = self.parsed.get(text) {
-            return Ok(known.clone());
-        }
-        let mut all = sql_parse::parse(text)?;
-        let (Some(only), true) = (all.pop(), all.is_empty()) else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "one statement was expected"));
-        };
-        let only = Arc::new(only);
-        self.parsed.insert(text.to_owned(), only.clone());
-        Ok(only)
     }
 
     /// The value of an expression that is only a variable, or a field of one: nobody has to be asked for it.
@@ -284,47 +351,26 @@ impl Machine<'_, '_> {
         let text = format!("SELECT {text}");
         let parsed = self.parsed(&text)?;
         let shape = ty.map_or(Shape::Said, Shape::Value);
-        let (columns, mut rows, _) = self.run_parsed(&parsed, shape, true, false).await?;
-        let [(_, found)] = columns.as_slice() else {
-            let text = format!("query \"{text}\" returned {} columns", columns.len());
+        let mut outcome = self.run_parsed(&parsed, shape, Wanted::First(2)).await?;
+        let [(_, found)] = outcome.columns.as_slice() else {
+            let text = format!("query \"{text}\" returned {} columns", outcome.columns.len());
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         };
-        let value = rows.pop().and_then(|mut row| row.pop()).unwrap_or(Datum::Null);
-        Ok((value, ty.unwrap_or(*found)))
+        if outcome.rows.len() > 1 {
+            return Err(SqlError::new(
+                SqlState::CARDINALITY_VIOLATION,
+                "query returned more than one row",
+            ));
+        }
+        let value = outcome.rows.pop().and_then(|row| row.into_iter().next());
+        Ok((value.unwrap_or(Datum::Null), ty.unwrap_or(*found)))
     }
 
-    pub(super) async fn text_of(&mut self, text: &str) -> SqlResult<String> {
+    pub(super) async fn text_of(&mut self, text: &str) -> SqlResult<Option<String>> {
         Ok(match self.value(text, Some(SqlType::Text)).await?.0 {
-            Datum::Text(text) => text.to_string(),
-            _ => "<NULL>".to_owned(),
+            Datum::Text(text) => Some(text.to_string()),
+            _ => None,
         })
-    }
-
-    /// Runs a query with the variables in view: its columns, its rows if they are wanted, and how many it was about.
-    pub(super) async fn query(
-        &mut self,
-        text: &str,
-        all: bool,
-    ) -> SqlResult<(Columns, Vec<Row>, u64)> {
-        let parsed = self.parsed(text)?;
-        let result = self.run_parsed(&parsed, Shape::Said, true, all).await;
-        result.map_err(|error| said_by(error, text))
-    }
-
-    async fn run_parsed(
-        &mut self,
-        parsed: &Parsed,
-        shape: Shape,
-        keeps: bool,
-        all: bool,
-    ) -> SqlResult<(Columns, Vec<Row>, u64)> {
-        let types: Vec<SqlType> = self.variables.iter().map(|variable| variable.ty).collect();
-        let params: Vec<Datum> =
-            self.variables.iter().map(|variable| variable.value.clone()).collect();
-        let before = self.work.arguments.replace(self.names.clone());
-        let result = self.work.run_with(parsed, shape, &types, &params, keeps, all).await;
-        self.work.arguments = before;
-        result
     }
 
     /// The last statement was about so many rows.
@@ -334,7 +380,10 @@ impl Machine<'_, '_> {
     }
 
     pub(super) fn set_found(&mut self, found: bool) -> SqlResult<()> {
-        match self.variable(FOUND) {
+        // A declared variable of the same name hides FOUND, but does not replace it.
+        let is_it =
+            |variable: &Variable| variable.name == FOUND && variable.label == self.names.function;
+        match self.find(is_it) {
             Some(at) => self.variables[at].value = Datum::Bool(found),
             None => return Err(SqlError::internal("a function without FOUND")),
         }
@@ -346,13 +395,15 @@ impl Machine<'_, '_> {
         &mut self,
         targets: &[String],
         columns: &[(String, SqlType)],
-        row: Option<Row>,
+        mut row: Option<Row>,
     ) -> SqlResult<()> {
+        row.iter_mut().for_each(|row| row.truncate(columns.len()));
         if let [target] = targets {
             let place = self.place_of(target)?;
             let known = &self.variables[place.variable];
-            let is_whole = place.fields.is_empty() && place.subscript.is_none();
-            if is_whole && (known.is_record || matches!(known.ty, SqlType::Composite(_))) {
+            if place.path.is_empty()
+                && (known.is_record || matches!(known.ty, SqlType::Composite(_)))
+            {
                 let ty = match known.ty {
                     SqlType::Composite(ty) if !known.is_record => ty,
                     _ => CompositeType::of_columns(columns)?,
@@ -374,133 +425,23 @@ impl Machine<'_, '_> {
             let place = self.place_of(target)?;
             let value = values.next().unwrap_or(Datum::Null);
             let from = columns.get(at).map_or(SqlType::Text, |(_, ty)| *ty);
-            let to = self.type_within(&place).unwrap_or(from);
+            let to = self.type_within(&place)?;
             let value = self.work.cast(value, from, to).await?;
             self.store(place, value, to).await?;
         }
         Ok(())
     }
+}
 
-    /// A statement of SQL, with INTO or without.
-    pub(super) async fn sql(&mut self, text: &str, into: Option<&Destination>) -> SqlResult<()> {
-        let parsed = self.parsed(text)?;
-        let query = query_of(&parsed)?;
-        let gives = query.kind == sql_parse::QueryKind::Select;
-        let done = self.run_parsed(&parsed, Shape::Said, into.is_some(), true).await;
-        let (columns, rows, count) = done.map_err(|error| said_by(error, text))?;
-        if gives && into.is_none() {
-            let error =
-                SqlError::new(SqlState::SYNTAX_ERROR, "query has no destination for result data");
-            return Err(
-                error.hint("If you want to discard the results of a SELECT, use PERFORM instead.")
-            );
-        }
-        if !gives && into.is_some() && rows.len() > 1 {
-            // Of what was written none is to be passed over.
-            return Err(more_than_one_row());
-        }
-        self.take(columns, rows, into).await?;
-        self.note(if gives { count.min(1) } else { count })
-    }
+pub(super) fn unknown_variable(target: &str) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, format!("\"{target}\" is not a known variable"))
+}
 
-    async fn take(
-        &mut self,
-        columns: Columns,
-        rows: Vec<Row>,
-        into: Option<&Destination>,
-    ) -> SqlResult<()> {
-        let Some(into) = into else { return Ok(()) };
-        let count = rows.len();
-        if into.is_strict && count == 0 {
-            return Err(SqlError::new(SqlState("P0002"), "query returned no rows"));
-        }
-        if into.is_strict && count > 1 {
-            return Err(more_than_one_row());
-        }
-        self.put(&into.targets, &columns, rows.into_iter().next()).await
-    }
-
-    /// EXECUTE: the text has parameters of its own, and knows no variables.
-    pub(super) async fn execute(
-        &mut self,
-        text: &str,
-        using: &[String],
-        into: Option<&Destination>,
-    ) -> SqlResult<()> {
-        let (columns, rows, count) = self.executed(text, using).await?;
-        self.take(columns, rows, into).await?;
-        self.count = count;
-        Ok(())
-    }
-
-    async fn executed(
-        &mut self,
-        text: &str,
-        using: &[String],
-    ) -> SqlResult<(Columns, Vec<Row>, u64)> {
-        let Datum::Text(text) = self.value(text, Some(SqlType::Text)).await?.0 else {
-            let text = "query string argument of EXECUTE is null";
-            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
-        };
-        let (mut types, mut params) = (Vec::new(), Vec::new());
-        for value in using {
-            let (value, ty) = self.value(value, None).await?;
-            types.push(ty);
-            params.push(value);
-        }
-        let mut all = sql_parse::parse(&text)?;
-        let (Some(only), true) = (all.pop(), all.is_empty()) else {
-            let text = "cannot EXECUTE several statements at once";
-            return Err(SqlError::unsupported(text));
-        };
-        // It knows no variables, but what a trigger's function is shown.
-        let mut names = vec![String::new(); params.len()];
-        for variable in self.variables.iter().filter(|variable| variable.is_table) {
-            names.push(variable.name.clone());
-            types.push(variable.ty);
-            params.push(variable.value.clone());
-        }
-        let tables = self.names.tables.clone();
-        let function = self.names.function.clone();
-        let arguments = (!tables.is_empty()).then_some(Arguments { function, names, tables });
-        let before = std::mem::replace(&mut self.work.arguments, arguments.map(Arc::new));
-        let done = self.work.run_with(&only, Shape::Said, &types, &params, true, true).await;
-        self.work.arguments = before;
-        done.map_err(|error| said_by(error, &text))
-    }
-
-    /// The rows of a loop, or of RETURN QUERY.
-    pub(super) async fn rows_of(&mut self, rows: &Rows) -> SqlResult<(Columns, Vec<Row>)> {
-        let (columns, rows, _) = match rows {
-            Rows::Query(text) => self.query(text, true).await?,
-            Rows::Execute(text, using) => self.executed(text, using).await?,
-            Rows::Cursor(name, args) => {
-                let cursor = self.variable(name).and_then(|at| self.variables[at].cursor.clone());
-                let Some((declared, query)) = cursor else {
-                    let text = "cursor FOR loop must use a bound cursor variable";
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
-                };
-                let before = self.variables.len();
-                for ((name, ty), arg) in declared.iter().zip(args) {
-                    let ty = self.type_of(ty).await?;
-                    let (value, ty) = self.value(arg, Some(ty)).await?;
-                    self.declare(Variable::new(name, ty, value))?;
-                }
-                let rows = self.query(&query, true).await;
-                self.forget(before);
-                rows?
-            }
-        };
-        Ok((columns, rows))
-    }
+pub(super) fn constant_refused(name: &str) -> SqlError {
+    SqlError::new(SqlState("22005"), format!("variable \"{name}\" is declared CONSTANT"))
 }
 
 /// A name as SQL has it.
-fn more_than_one_row() -> SqlError {
-    let error = SqlError::new(SqlState("P0003"), "query returned more than one row");
-    error.hint("Make sure the query returns a single row, or use LIMIT 1.")
-}
-
 fn joined(parts: &[String]) -> String {
     let quoted = parts.iter().map(|part| sql_values::identifier::quoted_identifier(part));
     quoted.collect::<Vec<_>>().join(".")
@@ -511,56 +452,41 @@ fn null_refused(name: &str) -> SqlError {
     SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text)
 }
 
-/// An error of a statement that is not the client's.
-fn said_by(error: SqlError, text: &str) -> SqlError {
-    let known = error.object.as_ref().and_then(|object| object.context.clone());
-    let place = format!("SQL statement \"{text}\"");
-    let context = known.map_or(place.clone(), |known| format!("{known}\n{place}"));
-    SqlError { position: None, ..error }.context(context)
+fn field_of(ty: SqlType, name: &str) -> Option<(&'static CompositeType, usize)> {
+    let SqlType::Composite(row) = ty.underlying() else { return None };
+    Some((row, row.fields.iter().position(|field| *field.name == *name)?))
 }
 
-/// A value with another one in it.
+/// Returns `whole` with the part at `path` replaced. `subscripts` has the path's subscript values.
 fn replaced(
-    whole: Datum,
+    whole: &Datum,
     ty: SqlType,
-    fields: &[String],
-    subscript: Option<usize>,
+    path: &[PathItem],
+    subscripts: &[i32],
     value: Datum,
 ) -> SqlResult<Datum> {
-    let Some((name, rest)) = fields.split_first() else {
-        let Some(at) = subscript else { return Ok(value) };
-        let mut values = match &whole {
-            Datum::Array(values) if values.shape().is_some() => {
-                return Err(SqlError::unsupported("an assignment to a part of this array"));
-            }
-            Datum::Array(values) => values.to_vec(),
-            _ => Vec::new(),
-        };
-        if at >= values.len() {
-            if at >= sql_values::types::ARRAY_LEN_MAX {
-                return Err(SqlError::new(
-                    SqlState::PROGRAM_LIMIT_EXCEEDED,
-                    "array size exceeds the maximum allowed",
-                ));
-            }
-            values.resize(at + 1, Datum::Null);
+    let mismatch = || SqlError::internal("assignment target does not match the variable's type");
+    match path {
+        [] => Ok(value),
+        [PathItem::Name(name), rest @ ..] => {
+            let (row, at) = field_of(ty, name).ok_or_else(mismatch)?;
+            let mut values = match whole {
+                Datum::Record(values) => values.to_vec(),
+                _ => Vec::new(),
+            };
+            values.resize(row.fields.len(), Datum::Null);
+            values[at] = replaced(&values[at], row.fields[at].ty, rest, subscripts, value)?;
+            Ok(row.row(values))
         }
-        values[at] = value;
-        return Ok(Datum::Array(values.into()));
-    };
-    let missing = || {
-        let text = format!("record has no field \"{name}\"");
-        SqlError::new(SqlState::UNDEFINED_COLUMN, text)
-    };
-    let SqlType::Composite(row) = ty.underlying() else { return Err(missing()) };
-    let is_it = |field: &Field| *field.name == **name;
-    let at = row.fields.iter().position(is_it).ok_or_else(missing)?;
-    let mut values = match &whole {
-        Datum::Record(values) => values.to_vec(),
-        _ => Vec::new(),
-    };
-    values.resize(row.fields.len(), Datum::Null);
-    let before = std::mem::replace(&mut values[at], Datum::Null);
-    values[at] = replaced(before, row.fields[at].ty, rest, subscript, value)?;
-    Ok(row.row(values))
+        [PathItem::Subscripts(texts), rest @ ..] => {
+            let (own, subscripts) = subscripts.split_at(texts.len());
+            let array = match whole {
+                Datum::Array(array) => array,
+                _ => &Array::from([]),
+            };
+            let element = ty.underlying().element().ok_or_else(mismatch)?;
+            let value = replaced(&array.element(own, 1), element, rest, subscripts, value)?;
+            Ok(Datum::Array(array.with_element(own, value)?))
+        }
+    }
 }

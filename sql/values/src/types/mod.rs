@@ -31,6 +31,7 @@ mod oid;
 mod range;
 mod range_type;
 mod record;
+mod refcursor;
 mod snapshot;
 mod string;
 mod style;
@@ -213,6 +214,8 @@ types! {
     PgNodeTree = catalog::PG_NODE_TREE;
     /// `aclitem`.
     AclItem = catalog::ACLITEM;
+    /// `refcursor`: the name of a cursor.
+    Refcursor = refcursor::REFCURSOR;
     /// `txid_snapshot`.
     TxidSnapshot = snapshot::TXID_SNAPSHOT;
     /// `pg_snapshot`.
