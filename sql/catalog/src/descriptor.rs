@@ -136,6 +136,9 @@ pub struct TableDescriptor {
     pub routines: Vec<RoutineDescriptor>,
     /// Its triggers, in the order of their names.
     pub triggers: Vec<TriggerDescriptor>,
+    /// OIDs of the foreign keys, from or to this table, that DISABLE TRIGGER ALL has switched off
+    /// for writes to this table.
+    pub disabled_foreign_keys: Vec<u32>,
     /// How long it lasts.
     pub persistence: Persistence,
     /// Whose it is, and what others may do with it.
@@ -367,6 +370,7 @@ impl TableDescriptor {
             family: Family::default(),
             routines: Vec::new(),
             triggers: Vec::new(),
+            disabled_foreign_keys: Vec::new(),
             persistence: Persistence::Permanent,
             rights: TableRights::default(),
             roles: None,

@@ -2,17 +2,19 @@
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::{CheckDescriptor, ColumnId, Deferral, TableDescriptor, TableId};
+use sql_catalog::function::{Question, SettingChange};
 use sql_catalog::system::checked_table;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
 
+use super::advisory::asks;
 use super::signature::{
     BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, oid, scalar, set, text,
 };
 use super::system::{always_null, column_name, qualified, relation, table_of_text};
 use super::{EvalContext, Function, SetRows};
 
-fn set_config(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
+fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     let given = |at: usize| args.get(at).is_some_and(|given| !given.is_null());
     if !given(0) {
         let text = "SET requires parameter name";
@@ -20,7 +22,8 @@ fn set_config(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
     let value = given(1).then(|| text(args, 1)).transpose()?;
     let local = given(2) && boolean(args, 2)?;
-    ctx.session.change_setting(text(args, 0)?, value, local).map(Datum::text)
+    let (name, value) = (text(args, 0)?.to_owned(), value.map(str::to_owned));
+    Ok(Question::Setting(Box::new(SettingChange { name, value, local })))
 }
 
 /// Options as they are kept (`name=value`), as rows.
@@ -170,7 +173,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1387, "pg_get_constraintdef", &[OID], TEXT, get_constraintdef).stable(),
     scalar(1640, "pg_get_viewdef", &[TEXT], TEXT, get_viewdef_named).stable(),
     scalar(1641, "pg_get_viewdef", &[OID], TEXT, get_viewdef).stable(),
-    scalar(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, set_config).volatile().lenient(),
+    asks(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, set_config).lenient(),
     scalar(2505, "pg_get_viewdef", &[TEXT, BOOL], TEXT, get_viewdef_named).stable(),
     scalar(2506, "pg_get_viewdef", &[OID, BOOL], TEXT, get_viewdef).stable(),
     scalar(2508, "pg_get_constraintdef", &[OID, BOOL], TEXT, get_constraintdef).stable(),

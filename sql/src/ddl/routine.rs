@@ -16,8 +16,8 @@ use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_parse::procedural::Block;
 use sql_parse::{
-    AlterRoutine, AlterRoutineAction, CreateRoutine, DropRoutine, Name, ParameterSpec, RoutineBody,
-    RoutineKind, RoutineName, RoutineOptions, TypeSpec, Way,
+    AlterRoutine, AlterRoutineAction, CreateRoutine, DropRoutine, Name, ParameterSpec, Reset,
+    RoutineBody, RoutineKind, RoutineName, RoutineOptions, SetValue, SettingClause, TypeSpec, Way,
 };
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -25,8 +25,13 @@ use sql_values::types::SqlType;
 
 use super::depend::{Part, Thing, shown};
 use super::{Done, Run, Table, definition, notice};
+use crate::settings::Settings;
 use crate::work::Work;
+use crate::work::authority::denied;
+use crate::work::nested::is_utility;
+use crate::work::procedural::validate;
 use crate::work::routines::{arguments_of, is_row, query_of, statements_of};
+use crate::work::set_config::check_may_set;
 
 impl Run for CreateRoutine {
     const NAME: &str = "CREATE FUNCTION";
@@ -195,6 +200,13 @@ fn check_polymorphic(parameters: &[Parameter], result: ParamType) -> SqlResult<(
 
 impl Work<'_> {
     pub(super) async fn parameter_type(&mut self, spec: &TypeSpec) -> SqlResult<ParamType> {
+        if let Some((table, column)) = spec.of_column.as_deref() {
+            let found =
+                self.find_table(table).await?.ok_or_else(|| crate::work::undefined(table))?;
+            return Ok(ParamType::Exact(
+                super::column(&found, column)?.ty.uncollated().with_typmod(-1),
+            ));
+        }
         let Some(named) = &spec.named else {
             // Some of those that stand for several are types, too.
             let several = ParamType::named(&spec.ty.typname());
@@ -307,8 +319,13 @@ impl Work<'_> {
             writes: true,
             aggregate: None,
         };
-        self.set_options(&mut routine, &create.options)?;
-        self.check_body(name, &mut routine).await?;
+        self.set_options(&mut routine, &create.options).await?;
+        // Names in the body resolve with the function's own search path.
+        let mut settings = self.settings.clone();
+        for (name, value) in routine.settings.iter().filter(|(name, _)| !Settings::is_role(name)) {
+            settings.set(name, Some(value), true)?;
+        }
+        self.with_settings(&settings).check_body(name, &mut routine).await?;
         self.add_routine(&schema, name, create.replace, routine).await
     }
 
@@ -362,11 +379,27 @@ impl Work<'_> {
         [(oid, rights)].into_iter().filter(|(_, own)| *own != Rights::default()).collect()
     }
 
-    fn set_options(
+    async fn set_options(
         &mut self,
         routine: &mut RoutineDescriptor,
         options: &RoutineOptions,
     ) -> SqlResult<()> {
+        let has = |word: &str| {
+            options.others.iter().any(|(known, value)| known == word && value.is_some())
+        };
+        let is_for_functions = options.volatility.is_some()
+            || options.strict.is_some()
+            || options.others.iter().any(|(word, _)| word != "SECURITY");
+        if routine.is_procedure && is_for_functions {
+            return Err(invalid("invalid attribute in procedure definition"));
+        }
+        if has("ROWS") && !routine.is_set {
+            let text = "ROWS is not applicable when function does not return a set";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
+        }
+        if has("LEAKPROOF") && self.acting.bound.is_some() {
+            return Err(denied("only superuser can define a leakproof function"));
+        }
         routine.volatility = match options.volatility {
             None => routine.volatility,
             Some("IMMUTABLE") => Volatility::Immutable,
@@ -378,25 +411,44 @@ impl Work<'_> {
             routine.options.retain(|known| !known.starts_with(word));
             routine.options.extend(option.clone());
         }
-        for (name, value) in &options.settings {
-            routine.settings.retain(|(known, _)| known != name);
-            if let Some(value) = value {
-                let value = self.settings.checked(name, Some(value))?;
-                routine.settings.push((name.clone(), value));
+        if routine.language == Language::Procedural {
+            routine.writes = routine.volatility == Volatility::Volatile;
+        }
+        for clause in &options.settings {
+            let (name, value) = match clause {
+                SettingClause::Reset(Reset(None)) => {
+                    routine.settings.clear();
+                    continue;
+                }
+                SettingClause::Reset(Reset(Some(name))) => (name, None),
+                SettingClause::FromCurrent(name) => {
+                    (name, Some(self.settings.get(name).unwrap_or_default()))
+                }
+                SettingClause::Set(set) => match &set.value {
+                    SetValue::Default => (&set.name, None),
+                    SetValue::Values(values) => (&set.name, Some(values.join(", "))),
+                },
+            };
+            check_may_set(self, name).await?;
+            routine.settings.retain(|(known, _)| !known.eq_ignore_ascii_case(name));
+            let Some(value) = value else { continue };
+            if Settings::is_of_transaction(name) {
+                return Err(SqlError::unsupported(format!("SET {name} on a function")));
             }
+            routine.settings.push((name.clone(), self.settings.checked(name, Some(&value))?));
         }
         Ok(())
     }
 
     /// Binds a function's statements, for their errors, and finds out whether they write.
     async fn check_body(&mut self, name: &str, routine: &mut RoutineDescriptor) -> SqlResult<()> {
+        let is_off = self.settings.get("check_function_bodies").as_deref() == Some("off");
         if routine.language == Language::Procedural {
-            Block::read(&routine.text)?;
-            routine.writes = routine.volatility == Volatility::Volatile;
-            return Ok(());
+            let text = &routine.text;
+            return if is_off { Block::read(text) } else { validate(text, Some(routine)) }
+                .map(drop);
         }
         let statements = statements_of(routine)?;
-        let is_off = self.settings.get("check_function_bodies").as_deref() == Some("off");
         if is_off {
             return Ok(());
         }
@@ -406,7 +458,7 @@ impl Work<'_> {
             let types: Vec<SqlType> = routine.inputs().map(|input| example(input.ty)).collect();
             let before = self.arguments.replace(arguments_of(name, routine));
             let mut writes = false;
-            for statement in &statements {
+            for statement in statements.iter().filter(|statement| !is_utility(statement)) {
                 let query = query_of(statement)?;
                 let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
                 writes |= self.bind_with(&types, plain).await.is_ok_and(|plan| plan.writes);
@@ -440,6 +492,9 @@ impl Work<'_> {
         };
         let mut writes = false;
         for (at, statement) in statements.iter().enumerate() {
+            if is_utility(statement) && (at + 1 < statements.len() || result == SqlType::Void) {
+                continue;
+            }
             let query = query_of(statement)?;
             let plain = |environment: &Environment<'_>| sql_planner::plan(query, environment);
             let plan = self.bind_with(types, plain).await?;
@@ -583,7 +638,7 @@ impl Work<'_> {
                 return self.put_table(&old, table);
             }
             AlterRoutineAction::Options(options) => {
-                self.set_options(&mut table.routines[at], options)?;
+                self.set_options(&mut table.routines[at], options).await?;
                 return self.put_table(&old, table);
             }
             AlterRoutineAction::Rename(name) => (old.schema.clone(), name.clone()),
@@ -598,6 +653,7 @@ impl Work<'_> {
         if (schema.as_str(), name.as_str()) == (old.schema.as_str(), old.routine_name()) {
             return Ok(());
         }
+        self.check_may_create(&schema).await?;
         // It moves to those of its new name.
         let routine = table.routines.remove(at);
         let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
@@ -665,7 +721,12 @@ impl Work<'_> {
     async fn drop_routines(&mut self, drop: &DropRoutine) -> SqlResult<Vec<Notice>> {
         let (mut notices, mut doomed) = (Vec::new(), Vec::new());
         for name in &drop.names {
-            match self.find_routine(drop.kind, name).await? {
+            let found = self.find_routine(drop.kind, name).await;
+            let is_missing = |error: &SqlError| {
+                [SqlState::UNDEFINED_OBJECT, SqlState::INVALID_SCHEMA_NAME].contains(&error.state)
+            };
+            let lacks_type = drop.if_exists && found.as_ref().is_err_and(is_missing);
+            match if lacks_type { None } else { found? } {
                 Some((group, oid)) => {
                     let group = self.begin_change(group.id).await?;
                     doomed.push(Thing::Part(group, Part::Routine(oid)));

@@ -1,7 +1,7 @@
 //! CREATE, ALTER and DROP of triggers. A trigger is a part of its table's descriptor (T1 and T2 of
 //! `sql_catalog::descriptor::trigger`).
 
-use sql_catalog::descriptor::rights::Privileges;
+use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::trigger::{Enabled, Event, Events, Timing, TriggerDescriptor};
 use sql_catalog::descriptor::{ColumnId, ObjectKind, TableDescriptor, TableId, TableKind};
 use sql_catalog::function::{Callable, ParamType};
@@ -15,6 +15,7 @@ use sql_values::types::SqlType;
 use super::depend::{Part, Thing};
 use super::foreign_key::deferral_of;
 use super::{Done, Run, Table, column, notice, undefined_object};
+use crate::work::authority::{denied, denied_for};
 use crate::work::{FIRST_USER_ID, Work, undefined};
 
 impl Run for CreateTrigger {
@@ -32,16 +33,15 @@ impl Run for AlterTrigger {
     async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
         let table = work.triggered(&self.table, false).await?;
         let trigger = table.trigger(&self.name).ok_or_else(|| no_trigger(&table, &self.name))?;
-        if let Some(to) = &self.to {
-            if let Some((_, above)) = work.above(&table, trigger).await? {
-                let text =
-                    format!("cannot rename trigger \"{}\" on table \"{}\"", self.name, table.name);
-                return Err(unsupported(&text).hint(format!(
-                    "Rename the trigger on the partitioned table \"{above}\" instead."
-                )));
-            }
-            work.rename_trigger(table.id, trigger.oid, to).await?;
+
+        if let Some((_, above)) = work.above(&table, trigger).await? {
+            let text =
+                format!("cannot rename trigger \"{}\" on table \"{}\"", self.name, table.name);
+            return Err(unsupported(&text).hint(format!(
+                "Rename the trigger on the partitioned table \"{above}\" instead."
+            )));
         }
+        work.rename_trigger(table.id, trigger.oid, &self.to).await?;
         Ok((Self::NAME.into(), Vec::new()))
     }
 }
@@ -248,6 +248,13 @@ impl Work<'_> {
         let found = self.find_routine(RoutineKind::Function, &wanted).await?;
         let (callable, result) = match &found {
             Some((group, oid)) => {
+                if let Some(bound) = &self.acting.bound
+                    && !bound
+                        .privileges(&group.rights.of_routine(*oid), Securable::Routine)
+                        .has(Privileges::EXECUTE)
+                {
+                    return Err(denied_for(group));
+                }
                 let routine = group.routine(*oid);
                 let result = routine.map(|routine| routine.result);
                 (Callable { group: group.id.0, oid: *oid }, result)
@@ -465,8 +472,18 @@ impl Work<'_> {
             return Err(no_trigger(old, name));
         }
         let mut table = (**old).clone();
+        if *which == Triggers::All {
+            let references = old.references.iter().map(|key| key.oid);
+            let keys: Vec<u32> =
+                old.foreign_keys.iter().map(|key| key.oid).chain(references).collect();
+            if !keys.is_empty() && self.acting.bound.is_some() {
+                let text = "permission denied: the triggers of a foreign key are system triggers";
+                return Err(denied(text).hint("Use TRIGGER USER, or run this as a superuser."));
+            }
+            table.disabled_foreign_keys = if way == Enabled::Disabled { keys } else { Vec::new() };
+        }
         let is_meant = |trigger: &TriggerDescriptor| match which {
-            Triggers::All => true,
+            Triggers::All | Triggers::User => true,
             Triggers::Named(name) => trigger.name == *name,
         };
         table.triggers.iter_mut().filter(|t| is_meant(t)).for_each(|t| t.enabled = way);
@@ -477,7 +494,7 @@ impl Work<'_> {
         for child in &old.family.children {
             let below = self.begin_change(child.table).await?;
             let mut parts = below.triggers.iter().filter(|part| part.parent.is_some());
-            if parts.any(is_meant) {
+            if *which == Triggers::All || parts.any(is_meant) {
                 Box::pin(self.enable_triggers(&below, which, enabled, only)).await?;
             }
         }

@@ -70,7 +70,7 @@ pub use role::{
 };
 pub use routine::{
     AlterRoutine, AlterRoutineAction, CreateRoutine, DropRoutine, ParameterSpec, RoutineBody,
-    RoutineKind, RoutineName, RoutineOptions, TypeSpec, Way,
+    RoutineKind, RoutineName, RoutineOptions, SettingClause, TypeSpec, Way,
 };
 pub use schema::{AlterSchema, AlterSchemaAction, CreateSchema, DropSchema};
 pub use sequence::{

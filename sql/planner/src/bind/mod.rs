@@ -256,6 +256,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) catalog: &'a dyn CatalogView,
     pub(crate) functions: &'static Functions,
     pub(crate) places: Arc<Places>,
+    /// The statement's own source map. `places` differs while a stored definition is bound.
+    statement_places: Arc<Places>,
     /// Types of `$1`, …; unknown while undecided.
     parameters: Vec<SqlType>,
     tables: Vec<(TableId, u64)>,
@@ -311,6 +313,7 @@ impl<'a> Binder<'a> {
         Binder {
             catalog: environment.catalog,
             functions: environment.functions,
+            statement_places: places.clone(),
             places,
             parameters: environment.parameters.to_vec(),
             tables: Vec::new(),

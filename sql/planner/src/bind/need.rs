@@ -51,10 +51,8 @@ impl Binder<'_> {
         self.need(need).add(Privileges::EXECUTE, []);
     }
 
-    /// A column is read, by what the statement says and not by what a descriptor does.
-    pub(crate) fn need_column(&mut self, source: Source) {
-        self.record_column(source);
-        let Some((table, column)) = source else { return };
+    /// True while an expression that is stored in a descriptor is being bound.
+    pub(crate) fn is_in_stored_clause(&self) -> bool {
         let is_stored = |clause: Clause| {
             matches!(
                 clause,
@@ -66,7 +64,13 @@ impl Binder<'_> {
                     | Clause::Trigger
             )
         };
-        if self.levels.last().is_some_and(|level| is_stored(level.clause)) {
+        self.levels.last().is_some_and(|level| is_stored(level.clause))
+    }
+
+    /// A column is read, by what the statement says and not by what a descriptor does.
+    pub(crate) fn need_column(&mut self, source: Source) {
+        let Some((table, column)) = source else { return };
+        if self.is_in_stored_clause() {
             return;
         }
         let view = self.named_by();

@@ -3,6 +3,7 @@
 //! - W1. A call is bound by what the function takes and gives; its statements are bound when it is run, as others are, with the
 //!   arguments as parameters. So functions may call themselves, and see what tables are then.
 //! - W2. Within its statements an argument has its name, or `function.name`, where no column has it.
+//!   In PL/pgSQL, [`VariableConflict`] decides between a variable and a column of the same name.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use sql_catalog::function::{Body, CastContext, Function, ParamType, Written};
 use sql_catalog::system;
 use sql_parse as parse;
 use sql_parse::place::Places;
+use sql_parse::procedural::VariableConflict;
 use sql_parse::{Expression, Query, name};
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -54,11 +56,20 @@ pub struct Arguments {
     pub function: String,
     /// Theirs, in their order; empty for one that has none.
     pub names: Vec<String>,
-    /// Those of them that are arrays of rows, and can be read as tables: what a trigger's statement has written.
-    pub tables: Vec<String>,
+    /// The label of the block that declares each name. Without an entry, the function's name.
+    pub labels: Vec<String>,
+    /// Transition tables, each with the parameter that holds its rows as an array.
+    pub tables: Vec<(String, usize)>,
+    /// How a name resolves that is also a column. None in SQL functions, where the column wins.
+    pub conflict: Option<VariableConflict>,
 }
 
 impl Arguments {
+    fn place_in(&self, label: &str, name: &str) -> Option<usize> {
+        let label_of = |at: usize| self.labels.get(at).unwrap_or(&self.function);
+        (0..self.names.len()).rfind(|at| self.names[*at] == name && label_of(*at) == label)
+    }
+
     fn place(&self, name: &str) -> Option<usize> {
         // Of variables in PL/pgSQL a later one hides an earlier one.
         self.names.iter().rposition(|known| !known.is_empty() && known == name)
@@ -234,24 +245,71 @@ impl Binder<'_> {
         name: &str,
         position: Option<u32>,
     ) -> SqlResult<Option<Expr>> {
+        let parts: Vec<&str> = table.into_iter().chain([name]).collect();
+        self.variable(&parts, position)
+    }
+
+    /// Binds `[label.]variable[.field]`.
+    fn variable(&mut self, parts: &[&str], position: Option<u32>) -> SqlResult<Option<Expr>> {
         let Some(arguments) = self.arguments else { return Ok(None) };
-        match table {
-            None => {
-                let at = arguments.place(name);
-                at.map(|at| self.parameter(at, position)).transpose()
+        let (at, field) = match *parts {
+            [name] => (arguments.place(name), None),
+            [first, second] => match arguments.place_in(first, second) {
+                Some(at) => (Some(at), None),
+                None => (arguments.place(first), Some(second)),
+            },
+            [label, name, field] => (arguments.place_in(label, name), Some(field)),
+            _ => (None, None),
+        };
+        let Some(at) = at else { return Ok(None) };
+        let value = self.parameter(at, position)?;
+        let Some(field) = field else { return Ok(Some(value)) };
+        let fields = self.fields(&value).unwrap_or_default();
+        let found = fields.iter().position(|(known, _)| known == field);
+        found.map(|at| self.field_at(&value, at, fields[at].1)).transpose()
+    }
+
+    /// Binds a reference as a PL/pgSQL variable, unless it means a column. Fails with 42702 if it
+    /// could be either.
+    pub(crate) fn procedural_variable(
+        &mut self,
+        schema: Option<&str>,
+        table: Option<&str>,
+        name: &str,
+        position: Option<u32>,
+    ) -> SqlResult<Option<Expr>> {
+        let Some(conflict) = self.arguments.and_then(|arguments| arguments.conflict) else {
+            return Ok(None);
+        };
+        // Views, checks and other stored definitions do not see the caller's variables.
+        if self.view.is_some()
+            || self.is_in_stored_clause()
+            || !Arc::ptr_eq(&self.places, &self.statement_places)
+        {
+            return Ok(None);
+        }
+        let parts: Vec<&str> = schema.into_iter().chain(table).chain([name]).collect();
+        let Some(variable) = self.variable(&parts, position)? else { return Ok(None) };
+        let mut scopes =
+            self.levels.iter().rev().filter(|level| !level.closed).map(|level| &level.scope);
+        let is_column = match table {
+            None => scopes.any(|scope| {
+                !matches!(scope.unqualified(name), Ok(None)) || scope.item(None, name).is_some()
+            }),
+            Some(table) => scopes
+                .find_map(|scope| Some((scope, scope.item(schema, table)?)))
+                .is_some_and(|(scope, item)| {
+                    scope.named().any(|entry| entry.table == Some(item) && entry.name == name)
+                }),
+        };
+        match conflict {
+            VariableConflict::UseColumn if is_column => Ok(None),
+            VariableConflict::Error if is_column => {
+                let text = format!("column reference \"{}\" is ambiguous", parts.join("."));
+                let detail = "It could refer to either a PL/pgSQL variable or a table column.";
+                Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, text).detail(detail).at_if(position))
             }
-            Some(table) if table == arguments.function && arguments.place(name).is_some() => {
-                self.argument(None, name, position)
-            }
-            Some(table) => {
-                let Some(at) = arguments.place(table) else { return Ok(None) };
-                let row = self.parameter(at, position)?;
-                let fields = self.fields(&row).unwrap_or_default();
-                match fields.iter().position(|(known, _)| known == name) {
-                    Some(at) => self.field_at(&row, at, fields[at].1).map(Some),
-                    None => Ok(None),
-                }
-            }
+            _ => Ok(Some(variable)),
         }
     }
 
