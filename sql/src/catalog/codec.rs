@@ -17,8 +17,8 @@ use sql_catalog::descriptor::foreign_key::{
 };
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, SequenceOwner, SequenceState};
 use sql_catalog::descriptor::{
-    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, FIRST_INDEX, Identity, IndexDescriptor,
-    Object, ObjectKind, OnCommit, Persistence, TableDescriptor, TableId, TableKind,
+    CheckDescriptor, ColumnDescriptor, ColumnId, Deferral, Identity, IndexDescriptor, Object,
+    ObjectKind, OnCommit, Persistence, TableDescriptor, TableId, TableKind,
 };
 use sql_exec::row::{decode_datum, encode_datum};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -26,7 +26,7 @@ use sql_values::types::{Datum, UserType};
 use txn::db::TxnError;
 
 use family::{Relatives, decode_family, encode_family};
-use index::{Index, decode_index, encode_index};
+use index::{Index, StorageOption, decode_index, decode_options, encode_index, encode_options};
 use layout::{StoredLayout, decode_layout, encode_layout};
 use rights::{
     OwnedTable, People, decode_roles, decode_table_rights, encode_roles, encode_table_rights,
@@ -36,44 +36,13 @@ use trigger::{Trigger, decode_trigger, encode_trigger};
 use types::{
     Collation, Enumeration, Made, Type, collation_of, decode_collation, decode_column_type,
     decode_enum, decode_made, decode_type, encode_collation, encode_enum, encode_type, enum_of,
-    has_collation, has_range, made_of, with_collation,
+    made_of, with_collation,
 };
 use view::{View, decode_view, encode_view};
 
 const VERSION: u8 = 1;
-/// Of a descriptor that says more than builds of version 1 understand: they must not write rows by it.
-const VERSION_2: u8 = 2;
-/// The same of one that version 2 does not understand: of a sequence, or with an identity column.
-const VERSION_3: u8 = 3;
-/// The same of one that version 3 does not understand: with foreign keys, or with constraints that are checked later.
-const VERSION_4: u8 = 4;
-/// The same of one with a type that a user made, or of such a type.
-const VERSION_5: u8 = 5;
-/// The same of one with an index in which NULLs are equal.
-const VERSION_6: u8 = 6;
-/// The same of one with a type that version 6 does not understand: a composite one, a domain.
-const VERSION_7: u8 = 7;
-/// The same of one that has a place among others: a partition, or with tables that inherit from it.
-const VERSION_8: u8 = 8;
-/// The same of all functions of a name, of a foreign key that sets some of its columns, and of whatever has a type of
-/// ranges that a user made.
-const VERSION_9: u8 = 9;
-/// The same of one with triggers.
-const VERSION_10: u8 = 10;
-/// The same of one that is somebody's, or whose privileges are, and of the one that has the roles: whoever writes it anew must keep that.
-const VERSION_11: u8 = 11;
-/// The same of the one that has the roles, when it says something of other databases than the first.
-const VERSION_12: u8 = 12;
-/// The same of a collation, and of what has a type with one.
-const VERSION_13: u8 = 13;
-/// The same with an index that is hash-sharded.
-const VERSION_14: u8 = 14;
-/// The same of a table whose rows lie otherwise than its columns say.
-const VERSION_15: u8 = 15;
-/// The same of one in a transition, or whose rows have moved to another index than its first.
-const VERSION_16: u8 = 16;
-/// Stored expressions are bound. Earlier builds would misread them, and would drop the fields with
-/// tags above 100.
+/// The version of every descriptor written. Its definitions are bound SQL, which earlier builds
+/// cannot read. Versions 1 to 16 use the same message with fewer fields.
 const VERSION_17: u8 = 17;
 
 #[derive(Clone, PartialEq, Message)]
@@ -146,6 +115,12 @@ struct Table {
     /// Since version 15.
     #[prost(message, optional, tag = "100")]
     layout: Option<StoredLayout>,
+    /// Since version 17: its definitions are bound.
+    #[prost(bool, tag = "101")]
+    is_bound: bool,
+    /// Since version 17.
+    #[prost(message, repeated, tag = "102")]
+    options: Vec<StorageOption>,
 }
 
 /// What rows refer to.
@@ -480,8 +455,6 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         collation: collation_of(column.ty),
         inherited: column.inherited,
     });
-    let is_plain =
-        table.building.is_empty() && table.columns.iter().all(|column| column.missing.is_none());
     let checks = table.checks.iter().map(|check| Check {
         name: check.name.clone(),
         expr: check.expr.clone(),
@@ -490,39 +463,11 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         inherited: check.inherited,
         no_inherit: check.no_inherit,
     });
-    let has_identity = table.columns.iter().any(|column| column.identity.is_some());
-    let has_generated = table.columns.iter().any(|column| column.generated.is_some());
-    let has_enums = table.columns.iter().any(|column| enum_of(column.ty).is_some());
-    let has_equal_nulls = table.maintained().any(|index| index.nulls_equal);
-    let has_made = table.columns.iter().any(|column| made_of(column.ty).is_some());
     let made = table.user_type().and_then(|ty| made_of(ty.ty()));
-    let mut types = table.columns.iter().map(|column| column.ty);
-    let has_ranges = types.any(has_range) || table.user_type().is_some_and(|ty| has_range(ty.ty()));
     let family = encode_family(&table.family);
     let rights = encode_table_rights(&table.rights);
     let roles = table.roles.as_ref().map(encode_roles);
-    let mut types =
-        table.columns.iter().map(|column| column.ty).chain(table.user_type().map(UserType::ty));
     let layout = encode_layout(&table.layout);
-    let version = match () {
-        () if table.layout.transition.is_some() || table.primary_id() != FIRST_INDEX => VERSION_16,
-        () if layout.is_some() => VERSION_15,
-        () if table.maintained().any(|index| index.buckets > 0) => VERSION_14,
-        () if table.collation().is_some() || types.any(has_collation) => VERSION_13,
-        () if roles.as_ref().is_some_and(People::has_databases) => VERSION_12,
-        () if rights.is_some() || table.roles.is_some() => VERSION_11,
-        () if !table.triggers.is_empty() => VERSION_10,
-        () if table.kind == TableKind::Routines || has_ranges => VERSION_9,
-        () if table.foreign_keys.iter().any(|key| !key.set_columns.is_empty()) => VERSION_9,
-        () if family.is_some() => VERSION_8,
-        () if has_made || made.is_some() => VERSION_7,
-        () if has_equal_nulls => VERSION_6,
-        () if has_enums || table.is_type() => VERSION_5,
-        () if table.is_watched() || table.view.is_some() || has_generated => VERSION_4,
-        () if table.sequence().is_some() || has_identity => VERSION_3,
-        () if is_plain => VERSION,
-        () => VERSION_2,
-    };
     let table = Table {
         id: table.id.0,
         version: table.version,
@@ -534,6 +479,8 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         next_column: table.next_column.into(),
         next_index: table.next_index,
         building: table.building.iter().map(encode_index).collect(),
+        is_bound: !table.is_unbound,
+        options: encode_options(&table.options),
         sequence: table.sequence().map(encode_sequence),
         foreign_keys: table.foreign_keys.iter().map(encode_foreign_key).collect(),
         references: table.references.iter().map(encode_reference).collect(),
@@ -551,7 +498,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         collation: table.collation().map(encode_collation),
         database: Some(table.database).filter(|id| *id != DatabaseId::FIRST).map(|id| id.0),
     };
-    encode_as(version, &table)
+    encode_as(VERSION_17, &table)
 }
 
 /// What has a name, as it is stored under it.
@@ -780,6 +727,8 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
             .collect::<SqlResult<_>>()?,
         references: table.references.iter().map(decode_reference).collect::<SqlResult<_>>()?,
         next_column: column_id(table.next_column)?.0,
+        is_unbound: !table.is_bound,
+        options: decode_options(table.options),
         next_index: table.next_index,
     })
 }

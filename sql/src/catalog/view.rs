@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use sql_catalog::descriptor::database::{Database, DatabaseId};
+use sql_catalog::descriptor::definition::{ObjectRef, map_references};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
-use sql_catalog::descriptor::routine::group_name;
-use sql_catalog::descriptor::sequence::with_names;
+use sql_catalog::descriptor::routine::{RoutineDescriptor, group_name};
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{TableDescriptor, TableId, collation_name};
+use sql_catalog::descriptor::{TableDescriptor, TableId, TableKind, collation_name};
 use sql_catalog::{CatalogView, system};
 use sql_functions as func;
 use sql_parse::{Called, Name};
@@ -52,6 +52,8 @@ pub struct Identity<'a> {
     pub temporary: Option<&'a str>,
     /// How the session reads and writes values.
     pub style: TextStyle,
+    /// The session's time zone.
+    pub time_zone: &'a str,
 }
 
 /// Tables by schema and name.
@@ -131,6 +133,9 @@ impl<'a> StatementCatalog<'a> {
     }
 
     fn in_schema(&self, schema: &str, name: &str) -> Option<Arc<TableDescriptor>> {
+        if let Some(object) = ObjectRef::parse(schema) {
+            return self.referenced(object);
+        }
         if system::is_virtual_schema(schema) {
             return system::table(schema, name);
         }
@@ -174,26 +179,69 @@ impl StatementCatalog<'_> {
         }
     }
 
-    /// A text that is kept, with names for the oids of relations.
-    fn with_names(&self, text: &str) -> String {
-        with_names(text, |oid| Some(self.relation_called(&*self.table_by_id(TableId(oid)).ok()??)))
+    /// Resolves a reference in bound SQL. A function's descriptor is narrowed to that overload.
+    fn referenced(&self, object: ObjectRef) -> Option<Arc<TableDescriptor>> {
+        let mut found = self.table_by_id(object.descriptor).ok()??;
+        if found.routines.iter().any(|routine| Some(routine.oid) != object.routine) {
+            Arc::make_mut(&mut found)
+                .routines
+                .retain(|routine| Some(routine.oid) == object.routine);
+        }
+        Some(found)
     }
 
-    /// What a type that users made is called now, if that is known.
-    fn type_called(&self, name: &Name) -> Option<String> {
-        let found = self.type_descriptor(name.schema.as_deref(), &name.name).ok()??;
-        let first = self.type_descriptor(None, &found.name).ok()?;
-        let own = quoted_identifier(&found.name);
+    /// Returns an object's name, with its schema unless the bare name finds it.
+    fn object_called(&self, object: ObjectRef) -> Option<String> {
+        let found = self.referenced(object)?;
+        let (name, first) = match found.kind {
+            TableKind::Routines => {
+                let name = found.routine_name();
+                let inputs = |routine: &RoutineDescriptor| {
+                    routine.inputs().map(|input| input.ty).collect::<Vec<_>>()
+                };
+                let own = inputs(found.routines.first()?);
+                let mut groups = self.routines(None, name).ok()?.into_iter();
+                let first =
+                    groups.find(|group| group.routines.iter().any(|other| inputs(other) == own));
+                let built_in = func::registry().functions(name);
+                (name, first.filter(|_| built_in.iter().all(|function| function.args != own)))
+            }
+            TableKind::Collation(collation) => {
+                let name = collation.def.name.as_str();
+                (name, self.collation(None, name).ok()?.and_then(|(_, first)| first))
+            }
+            TableKind::Type(ty) => {
+                let first = self.type_descriptor(None, ty.name()).ok()?;
+                (found.name.as_str(), first.filter(|_| SqlType::from_name(ty.name()).is_none()))
+            }
+            _ => return Some(self.relation_called(&found)),
+        };
         Some(match first.is_some_and(|first| first.id == found.id) {
-            true => own,
-            false => format!("{}.{own}", quoted_identifier(&found.schema)),
+            true => quoted_identifier(name),
+            false => [&found.schema, name].map(quoted_identifier).join("."),
         })
     }
 
-    /// A function's name without its schema, if it is found so.
-    fn function_called(&self, name: &Name) -> Option<String> {
-        let first = self.routines(None, &name.name).ok()?.into_iter().next()?;
-        (name.schema.as_ref() == Some(&first.schema)).then(|| quoted_identifier(&name.name))
+    /// Wraps a query whose output names are not those of the view, as after RENAME COLUMN.
+    fn with_view_columns(&self, view: &TableDescriptor, shown: String) -> String {
+        let query = shown.trim_end_matches(';');
+        let names = view.columns.iter().filter(|column| !column.hidden).map(|column| &column.name);
+        let described = sql_parse::parse_query(query)
+            .and_then(|query| sql_planner::describe(&query, &self.for_printing()));
+        match described {
+            Ok(described)
+                if described.columns.iter().map(|column| &column.name).ne(names.clone()) =>
+            {
+                let names: Vec<_> = names.map(|name| quoted_identifier(name)).collect();
+                let outputs: Vec<_> = names.iter().map(|name| format!("q.{name}")).collect();
+                format!(
+                    " SELECT {}\n   FROM ({query}\n) q({});",
+                    outputs.join(",\n    "),
+                    names.join(", ")
+                )
+            }
+            _ => shown,
+        }
     }
 }
 
@@ -357,15 +405,22 @@ impl CatalogView for StatementCatalog<'_> {
         }
         // What the printer does not know stays as it was written.
         let table = &mut |name: &Name| self.called(definition, name);
-        let shown =
-            sql_parse::shown_query(&definition.query, table, &mut |name| self.type_called(name));
-        Ok(Some(self.with_names(&shown?)))
+        let shown = self.with_names(&sql_parse::shown_query(&definition.query, table)?);
+        Ok(Some(self.with_view_columns(view, shown)))
+    }
+
+    fn time_zone(&self) -> &str {
+        self.identity.time_zone
+    }
+
+    fn with_names(&self, text: &str) -> String {
+        let text = map_references(text, |object, _| self.object_called(object));
+        sql_planner::bind::with_object_names(&text, &self.for_printing())
     }
 
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
-        let text =
-            sql_parse::with_types(&self.with_names(text), &mut |name| self.type_called(name))?;
-        sql_parse::with_calls(&text, &mut |name| self.function_called(name))
+        let no_columns = TableDescriptor::new(TableId(0), "", "", TableKind::Stored);
+        Ok(self.printed(&no_columns, text, false).unwrap_or_else(|| self.with_names(text)))
     }
 
     fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {

@@ -11,6 +11,7 @@
 //! - D2. Rows are read after the gate, so none that was written by the old descriptor is missed.
 //! - D3. Every expression that goes into a descriptor has been bound against the table that it is for.
 
+mod action_order;
 mod aggregate;
 mod alter;
 mod alter_table;
@@ -21,6 +22,7 @@ mod comment;
 mod composite;
 mod create;
 mod database;
+pub(crate) mod definition;
 mod depend;
 mod do_block;
 mod domain;
@@ -48,7 +50,6 @@ mod schema;
 mod sequence;
 mod split_at;
 mod temporary;
-mod texts;
 mod transition;
 mod trigger;
 mod types;
@@ -64,7 +65,7 @@ use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
 use sql_exec::sink::Notice;
 use sql_parse::Change;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType, TextFormat};
+use sql_values::types::{Datum, SqlType, TextFormat, cut_bytes};
 
 use crate::catalog::store::TxnCatalog;
 use crate::work::{Work, quote, quoted};
@@ -174,21 +175,19 @@ impl Work<'_> {
         suffix: &str,
         taken: &[String],
     ) -> SqlResult<String> {
-        let mut base = table.name.clone();
+        let mut parts: Vec<String> = Vec::new();
         for column in columns {
-            base.push('_');
-            base.push_str(column);
+            let mut numbered =
+                [column.to_string()].into_iter().chain((1..).map(|n| format!("{column}{n}")));
+            let free = numbered.find(|part| !parts.contains(part));
+            parts.extend(free);
         }
         for number in 0..1_000 {
             let suffix = match number {
-                0 => format!("_{suffix}"),
-                number => format!("_{suffix}{number}"),
+                0 => suffix.to_owned(),
+                number => format!("{suffix}{number}"),
             };
-            let mut end = base.len().min(MAX_NAME - suffix.len());
-            while !base.is_char_boundary(end) {
-                end -= 1;
-            }
-            let name = format!("{}{suffix}", &base[..end]);
+            let name = generated_name(&table.name, &parts.join("_"), &suffix);
             if !taken.contains(&name) && !self.is_named(&table.schema, &name).await? {
                 return Ok(name);
             }
@@ -205,6 +204,15 @@ impl Work<'_> {
     async fn check_free(&mut self, schema: &str, name: &str) -> SqlResult<()> {
         if self.is_named(schema, name).await? { Err(taken(name)) } else { Ok(()) }
     }
+}
+
+/// Joins the parts of a generated name. As in PostgreSQL, the longer part is shortened to fit.
+fn generated_name(table: &str, columns: &str, suffix: &str) -> String {
+    let separator = if columns.is_empty() { "" } else { "_" };
+    let room = MAX_NAME - suffix.len() - 1 - separator.len();
+    let for_columns = columns.len().min(room.saturating_sub(table.len()).max(room / 2));
+    let (table, columns) = (cut_bytes(table, room - for_columns), cut_bytes(columns, for_columns));
+    format!("{table}{separator}{columns}_{suffix}")
 }
 
 fn taken(name: &str) -> SqlError {

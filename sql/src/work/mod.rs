@@ -853,6 +853,7 @@ fn identity<'a>(who: &'a Who<'a>, database: &'a str, present: &'a Present) -> Id
         database,
         search_path: &present.search_path,
         temporary: present.temporary.as_deref(),
+        time_zone: &present.time_zone,
         style: present.style,
     }
 }

@@ -8,10 +8,12 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::view::{ViewDescriptor, ViewName};
 use sql_catalog::descriptor::{TableDescriptor, TableKind};
+use sql_catalog::system;
 use sql_parse::Name;
 use sql_parse::place::Places;
 use sql_plan::{Expr, Node, OutputColumn, Plan, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::SqlType;
 use sqlparser::ast;
 
 use super::scope::Column;
@@ -87,7 +89,8 @@ impl Binder<'_> {
                 ties: Vec::new(),
             }));
         }
-        if table.view.as_ref().is_some_and(|view| !view.populated) {
+        // A query that is only analyzed reads no rows.
+        if !self.keeps_calls && table.view.as_ref().is_some_and(|view| !view.populated) {
             let text = format!("materialized view \"{}\" has not been populated", table.name);
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
                 .hint("Use the REFRESH MATERIALIZED VIEW command."));
@@ -148,52 +151,73 @@ impl Described {
     }
 }
 
-/// The tables that were named, with the columns that a plan reads of them.
-pub(crate) fn names_used(seen: Vec<(Name, Arc<TableDescriptor>)>, plan: &[&Node]) -> Vec<ViewName> {
-    let mut names: Vec<ViewName> = Vec::new();
-    for (name, table) in seen {
-        let visible = table.columns.iter().filter(|column| !column.hidden);
-        let columns: Vec<_> = visible.map(|column| (column.id, column.name.clone())).collect();
-        let mut used = Vec::new();
-        match table.kind {
-            // What a view reads, it reads whole.
-            TableKind::View => used.extend(columns.iter().map(|(id, _)| *id)),
-            _ => plan.iter().for_each(|node| read_of(node, &table, &mut used)),
-        }
-        used.sort_unstable();
-        used.dedup();
-        let (schema, name) = (name.schema, name.name);
-        if !names.iter().any(|known| known.schema == schema && known.name == name) {
-            names.push(ViewName { schema, name, table: table.id, columns, used });
+/// Describes a bound query that named the tables in `seen`.
+pub(crate) fn described(plan: &Plan, seen: super::Names) -> SqlResult<Described> {
+    let mut columns = plan.columns.clone();
+    for (at, column) in
+        columns.iter_mut().enumerate().filter(|(_, column)| column.ty == SqlType::Record)
+    {
+        // The binder types a whole row as `record`, but a column needs the table's row type.
+        let Some(fields) = whole_row_at(&plan.root, at) else { continue };
+        let matches = |table: &&Arc<TableDescriptor>| {
+            let visible = table.columns.iter().filter(|own| !own.hidden);
+            visible.map(|own| (own.name.as_str(), own.ty)).eq(fields.iter().copied())
+        };
+        let tables = seen.iter().map(|(_, table)| table).filter(matches);
+        if let Some(table) = tables.min_by_key(|table| table.name != column.name) {
+            column.ty = system::type_of_rows(table)?;
         }
     }
-    names
+    let mut names: Vec<ViewName> = Vec::new();
+    for (Name { schema, name, .. }, table) in seen {
+        if !names.iter().any(|known| known.schema == schema && known.name == name) {
+            let visible = table.columns.iter().filter(|column| !column.hidden);
+            let columns = visible.map(|column| (column.id, column.name.clone())).collect();
+            // Binding the definition fills in the dependencies.
+            let (used, needs_primary_key) = (Vec::new(), false);
+            names.push(ViewName {
+                schema,
+                name,
+                table: table.id,
+                columns,
+                used,
+                needs_primary_key,
+            });
+        }
+    }
+    Ok(Described { columns, names })
 }
 
-/// Adds the columns that a plan reads of a table.
-fn read_of(
-    node: &Node,
-    table: &TableDescriptor,
-    used: &mut Vec<sql_catalog::descriptor::ColumnId>,
-) {
-    sql_values::stack::grow_stack(|| {
-        match node {
-            Node::Scan(scan) if scan.table.id == table.id => {
-                used.extend(&scan.columns);
-                let index = table.index(scan.index).filter(|_| !scan.spans.is_empty());
-                used.extend(index.iter().flat_map(|index| &index.key).map(|(id, _)| *id));
-            }
-            Node::VirtualScan(scan) if scan.table.id == table.id => used.extend(&scan.columns),
-            _ => {}
-        }
-        node.exprs(&mut |expr| {
-            expr.any(&mut |part| {
-                if let Expr::Subquery { plan, .. } = part {
-                    read_of(plan, table, used);
+/// Returns the fields of an output column that is a whole-row reference.
+fn whole_row_at(mut node: &Node, mut at: usize) -> Option<Vec<(&str, SqlType)>> {
+    loop {
+        node = match node {
+            Node::Project(node::Project { input, exprs }) => {
+                let mut expr = exprs.get(at)?;
+                // An outer join wraps the row in a test for its absence.
+                if let Expr::Case { otherwise: Some(row), .. } = expr {
+                    expr = row;
                 }
-                false
-            });
-        });
-        node.inputs(&mut |input, _| read_of(input, table, used));
-    });
+                match expr {
+                    Expr::Row(values, Some(names)) => {
+                        return Some(
+                            names
+                                .iter()
+                                .map(|name| &**name)
+                                .zip(values.iter().map(Expr::ty))
+                                .collect(),
+                        );
+                    }
+                    Expr::Slot(slot, _) => at = *slot,
+                    _ => return None,
+                }
+                input
+            }
+            Node::Sort(node::Sort { input, .. })
+            | Node::Limit(node::Limit { input, .. })
+            | Node::Filter(node::Filter { input, .. })
+            | Node::Distinct(node::Distinct { input, .. }) => input,
+            _ => return None,
+        };
+    }
 }
