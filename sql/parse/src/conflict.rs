@@ -2,6 +2,7 @@
 //!
 //! Such a target becomes the name of a constraint that nobody can write, and the places remember what it stands for.
 
+use sqlparser::ast::ObjectName;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
@@ -13,8 +14,9 @@ const TARGET: &str = "conflict target ";
 
 impl Places {
     /// The target that a constraint's name stands for.
-    pub fn conflict_key(&self, constraint: &str) -> Option<&ConflictKey> {
-        let number: usize = constraint.strip_prefix(TARGET)?.parse().ok()?;
+    pub fn conflict_key(&self, constraint: &ObjectName) -> Option<&ConflictKey> {
+        let marker = constraint.0.first()?.as_ident().filter(|word| word.quote_style.is_none())?;
+        let number: usize = marker.value.strip_prefix(TARGET)?.parse().ok()?;
         self.conflict_keys().get(number)
     }
 }
@@ -68,7 +70,7 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Pl
         let words = [
             Token::make_keyword("ON"),
             Token::make_keyword("CONSTRAINT"),
-            Token::make_word(&format!("{TARGET}{number}"), Some('"')),
+            Token::make_word(&format!("{TARGET}{number}"), None),
         ];
         tokens.splice(at + 2..end, words.map(|word| TokenWithSpan::new(word, span)));
     }

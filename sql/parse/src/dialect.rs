@@ -113,8 +113,9 @@ impl Dialect for Postgres {
     }
 
     fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        // ON CONFLICT may follow a query that has no FROM.
-        *keyword != Keyword::ON && self.own.is_column_alias(keyword, parser)
+        // ON CONFLICT, FOR UPDATE and WINDOW may follow a query that has no FROM.
+        !matches!(keyword, Keyword::ON | Keyword::FOR | Keyword::WINDOW)
+            && self.own.is_column_alias(keyword, parser)
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {

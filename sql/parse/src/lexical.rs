@@ -69,7 +69,7 @@ impl<'a> Pieces<'a> {
         let mut tokens = tokens.peekable();
         while let Some(token) = tokens.next() {
             if let Token::Whitespace(blank) = &token.token {
-                self.newline |= blank.to_string().contains('\n');
+                self.newline |= blank.to_string().contains(['\n', '\r']);
                 continue;
             }
             if let Some((what, end)) = junk(&token, tokens.peek()) {

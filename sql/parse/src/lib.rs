@@ -27,9 +27,11 @@ mod dialect;
 mod lexical;
 mod parts;
 
+mod foreign;
 mod noted;
 mod respell;
 mod rows_from;
+mod storage;
 pub mod types;
 
 mod source;
@@ -83,7 +85,7 @@ pub use statement::*;
 /// Parses a text of any number of statements; empty ones are left out. Either all of them parse or none: nothing of a
 /// batch runs before its last syntax error is known. Positions count from the text's beginning.
 pub fn parse(text: &str) -> SqlResult<Vec<Parsed>> {
-    Script::read(text, &Pool::new(usize::MAX))?.collect()
+    Script::read_with(text, &Pool::new(usize::MAX), |_, _| Ok(()))?.collect()
 }
 
 /// Parses an expression that a descriptor holds (a default, a check). Its errors have no place.
@@ -99,7 +101,8 @@ pub fn parse_query(text: &str) -> SqlResult<Query> {
     if let Some((first, _)) = read.pieces.pop() {
         tokens = first;
     }
-    let source = read.source(&mut tokens)?;
+    let mut source = read.source(&mut tokens)?;
+    source.is_stored = true;
     query::parse(&source, tokens, None)
 }
 

@@ -14,6 +14,17 @@ pub fn fold(ident: &ast::Ident) -> String {
     fold_text(&ident.value, ident.quote_style.is_some())
 }
 
+/// True for a word that the parser inserted to stand for syntax that sqlparser lacks. A marker is
+/// unquoted and contains a blank or a star, so the lexer cannot produce it.
+pub fn is_marker(ident: &ast::Ident, marker: &str) -> bool {
+    ident.quote_style.is_none() && ident.value == marker
+}
+
+/// True if the name consists of this marker.
+pub fn is_marked(name: &ast::ObjectName, marker: &str) -> bool {
+    matches!(name.0.as_slice(), [ast::ObjectNamePart::Identifier(only)] if is_marker(only, marker))
+}
+
 /// The same of a token's text.
 pub(crate) fn fold_text(value: &str, quoted: bool) -> String {
     let mut name = if quoted { value.to_owned() } else { value.to_ascii_lowercase() };

@@ -11,10 +11,10 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::dialect::subquery::is_word;
 
 /// The name of the field that `.*` behind an expression is written as.
-pub const ALL_FIELDS: &str = "all fields";
+pub const ALL_FIELDS: &str = "*";
 
 /// The name that an array of variadic arguments is given under.
-pub const VARIADIC: &str = "variadic array";
+pub const VARIADIC: &str = "VARIADIC ";
 
 pub(super) fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
     token.is_some_and(|token| is_word(&token.token, keyword))
@@ -30,7 +30,7 @@ pub(super) fn patch(tokens: &mut [TokenWithSpan]) {
             (Token::Mul, Some(Token::Period)) => {
                 let root = before.len().checked_sub(2).and_then(|at| before.get(at));
                 if matches!(root.map(|root| &root.token), Some(Token::RParen | Token::RBracket)) {
-                    token.token = Token::make_word(ALL_FIELDS, Some('"'));
+                    token.token = Token::make_word(ALL_FIELDS, None);
                 }
             }
             (Token::Word(_), Some(Token::LParen | Token::Comma))
@@ -41,7 +41,7 @@ pub(super) fn patch(tokens: &mut [TokenWithSpan]) {
                     ) =>
             {
                 // An operator is put in between below.
-                token.token = Token::make_word(VARIADIC, Some('"'));
+                token.token = Token::make_word(VARIADIC, None);
             }
             _ => {}
         }
@@ -50,13 +50,17 @@ pub(super) fn patch(tokens: &mut [TokenWithSpan]) {
 
 /// Puts the arrows behind the names that [`patch`] has given.
 pub(super) fn arrows(tokens: &mut Vec<TokenWithSpan>) {
-    let is_variadic = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value == VARIADIC && word.quote_style == Some('"'));
+    let is_variadic = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value == VARIADIC && word.quote_style.is_none());
     if !tokens.iter().any(is_variadic) {
         return;
     }
     let mut patched = Vec::with_capacity(tokens.len() + 1);
-    for token in std::mem::take(tokens) {
-        let arrow = is_variadic(&token).then(|| TokenWithSpan::new(Token::RArrow, token.span));
+    let mut rest = std::mem::take(tokens).into_iter().peekable();
+    while let Some(token) = rest.next() {
+        // The text of a printed tree has the arrow already.
+        let has_arrow = rest.peek().is_some_and(|next| next.token == Token::RArrow);
+        let arrow = (is_variadic(&token) && !has_arrow)
+            .then(|| TokenWithSpan::new(Token::RArrow, token.span));
         patched.push(token);
         patched.extend(arrow);
     }

@@ -41,7 +41,7 @@ pub(crate) fn parse(
 ) -> SqlResult<Query> {
     let tokens = tokens.into();
     let first = tokens.first().cloned();
-    let ast = source.parse(tokens, end, |parser| parser.parse_statement())?;
+    let ast = source.statement(tokens, end)?;
     let kind = match &*ast {
         ast::Statement::Query(query) => kind_of(&query.body),
         ast::Statement::Insert(_) => QueryKind::Insert,

@@ -5,6 +5,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::dialect::subquery::is_word;
+use super::name::is_marker;
 use super::parts::is;
 
 /// The name of the key that DISTINCT behind GROUP BY is written as.
@@ -13,7 +14,7 @@ const DISTINCT_SETS: &str = "distinct sets";
 /// Whether a GROUP BY says DISTINCT, and what it groups by.
 pub fn distinct_sets(keys: &[Expr]) -> (bool, &[Expr]) {
     match keys {
-        [Expr::Identifier(first), rest @ ..] if first.value == DISTINCT_SETS => (true, rest),
+        [Expr::Identifier(first), rest @ ..] if is_marker(first, DISTINCT_SETS) => (true, rest),
         keys => (false, keys),
     }
 }
@@ -49,7 +50,7 @@ pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
             continue;
         }
         if is(Keyword::DISTINCT) && follows_by {
-            let mark = [Token::make_word(DISTINCT_SETS, Some('"')), Token::Comma];
+            let mark = [Token::make_word(DISTINCT_SETS, None), Token::Comma];
             kept.extend(mark.map(|mark| TokenWithSpan::new(mark, token.span)));
             continue;
         }
@@ -169,8 +170,13 @@ pub(super) fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
             let (one, name) =
                 (Token::Number("1".into(), false), Token::make_word("no columns", Some('"')));
             let (open, close) = (|| Token::LParen, || Token::RParen);
-            let row = [from, open(), values, open(), one, close(), close(), named, name];
-            tokens.extend(row.map(|made| TokenWithSpan::new(made, token.span)));
+            let row = [from, open(), values, open(), one, close(), close(), named, name.clone()];
+            // Its column must not hide a `column1` of an outer query.
+            tokens.extend(
+                row.into_iter()
+                    .chain([open(), name, close()])
+                    .map(|made| TokenWithSpan::new(made, token.span)),
+            );
         }
     }
 }
@@ -235,7 +241,12 @@ pub(super) fn constants(tokens: &mut Vec<TokenWithSpan>) {
         Keyword::DELETE,
         Keyword::CREATE,
     ];
-    if !first.is_some_and(|first| reads.contains(&first)) {
+    // These statements have options of the form `name 'value'`, and no expressions.
+    let objects =
+        [Keyword::DATABASE, Keyword::ROLE, Keyword::USER, Keyword::GROUP, Keyword::EXTENSION];
+    let has_options =
+        first == Some(Keyword::CREATE) && objects.iter().any(|word| is(tokens.get(1), *word));
+    if has_options || !first.is_some_and(|first| reads.contains(&first)) {
         return;
     }
     let mut at = 1;

@@ -12,7 +12,7 @@ pub const ROWS_FROM: &str = "rows from";
 
 fn is_rows_from(token: &TokenWithSpan) -> bool {
     matches!(&token.token,
-        Token::Word(Word { value, quote_style: Some(_), .. }) if value == ROWS_FROM)
+        Token::Word(Word { value, quote_style: None, .. }) if value == ROWS_FROM)
 }
 
 /// Takes away `AS (a int, b text)` behind each of the calls, and hands it on as that of a table, with where the call begins.

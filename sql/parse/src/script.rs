@@ -9,13 +9,14 @@
 
 use std::collections::VecDeque;
 
-use sql_values::error::SqlResult;
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
 use sqlparser::keywords::Keyword;
-use sqlparser::tokenizer::TokenWithSpan;
+use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::dialect::subquery::is_word;
 use super::lexical::Piece;
+use super::place::Places;
 use super::source::Text;
 use super::statement::{Held, Parsed};
 
@@ -64,6 +65,15 @@ impl Script {
     /// # Errors
     /// The first syntax error; 54000 or 54001 of what is too large; 53200 where the memory does not suffice.
     pub fn read(text: &str, pool: &Pool) -> SqlResult<Script> {
+        Script::read_with(text, pool, no_empty_identifier)
+    }
+
+    /// Like [`Script::read`], with the check that is applied to each statement's tokens.
+    pub(crate) fn read_with(
+        text: &str,
+        pool: &Pool,
+        check: fn(&[TokenWithSpan], &Places) -> SqlResult<()>,
+    ) -> SqlResult<Script> {
         let mut script = Script { pool: pool.clone(), ..Script::empty() };
         let mut kept = 0;
         let mut held = pool.reserve();
@@ -76,6 +86,7 @@ impl Script {
             let from = read.places.byte_at(text, first.span.start);
             let to = read.places.byte_at(text, last.span.end);
             let before = read.places.of_span(first.span).unwrap_or(1) - 1;
+            check(&piece.0, &read.places)?;
             kept += to - from;
             let parsed = script.parse(&read, piece)?;
             if kept <= KEPT_TEXT || script.parsed.is_empty() {
@@ -128,6 +139,19 @@ impl Script {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+/// Refuses `""`. Stores of earlier releases may contain that name, so generated statements are not
+/// checked, and a client may still use it to rename the object.
+fn no_empty_identifier(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<()> {
+    let renames = tokens.first().is_some_and(|first| is_word(&first.token, Keyword::ALTER))
+        && tokens.iter().any(|token| is_word(&token.token, Keyword::RENAME));
+    let checked = if renames { &tokens[tokens.len() - 1..] } else { tokens };
+    let is_empty =
+        |token: &&TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value.is_empty());
+    let Some(empty) = checked.iter().find(is_empty) else { return Ok(()) };
+    let text = r#"zero-length delimited identifier at or near """""#;
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(places.of_span(empty.span)))
 }
 
 /// About the bytes of a statement's tree and plan, told from its tokens.

@@ -27,6 +27,7 @@ use super::respell;
 use super::row_lock;
 use super::rows_from::{self, ROWS_FROM};
 use super::scan;
+use super::{foreign, storage};
 
 /// The longest text that is parsed, in bytes.
 pub(crate) const MAX_TEXT: usize = 16 << 20;
@@ -114,7 +115,8 @@ impl<'a> Text<'a> {
         parts::cast_stars(tokens);
         respell::similar(tokens);
         rows_from::columns(tokens, |call, table| {
-            let source = Source { text: self.text, places: Arc::new(places.clone()) };
+            let source =
+                Source { text: self.text, places: Arc::new(places.clone()), is_stored: false };
             let table = source.parse(table, None, |parser| parser.parse_table_factor())?;
             if let ast::TableFactor::Table { alias: Some(alias), .. } = &*table {
                 places.note_row_columns(call, alias.columns.clone());
@@ -131,7 +133,8 @@ impl<'a> Text<'a> {
         respell::merged(tokens);
         parts::assigned(tokens, |part| {
             let first = part.first().map(|token| token.span.start);
-            let source = Source { text: self.text, places: Arc::new(places.clone()) };
+            let source =
+                Source { text: self.text, places: Arc::new(places.clone()), is_stored: false };
             let part = source.parse(part, None, |parser| parser.parse_expr())?;
             if let Some(first) = first {
                 places.note_part(first, part);
@@ -139,7 +142,7 @@ impl<'a> Text<'a> {
             Ok(())
         })?;
         places.note_operators(tokens);
-        Ok(Source { text: self.text, places: Arc::new(places) })
+        Ok(Source { text: self.text, places: Arc::new(places), is_stored: false })
     }
 }
 
@@ -147,6 +150,8 @@ impl<'a> Text<'a> {
 pub(crate) struct Source<'a> {
     text: &'a str,
     pub(crate) places: Arc<Places>,
+    /// The text comes from a descriptor, so it has been accepted before.
+    pub(crate) is_stored: bool,
 }
 
 impl<'a> Source<'a> {
@@ -189,6 +194,26 @@ impl<'a> Source<'a> {
             return Err(self.near(&next, end));
         }
         Ok(result)
+    }
+
+    /// Parses a statement with sqlparser, and refuses the clauses that would be ignored.
+    pub(crate) fn statement(
+        &self,
+        tokens: Vec<TokenWithSpan>,
+        end: Option<&TokenWithSpan>,
+    ) -> SqlResult<Tree<ast::Statement>> {
+        let mut tablespace = None;
+        let tree = self.parse(tokens, end, |parser| {
+            let mut statement = parser.parse_statement()?;
+            tablespace = storage::parse(parser, &mut statement)?;
+            Ok(statement)
+        })?;
+        if !self.is_stored {
+            foreign::check(&tree)?;
+            storage::check_parameters(&tree)?;
+            tablespace.as_deref().map(storage::check_tablespace).transpose()?;
+        }
+        Ok(tree)
     }
 
     /// `syntax error at or near` a token.
@@ -303,7 +328,7 @@ fn patch(tokens: &mut Vec<TokenWithSpan>) {
             patched.extend(words.into_iter().map(|word| TokenWithSpan::new(word, token.span)));
         } else if is(here, Keyword::ROWS) && is(rest.peek(), Keyword::FROM) {
             rest.next();
-            let name = Token::make_word(ROWS_FROM, Some('"'));
+            let name = Token::make_word(ROWS_FROM, None);
             patched.push(TokenWithSpan::new(name, token.span));
         } else {
             patched.push(token);

@@ -160,6 +160,9 @@ impl JoinKind {
 pub struct OnConflict {
     /// The arbiter; none means any unique index (DO NOTHING only).
     pub index: Option<IndexId>,
+    /// If parameters decide which partial index is the arbiter: the indexes, starting with `index`,
+    /// each with a condition over the parameters. One of the conditions must hold.
+    pub candidates: Vec<(IndexId, Expr)>,
     /// DO UPDATE: new values by column position, over the existing row's slots followed by the proposed row's
     /// (`excluded`). None is DO NOTHING.
     pub update: Option<Vec<(usize, Expr)>>,

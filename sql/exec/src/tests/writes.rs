@@ -35,7 +35,12 @@ fn on_conflict(rows: &[T], index: Option<u32>, update: Option<Vec<(usize, Expr)>
         input: Box::new(t_values(rows)),
         rules: Rules::default(),
         leaves: None,
-        on_conflict: Some(OnConflict { index: index.map(IndexId), update, condition: None }),
+        on_conflict: Some(OnConflict {
+            index: index.map(IndexId),
+            candidates: Vec::new(),
+            update,
+            condition: None,
+        }),
         returning: Some(vec![slot(0), slot(1)]),
     })
 }

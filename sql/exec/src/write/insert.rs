@@ -17,16 +17,23 @@ pub(super) struct Conflict<'c> {
     pub(super) leaf: Option<(&'c Leaf, &'c Leaves)>,
 }
 
-impl Conflict<'_> {
-    fn is_arbiter(&self, index: IndexId) -> bool {
-        match self.leaf {
-            Some((leaf, _)) => leaf.arbiter.is_none_or(|id| id == index),
-            None => self.said.is_arbiter(index),
-        }
-    }
-}
-
 impl Run<'_> {
+    /// Returns the arbiter index of the table that is written; `None` means every unique index.
+    async fn arbiter(&mut self, conflict: &Conflict<'_>) -> SqlResult<Option<IndexId>> {
+        let in_table = |index| conflict.leaf.map_or(index, |(leaf, _)| leaf.arbiter);
+        if conflict.said.candidates.is_empty() {
+            return Ok(in_table(conflict.said.index));
+        }
+        for (index, condition) in &conflict.said.candidates {
+            if self.holds(condition, &[]).await? {
+                return Ok(in_table(Some(*index)));
+            }
+        }
+        let text =
+            "there is no unique or exclusion constraint matching the ON CONFLICT specification";
+        Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text))
+    }
+
     /// Inserts a row. Gives the row as written, or none if a conflict left nothing to be written.
     pub(super) async fn insert(
         &mut self,
@@ -43,15 +50,19 @@ impl Run<'_> {
         }
         self.generate(table, &mut row, rules).await?;
         self.check(table, &row, rules).await?;
+        let arbiter = match on_conflict {
+            Some(conflict) => self.arbiter(conflict).await?,
+            None => None,
+        };
         if let Some(conflict) = on_conflict
-            && let Some((index, key, value)) = self.conflict(table, &row, conflict).await?
+            && let Some((index, key, value)) = self.conflict(table, &row, arbiter).await?
         {
             return self.resolve(table, index, (key, value), row, rules, conflict).await;
         }
         for index in table.maintained() {
             let entry = store::entry(table, index, &row)?;
             // An arbiter has just been asked.
-            let is_arbiter = on_conflict.is_some_and(|conflict| conflict.is_arbiter(index.id));
+            let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
             let is_open = entry.exclusive && !is_arbiter;
             if is_open && self.locked(&entry.key).await?.is_some() {
                 return Err(self.duplicate(table, index, &row));
@@ -68,10 +79,10 @@ impl Run<'_> {
         &mut self,
         table: &'t TableDescriptor,
         row: &Row,
-        conflict: &Conflict<'_>,
+        arbiter: Option<IndexId>,
     ) -> SqlResult<Option<(&'t IndexDescriptor, Bytes, Bytes)>> {
         for index in table.maintained() {
-            if !conflict.is_arbiter(index.id) {
+            if arbiter.is_some_and(|id| id != index.id) {
                 continue;
             }
             let Entry { key, exclusive, .. } = store::entry(table, index, row)?;

@@ -16,8 +16,7 @@ use crate::cursor::Cursor;
 use crate::types::NamedType;
 
 /// What is said of how rows are stored: nothing that matters here.
-const IGNORED: [&str; 5] =
-    ["set without", "set tablespace", "cluster on", "replica identity", "set access method"];
+const IGNORED: [&str; 4] = ["set without", "cluster on", "replica identity", "set access method"];
 
 /// A part of ALTER TABLE.
 #[derive(Clone, Debug)]
@@ -191,6 +190,10 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         return Ok(Some(action));
     }
     cursor.index = start;
+    if cursor.eat("set tablespace") {
+        crate::storage::check_tablespace(&cursor.ident()?)?;
+        return cursor.finish().map(|()| Some(AlterAction::Nothing));
+    }
     if IGNORED.iter().any(|words| cursor.eat(words)) {
         return Ok(Some(AlterAction::Nothing));
     }

@@ -91,7 +91,7 @@ pub(super) fn tree(
             }
         }
     }
-    let tree = cursor.source.parse(kept, cursor.end, |parser| parser.parse_statement())?;
+    let tree = cursor.source.statement(kept, cursor.end)?;
     Ok((tree, said))
 }
 

@@ -188,7 +188,7 @@ impl Change {
 
 /// The statement as a syntax tree, of tokens that may be others than its own.
 fn tree(cursor: &mut Cursor<'_>, tokens: Vec<TokenWithSpan>) -> SqlResult<Tree<ast::Statement>> {
-    let tree = cursor.source.parse(tokens, cursor.end, |parser| parser.parse_statement())?;
+    let tree = cursor.source.statement(tokens, cursor.end)?;
     cursor.index = cursor.tokens.len();
     Ok(tree)
 }

@@ -218,7 +218,7 @@ fn way(cursor: &mut Cursor<'_>) -> Option<Way> {
 
 /// Takes VARIADIC as it is where an argument of a call begins ([`VARIADIC`]), and so here.
 fn eat_patched(cursor: &mut Cursor<'_>) -> bool {
-    let is_patched = matches!(cursor.peek(), Some(Token::Word(word)) if word.value == VARIADIC);
+    let is_patched = matches!(cursor.peek(), Some(Token::Word(word)) if word.quote_style.is_none() && word.value == VARIADIC);
     // An arrow stands behind it.
     cursor.index += if is_patched { 2 } else { 0 };
     is_patched

@@ -242,7 +242,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
         said = option_list(cursor)?;
     }
     if cursor.eat("tablespace") {
-        cursor.ident()?;
+        crate::storage::check_tablespace(&cursor.ident()?)?;
     }
     Ok(said)
 }

@@ -7,15 +7,20 @@ use sql_catalog::descriptor::{
 };
 use sql_parse::place::Places;
 use sql_parse::{ConflictKey, name};
-use sql_plan::{Expr, conjuncts};
+use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::types::Datum;
 use sqlparser::ast::{self, ConflictTarget};
 
 use super::family::none_matches;
+use super::implication::implies;
 use super::level::{Clause, Level};
 use super::scope::Item;
 use super::target::Target;
 use super::{Binder, Environment};
+
+/// The `index` and the `candidates` of a [`sql_plan::OnConflict`].
+type Arbiter = (Option<IndexId>, Vec<(IndexId, Expr)>);
 
 impl Binder<'_> {
     /// The arbiter of a conflict; none if every unique index is asked. The item is what the statement calls its target.
@@ -24,9 +29,9 @@ impl Binder<'_> {
         target: &Target,
         item: &Item,
         conflict: Option<&ConflictTarget>,
-    ) -> SqlResult<Option<IndexId>> {
+    ) -> SqlResult<Arbiter> {
         let table: &Arc<TableDescriptor> = target;
-        match conflict {
+        let index = match conflict {
             None if table.indexes.iter().any(|index| index.deferral != Deferral::Never) => {
                 Err(no_arbiter())
             }
@@ -34,8 +39,8 @@ impl Binder<'_> {
             Some(ConflictTarget::Columns(columns)) => self.over_columns(target, columns).map(Some),
             Some(ConflictTarget::OnConstraint(constraint)) => {
                 let name = name::object(constraint, &self.places)?;
-                if let Some(key) = self.places.conflict_key(&name.name).cloned() {
-                    return self.over_parts(target, item, &key).map(Some);
+                if let Some(key) = self.places.conflict_key(constraint).cloned() {
+                    return self.over_parts(target, item, &key);
                 }
                 let found = table.indexes.iter().find(|i| i.constraint && i.name == name.name);
                 if found.is_some_and(|index| !index.unique) {
@@ -48,7 +53,8 @@ impl Binder<'_> {
                     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
                 })
             }
-        }
+        };
+        Ok((index?, Vec::new()))
     }
 
     /// The unique index over exactly these columns.
@@ -79,29 +85,37 @@ impl Binder<'_> {
         target: &Target,
         item: &Item,
         key: &ConflictKey,
-    ) -> SqlResult<IndexId> {
+    ) -> SqlResult<Arbiter> {
         let parts = key.parts.iter().map(|part| self.over_target(target, item, part));
         let parts = parts.collect::<SqlResult<Vec<_>>>()?;
         let given = key.condition.as_ref().map(|text| self.over_target(target, item, text));
-        let given = given.transpose()?;
-        let given = given.map(conjuncts).unwrap_or_default();
+        let given = given.transpose()?.unwrap_or(Expr::And(Vec::new()));
         let table: &Arc<TableDescriptor> = target;
-        let mut fitting = Vec::new();
+        let (mut fitting, mut candidates) = (Vec::new(), Vec::new());
         for index in table.indexes.iter().filter(|index| index.demands_unique()) {
             let mut columns = Vec::with_capacity(index.key.len());
             for (id, _) in &index.key {
                 columns.push(self.indexed(table, *id)?);
             }
             let condition = if index.partial { columns.pop().and_then(condition_of) } else { None };
-            let follows = condition.map(conjuncts).unwrap_or_default();
-            if columns.iter().all(|column| parts.contains(column))
-                && parts.iter().all(|part| columns.contains(part))
-                && follows.iter().all(|part| given.contains(part))
+            if !columns.iter().all(|column| parts.contains(column))
+                || !parts.iter().all(|part| columns.contains(part))
             {
-                fitting.push(index);
+                continue;
+            }
+            match condition.map(|wanted| implies(&given, &wanted, self.functions, self.catalog)) {
+                None | Some(Expr::Const(Datum::Bool(true), _)) => fitting.push(index),
+                Some(Expr::Const(..)) => {}
+                Some(test) => candidates.push((index.id, test)),
             }
         }
-        one_of(fitting.into_iter())
+        match (fitting.is_empty(), candidates.as_slice()) {
+            (true, [_, _, ..]) if table.is_partitioned() => Err(SqlError::unsupported(
+                "choosing among the partial indexes of a partitioned table by a parameter",
+            )),
+            (true, [(first, _), ..]) => Ok((Some(*first), candidates)),
+            _ => Ok((Some(one_of(fitting.into_iter())?), Vec::new())),
+        }
     }
 
     /// An expression that a statement writes over its target's columns.

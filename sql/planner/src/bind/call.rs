@@ -184,7 +184,7 @@ impl Binder<'_> {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
                 }
                 FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. }
-                    if name.value == VARIADIC =>
+                    if name::is_marker(name, VARIADIC) =>
                 {
                     let (array, place) = self.placed(expr)?;
                     args.push((Expr::Elements(Box::new(array)), place));

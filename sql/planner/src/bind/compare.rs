@@ -237,7 +237,11 @@ impl Binder<'_> {
                 };
                 let input = self.common(input.0, to, "IN", input.1)?;
                 let mut items = Vec::with_capacity(list.len());
+                // Several literals are read as names of objects, and compared as OIDs.
+                let are_names = common.holds_names() && list.len() > 1;
                 for (expr, place) in list {
+                    let expr =
+                        if are_names { self.common(expr, common, "IN", place)? } else { expr };
                     items.push(self.common(expr, to, "IN", place)?);
                 }
                 let equals = self.functions.function_of(&operator)?;

@@ -151,7 +151,12 @@ impl Binder<'_> {
         let (mut expr, mut place) = self.placed(first)?;
         for (op, right) in spine.into_iter().rev() {
             let position = self.places.operator_before(right);
-            let right = self.placed(right)?;
+            let right = match (&expr, bare(right)) {
+                (Expr::Row(parts, None), ast::Expr::Subquery(query)) => {
+                    (self.compared_subquery(query, parts.len(), position)?, self.pos(right))
+                }
+                _ => self.placed(right)?,
+            };
             expr = self.operate(op, (expr, place), right, position)?;
             place = position;
         }

@@ -1,12 +1,13 @@
 //! FROM: tables, subqueries, functions, and what may refer to what stands before it.
 
 use sql_catalog::descriptor::rights::Privileges;
+use sql_catalog::function::{Function, ParamType};
 use sql_parse::name;
 use sql_plan::node::{self, SetCall};
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Form, SqlType};
 use sqlparser::ast::{
     self, FunctionArg, FunctionArgExpr, TableFactor, TableSampleKind, TableWithJoins,
 };
@@ -321,6 +322,7 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
         left: Option<&Scope>,
     ) -> SqlResult<Source> {
+        let is_rows_from = name::is_marked(name, sql_parse::ROWS_FROM);
         let (name, args, position) = self.written_call(name, args)?;
         let mut said = Vec::new();
         let calls = match name.name.as_str() {
@@ -329,7 +331,7 @@ impl Binder<'_> {
                 let arrays = args.into_iter().map(|array| (name.clone(), vec![array], position));
                 arrays.collect()
             }
-            sql_parse::ROWS_FROM => {
+            _ if is_rows_from => {
                 let mut calls = Vec::with_capacity(args.len());
                 for arg in &args {
                     let FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Function(call))) =
@@ -402,6 +404,8 @@ impl Binder<'_> {
         // A function sees what stands before it without LATERAL too. One that does not look needs no Apply.
         let mut args = bound.iter().flat_map(|(_, _, args, _)| args);
         let lateral = args.any(|arg| !arg.slots().is_empty());
+        let is_scalar = matches!(bound.as_slice(), [(_, function, args, columns)]
+            if !ordinality && columns.len() == 1 && !returns_rows(*function, args));
         let (mut columns, mut set_calls, mut row) = (Vec::new(), Vec::new(), Vec::new());
         for (name, function, mut args, mut of_function) in bound {
             for arg in &mut args {
@@ -448,7 +452,7 @@ impl Binder<'_> {
         };
         let mut scope = Scope::default();
         let columns = columns.into_iter().map(|(name, ty)| (name, ty, None, false));
-        scope.add(Item::derived(first), columns);
+        scope.add(Item { is_scalar, ..Item::derived(first) }, columns);
         rename(&mut scope, alias)?;
         Ok(Source { node, scope, lateral })
     }
@@ -490,6 +494,16 @@ impl Binder<'_> {
         };
         let columns: Vec<_> = columns.iter().map(column).collect::<SqlResult<_>>()?;
         Ok(columns.into_iter().collect::<Option<Vec<_>>>().filter(|columns| !columns.is_empty()))
+    }
+}
+
+/// True if a function in FROM, as `table_function` returns it, has a composite result.
+fn returns_rows(function: Option<&Function>, args: &[Expr]) -> bool {
+    let is_row = |arg: &Expr| arg.ty().element().unwrap_or(arg.ty()).form() == Form::Record;
+    match function.map(|function| function.result) {
+        None => !matches!(args, [Expr::Call { .. }]),
+        Some(ParamType::Exact(ty)) => ty.form() == Form::Record,
+        Some(_) => args.iter().any(is_row),
     }
 }
 

@@ -296,13 +296,13 @@ impl Binder<'_> {
         item: &Item,
         conflict: &ast::OnConflict,
     ) -> SqlResult<OnConflict> {
-        let index = self.arbiter(target, item, conflict.conflict_target.as_ref())?;
+        let (index, candidates) = self.arbiter(target, item, conflict.conflict_target.as_ref())?;
         if target.view_name().is_none() {
             self.need_arbiter(target, index);
         }
         let update = match &conflict.action {
             OnConflictAction::DoNothing => {
-                return Ok(OnConflict { index, update: None, condition: None });
+                return Ok(OnConflict { index, candidates, update: None, condition: None });
             }
             OnConflictAction::DoUpdate(update) => update,
         };
@@ -328,7 +328,7 @@ impl Binder<'_> {
             };
             Ok((assignments, condition))
         })?;
-        Ok(OnConflict { index, update: Some(assignments), condition })
+        Ok(OnConflict { index, candidates, update: Some(assignments), condition })
     }
 }
 

@@ -105,7 +105,12 @@ impl Binder<'_> {
     ) -> SqlResult<Option<Expr>> {
         let mut conditions = Vec::new();
         let mut merged = Vec::new();
-        for name in names {
+        for (at, name) in names.iter().enumerate() {
+            // A view of an earlier release may repeat a name.
+            if self.view.is_none() && names[..at].contains(name) {
+                let text = format!("column name \"{name}\" appears more than once in USING clause");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, text));
+            }
             let one = left_or_error(left, name, "left")?.clone();
             let mut other = left_or_error(right, name, "right")?.clone();
             other.expr.shift(left.width);

@@ -40,6 +40,24 @@ impl Output {
     }
 }
 
+/// For `(t.*)` and `((row).*)`, returns the item without its parentheses, and their number.
+fn parenthesized_star(item: &SelectItem) -> Option<(SelectItem, usize)> {
+    let SelectItem::UnnamedExpr(ast::Expr::Nested(inner)) = item else { return None };
+    let (mut expr, mut count) = (&**inner, 1);
+    while let ast::Expr::Nested(inner) = expr {
+        (expr, count) = (inner, count + 1);
+    }
+    let item = match expr {
+        ast::Expr::QualifiedWildcard(table, token) => SelectItem::QualifiedWildcard(
+            ast::SelectItemQualifiedWildcardKind::ObjectName(table.clone()),
+            ast::WildcardAdditionalOptions { wildcard_token: token.clone(), ..Default::default() },
+        ),
+        ast::Expr::CompoundFieldAccess { .. } => SelectItem::UnnamedExpr(expr.clone()),
+        _ => return None,
+    };
+    Some((item, count))
+}
+
 impl Binder<'_> {
     /// The select list, with `*` expanded. Also RETURNING's.
     pub(crate) fn select_list(
@@ -49,6 +67,9 @@ impl Binder<'_> {
     ) -> SqlResult<Vec<Output>> {
         let mut outputs = Vec::new();
         for item in items {
+            let unwrapped = parenthesized_star(item);
+            let (item, parentheses) =
+                unwrapped.as_ref().map_or((item, 0), |(item, count)| (item, *count));
             if let Some(fields) = self.all_fields(item)? {
                 outputs.extend(fields);
                 check_targets(outputs.len())?;
@@ -61,7 +82,7 @@ impl Binder<'_> {
                     let position = self.places.of_span(options.wildcard_token.0.span);
                     let first = outputs.len();
                     self.star(None, position, &mut outputs)?;
-                    self.spell_star(position, options, &outputs[first..]);
+                    self.spell_star(position, options, &outputs[first..], parentheses);
                     continue;
                 }
                 SelectItem::QualifiedWildcard(
@@ -71,7 +92,7 @@ impl Binder<'_> {
                     let table = name::object(table, &self.places)?;
                     let first = outputs.len();
                     self.star(Some(&table), table.position, &mut outputs)?;
-                    self.spell_star(table.position, options, &outputs[first..]);
+                    self.spell_star(table.position, options, &outputs[first..], parentheses);
                     continue;
                 }
                 other => return Err(SqlError::unsupported(format!("the column {other}"))),
@@ -104,7 +125,7 @@ impl Binder<'_> {
             SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain })
                 if let [chain @ .., ast::AccessExpr::Dot(ast::Expr::Identifier(last))] =
                     access_chain.as_slice()
-                    && last.value == ALL_FIELDS =>
+                    && name::is_marker(last, ALL_FIELDS) =>
             {
                 let position = self.pos(root);
                 match chain {
@@ -218,6 +239,9 @@ impl Binder<'_> {
                 let Some(item) = scope.item(table.schema.as_deref(), &table.name) else {
                     return self.outer_star(table, position, outputs);
                 };
+                if table.schema.is_none() {
+                    self.check_unique_table(0, &table.name, position)?;
+                }
                 entries.extend(scope.entries.iter().filter(|e| e.table == Some(item)).cloned());
             }
         }

@@ -21,6 +21,7 @@ mod fold;
 mod forms;
 mod from;
 mod group;
+mod implication;
 mod inline;
 mod insert;
 mod join;
@@ -35,6 +36,7 @@ mod ordered_set;
 mod output;
 mod parts;
 mod positioned;
+mod prefetch;
 mod query;
 mod recursion;
 mod reference;
@@ -78,6 +80,7 @@ pub(crate) use arbiter::indexed;
 pub(crate) use collate::KEY;
 pub use definition::{BoundDefinition, Reading, Usage, bind_definition, with_object_names};
 pub(crate) use fold::fold_call;
+pub(crate) use implication::implies;
 pub use inline::statements_of;
 pub use lock::first_lock;
 pub use rules::as_generated;
@@ -117,7 +120,7 @@ const MAX_PARAMETERS: usize = 65_535;
 const MAX_DEPTH: usize = 6 * MAX_NESTING;
 
 /// How many joins a statement may have: each is a level of the plan, and says the types of all columns below it.
-const MAX_JOINS: usize = 500;
+const MAX_JOINS: usize = 2_000;
 
 /// How many subqueries an expression may have: each is an interruption of its evaluation.
 const MAX_SUBQUERIES: usize = 4_000;
@@ -361,14 +364,20 @@ impl<'a> Binder<'a> {
 
     fn statement(&mut self, query: &Query) -> SqlResult<(Node, Vec<OutputColumn>)> {
         self.is_call = query.kind == QueryKind::Call;
-        let (root, columns) = self.witnessed(|binder| match &*query.ast {
-            ast::Statement::Query(query) => binder.query(query, None),
-            ast::Statement::Insert(insert) => binder.insert(insert),
-            ast::Statement::Update(update) => binder.update(update),
-            ast::Statement::Delete(delete) => binder.delete(delete),
-            ast::Statement::Merge(merge) => binder.merge(merge),
-            _ => Err(SqlError::internal("a query that is none")),
-        })?;
+        let (root, columns) = self
+            .witnessed(|binder| match &*query.ast {
+                ast::Statement::Query(query) => binder.query(query, None),
+                ast::Statement::Insert(insert) => binder.insert(insert),
+                ast::Statement::Update(update) => binder.update(update),
+                ast::Statement::Delete(delete) => binder.delete(delete),
+                ast::Statement::Merge(merge) => binder.merge(merge),
+                _ => Err(SqlError::internal("a query that is none")),
+            })
+            .inspect_err(|_| {
+                if self.tables.len() >= prefetch::MIN_TABLES {
+                    prefetch::request_relations(query, self.catalog);
+                }
+            })?;
         match columns.as_slice() {
             // A procedure that gives nothing is run all the same.
             [OutputColumn { ty: SqlType::Void, .. }] if query.kind == QueryKind::Call => {

@@ -121,7 +121,7 @@ impl Binder<'_> {
         }
         // LIMIT ALL and LIMIT NULL are no limit.
         limit = limit.filter(
-            |expr| !matches!(expr, ast::Expr::Identifier(i) if i.value.eq_ignore_ascii_case("all")),
+            |expr| !matches!(expr, ast::Expr::Identifier(i) if i.quote_style.is_none() && i.value.eq_ignore_ascii_case("all")),
         );
         offset = offset.filter(|_| true);
         Ok((self.limit(limit, "LIMIT")?, self.limit(offset, "OFFSET")?))

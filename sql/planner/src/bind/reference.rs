@@ -22,6 +22,14 @@ impl Binder<'_> {
             }
             match query.scope.unqualified(name) {
                 Err(()) => return Err(ambiguous(name).at_if(position)),
+                Ok(Some(_))
+                    if self
+                        .scopes_at(level)
+                        .skip(1)
+                        .any(|scope| !matches!(scope.unqualified(name), Ok(None))) =>
+                {
+                    return Err(ambiguous(name).at_if(position));
+                }
                 Ok(Some(entry)) => {
                     let table = query.scope.prefix_of(entry);
                     let source = entry.source;
@@ -40,6 +48,7 @@ impl Binder<'_> {
             return Ok(self.read(level, expr, name.to_owned(), position));
         }
         if let Some((level, item)) = self.table_named(name) {
+            self.check_unique_table(level, name, position)?;
             return self.row_of(level, item, position);
         }
         if let Some(argument) = self.argument(None, name, position)? {
@@ -62,6 +71,31 @@ impl Binder<'_> {
                 Err(error)
             }
         }
+    }
+
+    /// Returns the scopes in which a name found `level` levels out must be unique. A LATERAL item
+    /// in a nested join sees its FROM clause as several levels. Stored views are exempt: those of
+    /// earlier releases may rely on the first match.
+    fn scopes_at(&self, level: usize) -> impl Iterator<Item = &Scope> {
+        let mut levels = self.levels.iter().rev().skip(level);
+        let own = levels.next();
+        let before = levels.take_while(|query| query.is_before && !query.closed);
+        own.into_iter().chain(before).map(|query| &query.scope).filter(|_| self.view.is_none())
+    }
+
+    /// Fails if several FROM items have the name that was found `level` levels out.
+    pub(crate) fn check_unique_table(
+        &self,
+        level: usize,
+        name: &str,
+        position: Option<u32>,
+    ) -> SqlResult<()> {
+        let items = self.scopes_at(level).flat_map(|scope| &scope.items);
+        if items.filter(|item| item.name == name).count() < 2 {
+            return Ok(());
+        }
+        let text = format!("table reference \"{name}\" is ambiguous");
+        Err(SqlError::new(SqlState("42P09"), text).at_if(position))
     }
 
     /// `tableoid`, which every stored table has without having it.
@@ -91,7 +125,10 @@ impl Binder<'_> {
     /// `table.*` as a value.
     pub(crate) fn starred(&mut self, name: &str, position: Option<u32>) -> SqlResult<Expr> {
         match self.table_named(name) {
-            Some((level, item)) => self.row_of(level, item, position),
+            Some((level, item)) => {
+                self.check_unique_table(level, name, position)?;
+                self.row_of(level, item, position)
+            }
             None => self.column(name, position),
         }
     }
@@ -150,6 +187,9 @@ impl Binder<'_> {
             let Some(item) = query.scope.item(schema, table).filter(|_| !query.closed) else {
                 continue;
             };
+            if schema.is_none() {
+                self.check_unique_table(level, table, position)?;
+            }
             let mut entries =
                 query.scope.named().filter(|e| e.table == Some(item) && e.name == name);
             match (entries.next(), entries.next()) {
@@ -267,6 +307,9 @@ fn oid_of(scope: &Scope, item: usize) -> Expr {
 /// All columns of an item as a row; NULL where an outer join has none.
 fn whole_row(scope: &Scope, item: usize) -> Expr {
     let entries = || scope.entries.iter().filter(|e| e.table == Some(item));
+    if let (true, Some(only)) = (scope.items[item].is_scalar, entries().next()) {
+        return only.expr.clone();
+    }
     let names = entries().map(|e| e.name.as_str().into()).collect();
     unless_absent(scope, item, Expr::Row(entries().map(|e| e.expr.clone()).collect(), Some(names)))
 }

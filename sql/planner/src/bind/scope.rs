@@ -42,6 +42,8 @@ pub(crate) struct Item {
     pub(crate) witness: Option<usize>,
     /// The slot that says in which table a row lies, if others have rows of it.
     pub(crate) oid: Option<usize>,
+    /// It is a function with a scalar result: its name means that value, not a row.
+    pub(crate) is_scalar: bool,
 }
 
 /// Whether outer joins say where they have no row of a side. That takes a slot of its own, which stands in the way of the planner's rules,

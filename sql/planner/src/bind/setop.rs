@@ -50,9 +50,13 @@ impl Binder<'_> {
         }
         // Literals stay of unknown type until both sides are known.
         let wanted = wanted.or(Some(&[]));
+        // The joins of different arms do not add to the depth of the plan.
+        let joins = self.joins;
         let mut result = self.set_expr(first, wanted)?;
         for (op, quantifier, right) in spine.into_iter().rev() {
+            let most = std::mem::replace(&mut self.joins, joins);
             let right = self.set_expr(right, wanted)?;
+            self.joins = self.joins.max(most);
             result = self.set_operate(op, quantifier, result, right)?;
         }
         Ok(result)

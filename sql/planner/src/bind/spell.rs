@@ -33,6 +33,7 @@ impl Binder<'_> {
         position: Option<u32>,
         options: &ast::WildcardAdditionalOptions,
         outputs: &[Output],
+        parentheses: usize,
     ) {
         let end = self.places.end_of(options.wildcard_token.0.span);
         let (Some(position), Some(end), None) = (position, end, &self.view) else { return };
@@ -41,7 +42,9 @@ impl Binder<'_> {
                 .unwrap_or_else(|| quoted_identifier(&output.name))
         };
         let columns: Vec<_> = outputs.iter().map(column).collect();
-        self.spelled.insert(position, (end, columns.join(", ")));
+        // `(t.*)` becomes `(t.a), (t.b)`.
+        let separator = format!("{}, {}", ")".repeat(parentheses), "(".repeat(parentheses));
+        self.spelled.insert(position, (end, columns.join(&separator)));
     }
 
     /// Notes the column that a sort key or a group means by an output's name or number.

@@ -5,7 +5,7 @@
 
 use sql_plan::{Expr, Node, OutputColumn, SubqueryKind, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Datum, Form, SqlType};
 use sqlparser::ast;
 
 use super::Binder;
@@ -40,6 +40,38 @@ impl Binder<'_> {
             let text = "number of columns does not match number of values";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
         }
+        self.columns_of_row(plan, columns)
+    }
+
+    /// Binds a subquery that a row constructor with `width` fields is compared with.
+    pub(crate) fn compared_subquery(
+        &mut self,
+        query: &ast::Query,
+        width: usize,
+        position: Option<u32>,
+    ) -> SqlResult<Expr> {
+        let (plan, columns) = self.inner(query)?;
+        if let [only] = columns.as_slice()
+            && only.ty.form() == Form::Record
+        {
+            return Ok(Expr::Subquery {
+                kind: SubqueryKind::Scalar,
+                plan: Box::new(plan),
+                ty: only.ty,
+            });
+        }
+        if columns.len() != width {
+            let text = format!(
+                "subquery has too {} columns",
+                if columns.len() > width { "many" } else { "few" }
+            );
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
+        }
+        Ok(Expr::Row(self.columns_of_row(plan, columns)?, None))
+    }
+
+    fn columns_of_row(&mut self, plan: Node, columns: Vec<OutputColumn>) -> SqlResult<Vec<Expr>> {
+        let width = columns.len();
         if width > 1 && plan.is_volatile() {
             return self.fields_of_one_run(plan, &columns);
         }

@@ -31,6 +31,7 @@ impl Item {
             nullable: false,
             witness: None,
             oid: None,
+            is_scalar: false,
         }
     }
 
@@ -44,6 +45,7 @@ impl Item {
             nullable: false,
             witness: None,
             oid: None,
+            is_scalar: false,
         }
     }
 
@@ -57,6 +59,7 @@ impl Item {
             nullable: false,
             witness: None,
             oid: None,
+            is_scalar: false,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::{ColumnId, TableDescriptor};
 use sql_plan::{Expr, Node, node};
-use sql_values::types::SqlType;
+use sql_values::types::{Datum, SqlType};
 
 use super::facts::{Facts, conjuncts};
 use crate::bind::{self, Environment};
@@ -135,13 +135,15 @@ pub(super) fn implied(
         return Vec::new();
     }
     let known = computed(table, columns, Purpose::Search, facts).into_iter();
+    let given = Expr::And(parts.to_vec());
     let follows = known.filter_map(|(slot, expr)| {
         let is_last = |index: &sql_catalog::descriptor::IndexDescriptor| {
             index.partial && index.key.last().is_some_and(|(id, _)| *id == columns[slot])
         };
         let Expr::Case { mut branches, .. } = expr else { return None };
         let (condition, _) = branches.pop().filter(|_| table.indexes.iter().any(is_last))?;
-        let holds = conjuncts(condition).iter().all(|part| parts.contains(part));
+        let proof = bind::implies(&given, &condition, facts.functions, facts.catalog);
+        let holds = matches!(proof, Expr::Const(Datum::Bool(true), _));
         holds.then_some(Expr::Slot(slot, SqlType::Bool))
     });
     follows.collect()

@@ -129,7 +129,7 @@ impl Printer<'_, '_> {
                     pieces.push(Piece::new(text, ty, Shape::Plain));
                 }
                 FunctionArg::Named { name, arg: FunctionArgExpr::Expr(expr), .. }
-                    if name.value == VARIADIC =>
+                    if name::is_marker(name, VARIADIC) =>
                 {
                     is_variadic = true;
                     pieces.push(self.expr(expr)?);

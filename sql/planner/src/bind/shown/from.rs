@@ -176,8 +176,7 @@ impl Printer<'_, '_> {
         ordinality: bool,
         alias: Option<&TableAlias>,
     ) -> SqlResult<String> {
-        let called = name::parts(name)?.pop().unwrap_or_default();
-        if called == sql_parse::ROWS_FROM {
+        if name::is_marked(name, sql_parse::ROWS_FROM) {
             return Err(unknown("ROWS FROM"));
         }
         if alias.is_some_and(|alias| alias.columns.iter().any(|c| c.data_type.is_some())) {
