@@ -18,6 +18,9 @@
 
 #![allow(clippy::disallowed_methods, reason = "reads the scripts from the tree")]
 
+#[path = "logic/privileges.rs"]
+mod privileges;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -79,6 +82,15 @@ impl ResultSink for Output {
     fn parameter(&mut self, _: &str, _: &str) -> SqlResult<()> {
         Ok(())
     }
+    fn copy_out(&mut self, _: usize, _: bool) -> SqlResult<()> {
+        Ok(())
+    }
+    fn copy_data(&mut self, _: &[u8]) -> SqlResult<()> {
+        Ok(())
+    }
+    fn copy_out_done(&mut self) -> SqlResult<()> {
+        Ok(())
+    }
     fn can_discard(&self) -> bool {
         true
     }
@@ -111,7 +123,11 @@ impl Runner {
             Session::new(engine.clone(), "postgres", "postgres", &[]).expect("opens")
         });
         let mut output = Output { format: Some(session.text_format()), ..Output::default() };
-        match session.simple_query(text, &mut output).await {
+        let mut step = session.simple_query(text, &mut output).await;
+        if matches!(step, Ok(sql::session::Step::CopyIn { .. })) {
+            step = session.copy_done(&mut output).await;
+        }
+        match step {
             Ok(_) => Ok(output),
             Err(error) => Err((output, error)),
         }
