@@ -21,6 +21,7 @@ mod sequences;
 mod temporary;
 mod told;
 mod transitions;
+mod upgrade;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -89,8 +89,7 @@ fn label(mut expr: &ast::Expr) -> Option<String> {
         expr = match expr {
             ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } => inner,
             ast::Expr::Cast { expr: inner, data_type, .. } => {
-                let built_in =
-                    crate::types::resolve(data_type).ok().map(|ty| ty.typname().to_string());
+                let built_in = crate::types::resolve(data_type).ok().map(|ty| ty.typname());
                 cast = cast.or(built_in).or_else(|| crate::types::last_name(data_type));
                 inner
             }

@@ -69,6 +69,7 @@ impl Binder<'_> {
 
     /// A column is read, by what the statement says and not by what a descriptor does.
     pub(crate) fn need_column(&mut self, source: Source) {
+        self.record_column(source);
         let Some((table, column)) = source else { return };
         if self.is_in_stored_clause() {
             return;

@@ -125,14 +125,13 @@ mod tests {
         ColumnId, IndexDescriptor, IndexId, TableDescriptor, TableId, TableKind,
     };
 
-    use super::super::{Table, VERSION_14, VERSION_15, decode_table, decode_up_to, encode_table};
+    use super::super::{Table, VERSION_17, decode_table, decode_up_to, encode_table};
     use super::*;
 
     /// Such a build would read the rows wrongly, or not find them, and write them without what the next form needs.
     #[test]
     fn a_layout_comes_back_and_earlier_builds_refuse_it() {
         let plain = TableDescriptor::new(TableId(16_384), "public", "t", TableKind::Stored);
-        assert!(decode_up_to::<Table>(VERSION_14, &encode_table(&plain)).is_ok());
         let with = |layout| TableDescriptor { layout, ..plain.clone() };
         let transition = Transition {
             carriers: vec![Carrier { column: ColumnId(4), shown: "c".into() }],
@@ -145,21 +144,15 @@ mod tests {
             next_column: 4,
         };
         let indexes = vec![IndexDescriptor::new(IndexId(3), 16_385, "t_pkey", Vec::new())];
-        for (table, earlier) in [
-            (
-                with(Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() }),
-                VERSION_14,
-            ),
-            (with(Layout { is_widened: true, ..Layout::default() }), VERSION_14),
-            (
-                with(Layout { transition: Some(Box::new(transition)), ..Layout::default() }),
-                VERSION_15,
-            ),
-            (TableDescriptor { indexes, ..plain.clone() }, VERSION_15),
+        for table in [
+            with(Layout { moved: vec![(ColumnId(2), ColumnId(3))], ..Layout::default() }),
+            with(Layout { is_widened: true, ..Layout::default() }),
+            with(Layout { transition: Some(Box::new(transition)), ..Layout::default() }),
+            TableDescriptor { indexes, ..plain.clone() },
         ] {
             let stored = encode_table(&table);
             assert_eq!(decode_table(&stored).unwrap(), table);
-            assert!(decode_up_to::<Table>(earlier, &stored).is_err(), "{table:?}");
+            assert!(decode_up_to::<Table>(VERSION_17 - 1, &stored).is_err(), "{table:?}");
         }
     }
 
