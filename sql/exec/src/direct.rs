@@ -141,17 +141,10 @@ pub(crate) async fn chain(node: &Node, run: &mut Run<'_>) -> SqlResult<Option<Ro
             [exprs] => run.eval_all(exprs, &[]).await?,
             _ => return Err(SqlError::internal("a chain over several rows")),
         },
-        Node::Scan(scan @ node::Scan { filter, .. }) => {
-            let Some(row) = point_row(scan, run).await? else {
-                return Ok(None);
-            };
-            if let Some(filter) = filter
-                && !run.holds(filter, &row).await?
-            {
-                return Ok(None);
-            }
-            row
-        }
+        Node::Scan(scan) => match point_row(scan, run).await? {
+            Some(row) => row,
+            None => return Ok(None),
+        },
         _ => return Err(SqlError::internal("a chain over many rows")),
     };
     for step in steps.into_iter().rev() {

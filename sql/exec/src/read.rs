@@ -1,18 +1,36 @@
 //! What a scan reads: entries by their keys, and the rows that entries of other indexes stand for.
 
+mod matching;
+
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{RowLock, WaitPolicy, node};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType};
+use txn::db::Isolation;
 use txn::rows::Rows;
 
+pub(crate) use self::matching::{Candidates, Matcher};
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
 use crate::row::{Row, Wanted};
 pub(crate) use crate::spans::{Keys, inputs, keys};
 use crate::store;
+
+/// After this many failed attempts, a statement locks all that it scans, so that it makes progress.
+const MAX_OPTIMISTIC_ATTEMPTS: u32 = 3;
+
+/// Whether a change of a row that the statement has only read would reach the client as 40001.
+fn cannot_retry(run: &Run<'_>) -> bool {
+    run.txn.isolation() == Isolation::Serializable && !run.ctx.may_repeat
+}
+
+/// Whether a scan takes a lock itself that the plan leaves to [`node::LockSources`].
+pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
+    lock.policy == WaitPolicy::Block
+        && (cannot_retry(run) || run.txn.failed_attempts() >= MAX_OPTIMISTIC_ATTEMPTS)
+}
 
 /// How rows are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,11 +45,12 @@ pub(crate) enum How {
 
 impl How {
     /// Of what a scan reads.
-    pub(crate) fn of(scan: &node::Scan) -> Self {
+    pub(crate) fn of(scan: &node::Scan, run: &Run<'_>) -> Self {
         match (scan.lock, scan.looks) {
             (Some(lock), _) => How::Locked(lock),
-            (None, Some(lock)) => How::Looking(lock),
-            (None, None) => How::Plain,
+            (None, Some(lock)) if lock.policy == WaitPolicy::Skip => How::Looking(lock),
+            (None, Some(lock)) if locks_in_scan(lock, run) => How::Locked(lock),
+            (None, _) => How::Plain,
         }
     }
 
@@ -97,6 +116,15 @@ pub(crate) fn batch(
     Ok(builder.finish())
 }
 
+/// The primary keys that entries of a secondary index point to.
+pub(crate) fn row_keys(
+    table: &TableDescriptor,
+    index: &IndexDescriptor,
+    entries: &Rows,
+) -> SqlResult<Vec<Bytes>> {
+    entries.iter().map(|(key, value)| store::row_key(table, index, key, value)).collect()
+}
+
 /// The rows of entries of any index.
 pub(crate) async fn rows_of(
     table: &TableDescriptor,
@@ -108,8 +136,7 @@ pub(crate) async fn rows_of(
     if table.holds_rows(index) {
         return Ok(entries);
     }
-    let keys = entries.iter().map(|(key, value)| store::row_key(table, index, key, value));
-    let keys: Vec<Bytes> = keys.collect::<SqlResult<_>>()?;
+    let keys = row_keys(table, index, &entries)?;
     let may_lack = match how {
         How::Plain => false,
         // Locked by others, or gone since its entry was read.
@@ -126,16 +153,27 @@ pub(crate) async fn rows_of(
     keys.into_iter().zip(values).filter_map(row).collect()
 }
 
-/// The row of a scan that reads one key at most, with the scan's columns; the filter is not looked at.
+/// The row of a scan that reads one key at most, with the scan's columns, if it satisfies the filter.
 pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, spans, columns, .. } = node;
-    let how = How::of(node);
+    let how = How::of(node, run);
     let index = table.index(*index);
     let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
     let Some(Keys::Point(key)) = keys(table, index, spans, run).await?.pop() else {
         return Ok(None);
     };
     let named = |error| of_table(error, &table.name);
+    if let Some(matcher) = Matcher::of(node, run) {
+        let mut keys = vec![key];
+        if !table.holds_rows(index) {
+            keys = row_keys(table, index, &Box::pin(points(keys, How::Plain, run)).await?)?;
+        }
+        let matched = Box::pin(matcher.lock(Candidates::Points(keys), 1, 1, run)).await;
+        let rows = matched.map_err(named)?.rows;
+        let row =
+            rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored));
+        return row.transpose();
+    }
     let Some(entry) = point(key, how.of_entries(table, index), run).await.map_err(named)? else {
         return Ok(None);
     };
@@ -143,5 +181,11 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
     let rows = rows_of(table, index, entries, how, run).await.map_err(named)?;
     // None: it is locked by others, and left out.
     let row = rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored));
-    row.transpose()
+    let row = row.transpose()?;
+    if let (Some(row), Some(filter)) = (&row, &node.filter)
+        && !run.holds(filter, row).await?
+    {
+        return Ok(None);
+    }
+    Ok(row)
 }

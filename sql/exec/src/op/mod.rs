@@ -24,6 +24,7 @@ mod input;
 mod join;
 mod limit;
 mod lock_rows;
+mod lock_sources;
 mod materialize;
 mod parts;
 mod project;
@@ -106,6 +107,7 @@ operators! {
     Sort: sort::Sort;
     Limit: limit::Limit;
     LockRows: lock_rows::LockRows;
+    LockSources: lock_sources::LockSources;
     Sample: sample::Sample;
     Append: append::Append;
     SetOp: setop::SetOp;

@@ -4,7 +4,7 @@
 //!   another index's entries.
 //! - S1. Pages grow from 16 to 4,096 entries, as long as they take less than 4 MiB, and never beyond what is still wanted if nothing
 //!   filters.
-//! - S2. A locking scan locks the rows that it yields, and rows that its filter drops afterwards: they were read.
+//! - S2. A locking scan locks the rows that it yields. [`Matcher::of`] says when it also locks those that its filter drops.
 //! - S3. Backwards, spans are read from the last to the first, each from its end: whoever has enough has read no more
 //!   of the table than that.
 //! - S4. The buckets of a hash-sharded index are merged, so its entries come in the order of their columns like any others.
@@ -14,6 +14,7 @@ mod merge;
 use std::ops::Range;
 
 use bytes::Bytes;
+use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 use sql_plan::node;
 use sql_values::error::{SqlError, SqlResult};
 use txn::mvcc::Order;
@@ -23,7 +24,7 @@ use self::merge::Merge;
 use crate::batch::{Batch, MAX_ROWS};
 use crate::context::Run;
 use crate::errors::{OrSql, of_table};
-use crate::read::{self, How, Keys};
+use crate::read::{self, Candidates, How, Keys, Matcher};
 use crate::row::Row;
 use crate::store;
 
@@ -45,6 +46,8 @@ struct Started {
     keys: Vec<Keys>,
     /// The buckets that are being read, before those.
     merge: Option<Box<Merge>>,
+    /// Keys that a [`Matcher`] has still to examine, before those.
+    candidates: Option<Candidates>,
     /// From the last key of each span to the first.
     reverse: bool,
     page: usize,
@@ -75,7 +78,7 @@ impl Scan {
 
     async fn next_of(&mut self, node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Batch>> {
         let node::Scan { table, index, spans, columns, filter, limit, reverse, .. } = node;
-        let how = How::of(node);
+        let how = How::of(node, run);
         let index = table.index(*index);
         let index = index.ok_or_else(|| SqlError::internal("no such index"))?;
         let started = match &mut self.started {
@@ -96,6 +99,7 @@ impl Scan {
                 none.insert(Started {
                     keys,
                     merge: None,
+                    candidates: None,
                     reverse: *reverse,
                     page,
                     fetch: MAX_ROWS,
@@ -109,6 +113,16 @@ impl Scan {
         let types = node.types();
         while started.left > 0 {
             let exact = filter.is_none();
+            let matcher = Matcher::of(node, run);
+            let filter = filter.as_ref().filter(|_| matcher.is_none());
+            if let Some(matcher) = matcher
+                && started.rows.is_empty()
+            {
+                if Box::pin(started.lock_matching(matcher, table, index, run)).await? {
+                    continue;
+                }
+                return Ok(None);
+            }
             if started.read.is_empty() && started.rows.is_empty() {
                 let Some(page) = started.page(how.of_entries(table, index), exact, run).await?
                 else {
@@ -209,6 +223,37 @@ impl Started {
         self.page = next_count(self.page, &rows, LAST_PAGE);
         self.keys.extend(rest.map(|rest| Keys::Span(rest.start, rest.end)));
         Ok(Some(rows))
+    }
+
+    /// Fills `rows` with the matching rows of the next page. False at the end.
+    async fn lock_matching(
+        &mut self,
+        matcher: Matcher<'_>,
+        table: &TableDescriptor,
+        index: &IndexDescriptor,
+        run: &mut Run<'_>,
+    ) -> SqlResult<bool> {
+        let page = self.page.min(MAX_ROWS);
+        let order = if self.reverse { Order::Descending } else { Order::Ascending };
+        let candidates = match self.candidates.take() {
+            Some(candidates) => candidates,
+            None if !table.holds_rows(index) => match self.page(How::Plain, false, run).await? {
+                Some(entries) => Candidates::Points(read::row_keys(table, index, &entries)?),
+                None => return Ok(false),
+            },
+            None if matches!(self.keys.last(), Some(Keys::Point(_))) => {
+                Candidates::Points(self.pop_points(page))
+            }
+            None => match self.keys.pop() {
+                Some(Keys::Span(start, end)) => Candidates::Span(start..end, order),
+                Some(_) => return Err(SqlError::internal("buckets in a scan that locks matches")),
+                None => return Ok(false),
+            },
+        };
+        let matched = matcher.lock(candidates, page, self.left, run).await?;
+        self.page = next_count(page, &matched.page, MAX_ROWS);
+        (self.rows, self.candidates) = (matched.rows, matched.rest);
+        Ok(true)
     }
 
     /// Points, if those are next, `max` at most.

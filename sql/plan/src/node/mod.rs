@@ -50,6 +50,7 @@ mod insert;
 mod join;
 mod limit;
 mod lock_rows;
+mod lock_sources;
 mod materialize;
 mod merge;
 mod project;
@@ -73,6 +74,7 @@ use super::{Expr, JoinKind};
 use crate::show::Show;
 
 pub use append::Choice;
+pub use lock_sources::LockSource;
 pub use merge::{MergeAction, MergeClause};
 pub use table_function::SetCall;
 
@@ -144,6 +146,7 @@ nodes! {
     sort::Sort
     limit::Limit
     lock_rows::LockRows
+    lock_sources::LockSources
     sample::Sample
     append::Append
     set_op::SetOp

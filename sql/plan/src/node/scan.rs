@@ -26,8 +26,9 @@ pub struct Scan {
     pub filter: Option<Expr>,
     /// Lock the rows (FOR UPDATE, and the rows that are about to be written).
     pub lock: Option<RowLock>,
-    /// Whoever uses the rows takes this lock and reads them again ([`super::LockRows`]): nothing rests on what the scan finds, and
-    /// rows that cannot be locked now are left out.
+    /// A node above takes this lock on the rows that it keeps ([`super::LockRows`],
+    /// [`super::LockSources`]). With SKIP LOCKED, the commit does not depend on what the scan finds,
+    /// and rows that cannot be locked now are left out.
     pub looks: Option<RowLock>,
     /// At most this many rows are wanted, if known.
     pub limit: Option<u64>,

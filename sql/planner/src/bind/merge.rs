@@ -7,7 +7,7 @@ use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::trigger::Event;
 use sql_parse::name;
 use sql_plan::node::{self, MergeAction, MergeClause};
-use sql_plan::{Expr, JoinKind, Node, OutputColumn};
+use sql_plan::{Expr, JoinKind, LockStrength, Node, OutputColumn, RowLock};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast::{self, MergeClauseKind, MergeInsertKind, MergeUpdateKind};
 
@@ -42,6 +42,17 @@ fn deeds_of(clauses: &[MergeClause]) -> Deeds {
     deeds
 }
 
+/// Whether an action leaves the keys of existing rows in place.
+fn keeps_keys(table: &Target, action: &ast::MergeAction) -> bool {
+    match action {
+        ast::MergeAction::Update(update) => {
+            matches!(&update.kind, MergeUpdateKind::Set(set) if !super::update::changes_key(table, set))
+        }
+        ast::MergeAction::Delete { .. } => false,
+        ast::MergeAction::Insert(_) | ast::MergeAction::DoNothing { .. } => true,
+    }
+}
+
 impl Binder<'_> {
     /// Binds a MERGE.
     pub(crate) fn merge(&mut self, merge: &ast::Merge) -> SqlResult<(Node, Vec<OutputColumn>)> {
@@ -56,8 +67,10 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
                 .detail("This operation is not supported for views."));
         }
-        // Most of what is read is not written: nothing is locked before it is.
-        target.node = table.rows(None);
+        if merge.clauses.iter().all(|clause| keeps_keys(&table, &clause.action)) {
+            let strength = LockStrength::NoKeyUpdate;
+            target.node = table.rows(Some(RowLock { strength, ..RowLock::UPDATE }));
+        }
         let source = self.factor(&merge.source, None)?;
         let (width, source_width) = (target.scope.width, source.scope.width);
         // Where no row matches there are no columns of the table.

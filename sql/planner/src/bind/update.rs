@@ -14,7 +14,7 @@ use super::target::{Target, Write};
 use super::trigger::Deeds;
 
 /// True iff the assignments may change what identifies a row: as in PostgreSQL, only then FOR KEY SHARE is in the way.
-fn changes_key(table: &Target, assignments: &[ast::Assignment]) -> bool {
+pub(super) fn changes_key(table: &Target, assignments: &[ast::Assignment]) -> bool {
     let targets = assignments.iter().flat_map(|assignment| match &assignment.target {
         ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
         ast::AssignmentTarget::Tuple(names) => names.as_slice(),

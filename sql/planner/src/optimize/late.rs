@@ -16,7 +16,7 @@
 //! - Who waits for locks (FOR UPDATE alone), or fails for them (NOWAIT), locks with the scan. What it had read without a lock could have
 //!   changed when it gets the lock, and a transaction that only has to wait now would fail then.
 //!
-//! Not done: joins, and tables with partitions or children. Their scans lock what they read.
+//! `lock_sources` handles joins, and tables with partitions or children.
 
 use sql_plan::{Expr, Node, SortKey, WaitPolicy, node};
 use sql_values::stack::grow_stack;
@@ -36,14 +36,8 @@ pub(crate) fn locks(node: Node, facts: &Facts<'_>) -> Node {
     if !limit.ties.is_empty() || !is_locked(&limit.input) || is_exact(&node, facts) {
         return node;
     }
-    let Some((mut found, exprs)) = unlocked(&limit.input) else { return node };
-    let wanted = limit.limit.as_ref().and_then(|rows| total(rows, limit.offset.as_ref()));
-    let mut first = None;
-    if let (Node::Sort(sort), Some(wanted)) = (&mut found, wanted) {
-        let rows = wanted.saturating_mul(2).clamp(FIRST, i64::MAX as u64);
-        sort.limit = Some(Expr::Const(Datum::Int8(rows as i64), SqlType::Int8));
-        first = Some(rows);
-    }
+    let Some((mut found, exprs)) = below_projections(&limit.input, &unlocked) else { return node };
+    let first = bound_sort(&mut found, limit);
     let Some(rows) = locked(found, limit, first) else { return node };
     let mut limit = limit.clone();
     let rows = Box::new(Node::LockRows(rows));
@@ -87,23 +81,38 @@ fn is_exact(limit: &Node, facts: &Facts<'_>) -> bool {
     )
 }
 
-/// What finds the rows, with the columns of the scan, and over these what the node yields. None: it must stay as it is.
-fn unlocked(node: &Node) -> Option<(Node, Vec<Expr>)> {
+/// Lets a sort keep only the candidates for a constant LIMIT, and returns their number.
+pub(super) fn bound_sort(found: &mut Node, limit: &node::Limit) -> Option<u64> {
+    let Node::Sort(sort) = found else { return None };
+    let wanted = total(limit.limit.as_ref()?, limit.offset.as_ref())?;
+    let rows = wanted.saturating_mul(2).clamp(FIRST, i64::MAX as u64);
+    sort.limit = Some(Expr::Const(Datum::Int8(rows as i64), SqlType::Int8));
+    Some(rows)
+}
+
+fn unlocked(node: &Node) -> Node {
+    match node {
+        Node::Scan(scan) => Node::Scan(node::Scan { lock: None, looks: scan.lock, ..scan.clone() }),
+        other => other.clone(),
+    }
+}
+
+/// Separates a node into its sorts over `base` of what lies below them, and the expressions that it
+/// yields over those slots. None if the projections cannot be moved.
+pub(super) fn below_projections(
+    node: &Node,
+    base: &dyn Fn(&Node) -> Node,
+) -> Option<(Node, Vec<Expr>)> {
     grow_stack(|| match node {
-        Node::Scan(scan) => {
-            let types = scan.types().into_iter().enumerate();
-            let exprs = types.map(|(slot, ty)| Expr::Slot(slot, ty)).collect();
-            Some((Node::Scan(node::Scan { lock: None, looks: scan.lock, ..scan.clone() }), exprs))
-        }
         Node::Project(node::Project { input, exprs }) => {
-            let (found, below) = unlocked(input)?;
+            let (found, below) = below_projections(input, base)?;
             let exprs: Vec<Expr> =
                 exprs.iter().map(|expr| substitute(expr.clone(), &below)).collect();
             let size: usize = exprs.iter().map(Expr::size).sum();
             (size <= MAX_SUBSTITUTED).then_some((found, exprs))
         }
         Node::Sort(node::Sort { input, keys, limit: None }) => {
-            let (found, below) = unlocked(input)?;
+            let (found, below) = below_projections(input, base)?;
             let key = |key: &SortKey| SortKey {
                 expr: substitute(key.expr.clone(), &below),
                 ..key.clone()
@@ -116,7 +125,11 @@ fn unlocked(node: &Node) -> Option<(Node, Vec<Expr>)> {
             }
             Some((Node::Sort(node::Sort { input: Box::new(found), keys, limit: None }), below))
         }
-        _ => None,
+        Node::Sort(_) => None,
+        _ => {
+            let types = node.types().into_iter().enumerate();
+            Some((base(node), types.map(|(slot, ty)| Expr::Slot(slot, ty)).collect()))
+        }
     })
 }
 

@@ -12,6 +12,7 @@ mod facts;
 mod grouped;
 mod late;
 mod limit;
+mod lock_sources;
 mod lookup;
 mod one_time;
 mod order;
@@ -64,7 +65,7 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = computed::read_columns(node, facts);
     let node = late::locks(node, facts);
     let node = lookup::join_by_index(node, facts);
-    let node = spans::choose(node, facts);
+    let node = lock_sources::lift(spans::choose(node, facts));
     let node = limit::bound(asking::last(node));
     let node = tidy::projections(one_time::filters(node));
     tidy::projections(prune::columns(node))

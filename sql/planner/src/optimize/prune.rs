@@ -64,6 +64,18 @@ fn prune(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
     sql_values::stack::grow_stack(|| prune_here(node, wanted))
 }
 
+/// Prunes a node that yields the slots of its only input.
+fn passing_through(mut node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
+    let mut needed = wanted.clone();
+    node.exprs(&mut |expr| add(expr, &mut needed));
+    let mut moved = Moved::new();
+    for (input, _) in node.inputs_mut() {
+        (*input, moved) = prune(super::take(input), &needed);
+    }
+    node.exprs_mut().into_iter().for_each(|expr| renumber(expr, &moved));
+    (node, moved)
+}
+
 fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
     match node {
         Node::Scan(node::Scan {
@@ -96,6 +108,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
                 moved,
             )
         }
+        node @ Node::LockSources(_) => passing_through(node, wanted),
         Node::LockRows(mut rows) => {
             let mut needed = wanted.clone();
             rows.filter.iter().for_each(|filter| add(filter, &mut needed));

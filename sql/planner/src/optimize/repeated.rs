@@ -133,7 +133,7 @@ fn of_itself(node: &Node) -> Source {
         Node::VirtualScan(_) | Node::CteScan(_) | Node::Join(_) | Node::RecursiveUnion(_) => {
             (false, true)
         }
-        Node::LockRows(_) | Node::Sample(_) => (true, false),
+        Node::LockRows(_) | Node::LockSources(_) | Node::Sample(_) => (true, false),
         Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_) => (true, false),
         _ => (false, false),
     };

@@ -1,0 +1,164 @@
+//! Locking only those rows of a scan that satisfy its filter.
+//!
+//! A page is read without locks and outside the read set. The rows that match are then locked, and
+//! tested again if they have changed meanwhile. Above READ COMMITTED, the page then joins the read
+//! set. If a lock wait has advanced the read timestamp, the page is read again first.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use sql_plan::{Expr, RowLock, WaitPolicy, node};
+use sql_values::error::SqlResult;
+use txn::db::{Isolation, Txn};
+use txn::mvcc::Order;
+use txn::rows::{Row, Rows, RowsBuilder};
+
+use super::{How, points};
+use crate::context::Run;
+use crate::errors::OrSql;
+use crate::store;
+
+/// Keys of a table's primary index.
+#[derive(Clone)]
+pub(crate) enum Candidates {
+    /// In the order in which they are wanted.
+    Points(Vec<Bytes>),
+    Span(Range<Bytes>, Order),
+}
+
+impl Candidates {
+    /// The first rows, and whether there may be more.
+    async fn peek(&self, page: usize, lock: RowLock, run: &mut Run<'_>) -> SqlResult<(Rows, bool)> {
+        match self {
+            Candidates::Points(keys) => {
+                Ok((points(keys.clone(), How::Looking(lock), run).await?, false))
+            }
+            Candidates::Span(span, order) => {
+                let span = (span.start.clone(), span.end.clone());
+                let rows = run.txn.look_at_rows(span, *order, page, store::txn_lock(lock)).await;
+                let rows = rows.or_sql()?;
+                let has_more = rows.len() == page;
+                Ok((rows, has_more))
+            }
+        }
+    }
+
+    /// Removes and returns the keys that come after `last`.
+    fn split_after(&mut self, last: &Bytes) -> Candidates {
+        match self {
+            Candidates::Points(keys) => {
+                let at = keys.iter().position(|key| key == last).map_or(keys.len(), |at| at + 1);
+                Candidates::Points(keys.split_off(at))
+            }
+            Candidates::Span(span, Order::Ascending) => {
+                let end = std::mem::replace(&mut span.end, store::after(last));
+                Candidates::Span(span.end.clone()..end, Order::Ascending)
+            }
+            Candidates::Span(span, Order::Descending) => {
+                let start = std::mem::replace(&mut span.start, last.clone());
+                Candidates::Span(start..last.clone(), Order::Descending)
+            }
+        }
+    }
+
+    fn track(self, txn: &mut Txn) {
+        match self {
+            Candidates::Points(keys) => {
+                keys.iter().for_each(|key| txn.track_read((key.clone(), store::after(key))));
+            }
+            Candidates::Span(span, _) => txn.track_read((span.start, span.end)),
+        }
+    }
+}
+
+/// The outcome of one page.
+pub(crate) struct Matched {
+    /// The rows that are locked and satisfy the filter.
+    pub(crate) rows: Rows,
+    /// The page as it was read, to size the next one.
+    pub(crate) page: Rows,
+    /// The keys that have not been examined.
+    pub(crate) rest: Option<Candidates>,
+}
+
+/// Locks the matching rows of one page.
+pub(crate) struct Matcher<'n> {
+    scan: &'n node::Scan,
+    filter: &'n Expr,
+    lock: RowLock,
+    /// The last tested value of each key, with the result. A volatile filter runs once per version.
+    tested: BTreeMap<Bytes, (Bytes, bool)>,
+}
+
+impl<'n> Matcher<'n> {
+    /// None if the scan takes no locks, or locks all that it reads.
+    ///
+    /// A SERIALIZABLE statement that the server cannot retry does the latter. Its commit depends on
+    /// the rows that do not match too, so waiting for their writers is what saves it from 40001.
+    pub(crate) fn of(scan: &'n node::Scan, run: &Run<'_>) -> Option<Self> {
+        let (How::Locked(lock), Some(filter)) = (How::of(scan, run), &scan.filter) else {
+            return None;
+        };
+        let locks_all = lock.policy == WaitPolicy::Block && super::cannot_retry(run);
+        let index = scan.table.index(scan.index)?;
+        let merges_buckets = index.buckets > 0 && scan.table.holds_rows(index);
+        let tested = BTreeMap::new();
+        (!locks_all && !merges_buckets).then_some(Matcher { scan, filter, lock, tested })
+    }
+
+    /// Reads a page of at most `page_size` rows of a span, or all points, and locks at most `wanted`.
+    pub(crate) async fn lock(
+        mut self,
+        mut candidates: Candidates,
+        page_size: usize,
+        wanted: u64,
+        run: &mut Run<'_>,
+    ) -> SqlResult<Matched> {
+        let tracks =
+            self.lock.policy != WaitPolicy::Skip && run.txn.isolation() != Isolation::ReadCommitted;
+        let (page, locked, last) = loop {
+            let read_ts = run.txn.read_ts();
+            let (page, mut has_more) = candidates.peek(page_size, self.lock, run).await?;
+            let (mut keys, mut last) = (Vec::new(), None);
+            for row in page.to_vec() {
+                if self.matches(&row, run).await? {
+                    keys.push(row.key.clone());
+                }
+                last = Some(row.key);
+                if keys.len() as u64 == wanted {
+                    has_more = true;
+                    break;
+                }
+            }
+            // The lock table keeps the keys, which must not keep the whole page alive.
+            let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
+            let locked = points(keys, How::Locked(self.lock), run).await?;
+            if !tracks || run.txn.read_ts() == read_ts {
+                break (page, locked, last.filter(|_| has_more));
+            }
+        };
+        let rest = last.map(|last| candidates.split_after(&Bytes::copy_from_slice(&last)));
+        if tracks {
+            candidates.track(run.txn);
+        }
+        let mut rows = RowsBuilder::default();
+        for row in locked.to_vec() {
+            if self.matches(&row, run).await? {
+                rows.push(&row.key, &row.value);
+            }
+        }
+        Ok(Matched { rows: rows.finish(), page, rest })
+    }
+
+    async fn matches(&mut self, row: &Row, run: &mut Run<'_>) -> SqlResult<bool> {
+        if let Some((_, matches)) = self.tested.get(&row.key).filter(|(old, _)| *old == row.value) {
+            return Ok(*matches);
+        }
+        run.step().await?;
+        let values = store::decode_columns(&self.scan.table, &self.scan.columns, &row.value)?;
+        let matches = run.holds(self.filter, &values).await?;
+        self.tested.insert(row.key.clone(), (row.value.clone(), matches));
+        Ok(matches)
+    }
+}

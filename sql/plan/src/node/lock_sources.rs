@@ -1,0 +1,71 @@
+//! Locks on the stored rows that the rows of a join come from.
+
+use std::fmt::Write;
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{ColumnId, TableDescriptor};
+use sql_values::types::SqlType;
+
+use super::Node;
+use crate::show::Show;
+use crate::{Expr, RowLock};
+
+/// Yields the rows of its input, each after locking the stored rows that it comes from. With SKIP
+/// LOCKED, a row is left out if one of those is locked or has changed since the input read it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LockSources {
+    /// Reads the tables without locks ([`super::Scan::looks`]).
+    pub input: Box<Node>,
+    /// The tables to lock.
+    pub sources: Vec<LockSource>,
+    /// The most rows that are wanted, a `bigint` without slots. NULL means no bound.
+    pub limit: Option<Expr>,
+    /// The number of rows wanted before those.
+    pub offset: Option<Expr>,
+    /// The input stops after this many rows. If none of them can be locked, it is read again.
+    pub first: Option<u64>,
+}
+
+/// A table whose rows are locked. Expressions are over the input's slots.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LockSource {
+    /// The table as bound.
+    pub table: Arc<TableDescriptor>,
+    /// How its rows are locked.
+    pub lock: RowLock,
+    /// The primary key. It is NULL where an outer join found no row.
+    pub key: Vec<Expr>,
+    /// For a partition or child table: the oid of the table that the row comes from.
+    pub table_oid: Option<Expr>,
+    /// Columns that must still have the values that the input saw.
+    pub unchanged: Vec<(ColumnId, Expr)>,
+}
+
+shape! {
+    LockSources { input, sources, limit, offset }
+    inputs |visit| { visit(input, 0) }
+    exprs |visit| {
+        for LockSource { key, table_oid, unchanged, .. } in sources {
+            key.into_iter().chain(table_oid).for_each(&mut *visit);
+            unchanged.into_iter().for_each(|(_, value)| visit(value));
+        }
+        limit.into_iter().chain(offset).for_each(visit);
+    }
+}
+
+impl LockSources {
+    pub(super) fn slot_types(&self) -> Vec<SqlType> {
+        self.input.types()
+    }
+
+    pub(super) fn head(&self, show: &Show) -> String {
+        let names: Vec<_> = self.sources.iter().map(|source| source.table.name.as_str()).collect();
+        let mut text = format!("Lock {}", names.join(", "));
+        for (word, bound) in [("limit", &self.limit), ("offset", &self.offset)] {
+            if let Some(bound) = bound {
+                let _ = write!(text, " {word} {}", show.expr(bound));
+            }
+        }
+        text
+    }
+}

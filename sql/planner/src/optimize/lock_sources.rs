@@ -1,0 +1,180 @@
+//! Moves row locks from scans to above the joins and filters that decide which rows are wanted.
+//!
+//! ```text
+//!  Limit 1                          Limit 1
+//!    Sort                             Lock job
+//!      Join                 ──▶         Sort
+//!        Scan job … lock                  Join
+//!        Scan queue                         Scan job … look
+//!                                           Scan queue
+//! ```
+//!
+//! The rule applies to SKIP LOCKED, and to the target of UPDATE, DELETE and MERGE. A query that waits
+//! for locks keeps them in its scans: a row that changes during the wait restarts the statement,
+//! which is impossible once rows have been sent. So does a scan whose columns a view or subquery hides.
+
+use sql_plan::node::{self, LockSource};
+use sql_plan::{Expr, JoinKind, Node, WaitPolicy};
+use sql_values::stack::grow_stack;
+use sql_values::types::Datum;
+
+use super::late::{below_projections, bound_sort};
+use super::{over_inputs, take};
+
+/// Applies the rule, from the top down.
+pub(crate) fn lift(mut node: Node) -> Node {
+    match &mut node {
+        Node::Limit(limit) => lift_to_limit(limit),
+        Node::Update(node::Update { input, .. })
+        | Node::Delete(node::Delete { input, .. })
+        | Node::Merge(node::Merge { input, .. }) => lift_above(input, WaitPolicy::Block),
+        Node::Join(_) | Node::Apply(_) | Node::Filter(_) => lift_above(&mut node, WaitPolicy::Skip),
+        _ => {}
+    }
+    over_inputs(node, &mut lift)
+}
+
+fn lift_above(node: &mut Node, policy: WaitPolicy) {
+    let sources = take_locks(node, policy, false);
+    if !sources.is_empty() {
+        let input = Box::new(take(node));
+        let (limit, offset, first) = (None, None, None);
+        *node = Node::LockSources(node::LockSources { input, sources, limit, offset, first });
+    }
+}
+
+fn lift_to_limit(limit: &mut node::Limit) {
+    if !limit.ties.is_empty() || trace(&mut limit.input, WaitPolicy::Skip).is_empty() {
+        return;
+    }
+    let Some((mut found, exprs)) = below_projections(&limit.input, &Node::clone) else { return };
+    let sources = take_locks(&mut found, WaitPolicy::Skip, true);
+    if sources.is_empty() {
+        return;
+    }
+    let locked = Node::LockSources(node::LockSources {
+        first: bound_sort(&mut found, limit),
+        input: Box::new(found),
+        sources,
+        limit: limit.limit.clone(),
+        offset: limit.offset.clone(),
+    });
+    *limit.input = Node::Project(node::Project { input: Box::new(locked), exprs });
+}
+
+/// A locking scan below a node.
+struct Traced<'n> {
+    scan: &'n mut node::Scan,
+    /// For each column of the scan, the slot in which the node yields it.
+    slots: Vec<Option<usize>>,
+    /// The slot with the table's oid.
+    oid_slot: Option<usize>,
+    /// Other tables yield their rows in the same slots.
+    is_appended: bool,
+    /// A node in between may drop rows of the scan.
+    is_filtered: bool,
+}
+
+impl Traced<'_> {
+    fn move_slots(&mut self, to: impl Fn(usize) -> Option<usize>) {
+        for slot in self.slots.iter_mut().chain([&mut self.oid_slot]) {
+            *slot = slot.and_then(&to);
+        }
+    }
+}
+
+/// Removes the locks from the scans that would lock unwanted rows, and describes them over the
+/// node's slots.
+fn take_locks(node: &mut Node, policy: WaitPolicy, is_limited: bool) -> Vec<LockSource> {
+    if trace(node, policy).is_empty() {
+        return Vec::new();
+    }
+    let types = node.types();
+    let is_sorted = matches!(node, Node::Sort(_));
+    let take_lock = |Traced { scan, slots, oid_slot, is_appended, is_filtered }: Traced<'_>| {
+        // `late` has already handled single tables, except those with a volatile filter.
+        let is_volatile = is_sorted && scan.filter.iter().any(Expr::is_volatile);
+        if !(is_filtered || is_limited && (is_appended || is_volatile)) {
+            return None;
+        }
+        let slot = |slot: Option<usize>| slot.map(|slot| Expr::Slot(slot, types[slot]));
+        let column = |id| slot(slots[scan.columns.iter().position(|known| *known == id)?]);
+        let key = scan.table.primary()?.key.iter().map(|(id, _)| column(*id));
+        let compared = scan.columns.iter().filter(|_| policy == WaitPolicy::Skip);
+        let source = LockSource {
+            table: scan.table.clone(),
+            lock: scan.lock?,
+            key: key.collect::<Option<_>>()?,
+            table_oid: if is_appended { Some(slot(oid_slot)?) } else { None },
+            unchanged: compared.map(|id| Some((*id, column(*id)?))).collect::<Option<_>>()?,
+        };
+        scan.looks = scan.lock.take();
+        Some(source)
+    };
+    trace(node, policy).into_iter().filter_map(take_lock).collect()
+}
+
+/// The scans with this lock policy whose rows become part of the node's rows.
+fn trace(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
+    grow_stack(move || trace_here(node, policy))
+}
+
+fn trace_here(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
+    // A row that is looked up by key is better locked at once: after a wait, nothing has to restart.
+    let waits = policy == WaitPolicy::Block;
+    if waits && matches!(node, Node::Scan(_)) && super::lookup::few(node).is_some() {
+        return Vec::new();
+    }
+    match node {
+        Node::Scan(scan) if scan.lock.is_some_and(|lock| lock.policy == policy) => {
+            let slots = (0..scan.columns.len()).map(Some).collect();
+            vec![Traced { scan, slots, oid_slot: None, is_appended: false, is_filtered: false }]
+        }
+        Node::Sort(node::Sort { input, limit: None, .. }) => trace(input, policy),
+        Node::Project(project) => trace_project(project, policy),
+        Node::Append(append) => {
+            let all = append.inputs.iter_mut().flat_map(|input| trace(input, policy));
+            all.map(|traced| Traced { is_appended: true, ..traced }).collect()
+        }
+        Node::Filter(filter) => trace_joined(&mut filter.input, None, policy),
+        Node::Join(node::Join { kind, left, right, .. }) => {
+            let has_right = *kind == JoinKind::Inner || waits && *kind == JoinKind::Left;
+            trace_joined(left, has_right.then_some(&mut **right), policy)
+        }
+        Node::Apply(node::Apply { kind, input, inner, .. }) => {
+            let has_inner = *kind == JoinKind::Inner && !waits;
+            trace_joined(input, has_inner.then_some(&mut **inner), policy)
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn trace_project(project: &mut node::Project, policy: WaitPolicy) -> Vec<Traced<'_>> {
+    let node::Project { input, exprs } = project;
+    let mut all = trace(input, policy);
+    for traced in &mut all {
+        traced.move_slots(|below| {
+            exprs.iter().position(|expr| matches!(expr, Expr::Slot(slot, _) if *slot == below))
+        });
+        if traced.oid_slot.is_none() && !traced.is_appended {
+            let oid = Datum::Oid(traced.scan.table.id.0);
+            let is_oid = |expr: &Expr| matches!(expr, Expr::Const(value, _) if *value == oid);
+            traced.oid_slot = exprs.iter().position(is_oid);
+        }
+    }
+    all
+}
+
+fn trace_joined<'n>(
+    left: &'n mut Node,
+    right: Option<&'n mut Node>,
+    policy: WaitPolicy,
+) -> Vec<Traced<'n>> {
+    let mut of_right = right.map(|right| trace(right, policy)).unwrap_or_default();
+    if !of_right.is_empty() {
+        let width = left.types().len();
+        of_right.iter_mut().for_each(|traced| traced.move_slots(|slot| Some(slot + width)));
+    }
+    let all = trace(left, policy).into_iter().chain(of_right);
+    all.map(|traced| Traced { is_filtered: true, ..traced }).collect()
+}
