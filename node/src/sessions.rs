@@ -62,10 +62,11 @@ impl Sessions {
         };
         let session = Session::new(engine, user, database, settings)?;
         let session = session.with_number(*number);
-        Ok(NodeSession(match login {
+        let session = match login {
             Some(login) => session.of_role(login),
             None => session,
-        }))
+        };
+        Ok(NodeSession(session.with_stored_defaults().await))
     }
 }
 

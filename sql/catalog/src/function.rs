@@ -247,6 +247,8 @@ pub enum AdvisoryKey {
     Table(u32),
     /// The same for the mode that keeps only its like away: SHARE UPDATE EXCLUSIVE.
     TableUpkeep(u32),
+    /// Held by the transaction that has exported the snapshot with this raw timestamp.
+    Snapshot(u64),
 }
 
 /// What a call asks of the session's advisory locks.
@@ -272,6 +274,8 @@ pub enum AdvisoryRequest {
     },
     /// To give back all locks of the session's.
     UnlockAll,
+    /// To export the transaction's snapshot. The answer is its identifier.
+    ExportSnapshot,
 }
 
 /// A function that a user wrote in SQL: whoever runs the caller's statement runs its statements.

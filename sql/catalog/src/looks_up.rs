@@ -18,13 +18,14 @@ pub enum LooksUp {
 }
 
 /// How the names of functions begin that are PostgreSQL's `pg_…` and yet about no object.
-const ABOUT_NONE: [&str; 8] = [
+const ABOUT_NONE: [&str; 9] = [
     "pg_advisory",
     "pg_try_advisory",
     "pg_sleep",
     "pg_notif",
     "pg_backend_pid",
     "pg_current_",
+    "pg_export_snapshot",
     "pg_is_in_",
     "pg_trigger_depth",
 ];

@@ -46,6 +46,10 @@ fn unlock_all(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
     Ok(Question::Advisory(AdvisoryRequest::UnlockAll))
 }
 
+fn export_snapshot(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
+    Ok(Question::Advisory(AdvisoryRequest::ExportSnapshot))
+}
+
 /// By oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -70,4 +74,5 @@ pub(super) static FUNCTIONS: &[Function] = &[
     asks(3094, "pg_advisory_xact_lock_shared", TWO, VOID, lock::<true, true, true>),
     asks(3095, "pg_try_advisory_xact_lock", TWO, BOOL, lock::<true, false, false>),
     asks(3096, "pg_try_advisory_xact_lock_shared", TWO, BOOL, lock::<true, true, false>),
+    asks(3809, "pg_export_snapshot", &[], TEXT, export_snapshot),
 ];

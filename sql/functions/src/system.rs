@@ -240,13 +240,17 @@ fn session_user(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 
 fn current_schema(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     let path = ctx.catalog.search_path();
-    let first = path.iter().find(|schema| !is_implicit(schema));
+    let first = path.iter().find(|schema| !is_implicit(ctx, schema));
     Ok(first.map_or(Datum::Null, |schema| Datum::text(schema.as_str())))
 }
 
 /// It is looked into without being asked for.
-fn is_implicit(schema: &str) -> bool {
-    schema == "pg_catalog" || system::is_temporary_schema(schema)
+fn is_implicit(ctx: &EvalContext<'_>, schema: &str) -> bool {
+    let is_named = |path: String| {
+        sql_values::identifier::schemas_in_path(&path).iter().any(|name| name == schema)
+    };
+    schema == "pg_catalog" && !ctx.session.setting("search_path").is_some_and(is_named)
+        || system::is_temporary_schema(schema)
 }
 
 /// The oid of the session's temporary schema, or zero.
@@ -271,7 +275,7 @@ fn client_encoding(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 fn current_schemas(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let implicit = boolean(args, 0)?;
     let path = ctx.catalog.search_path();
-    let shown = path.iter().filter(|schema| implicit || !is_implicit(schema));
+    let shown = path.iter().filter(|schema| implicit || !is_implicit(ctx, schema));
     Ok(Datum::Array(shown.map(|schema| Datum::text(schema.as_str())).collect()))
 }
 

@@ -334,20 +334,6 @@ pub(super) struct NextId {
     pub(super) id: u32,
 }
 
-/// A gate: no node takes a lease on the table while the change that closed it lives.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Gate {
-    /// Raw timestamp. Builds that know no beats take the gate for closed until then.
-    #[prost(fixed64, tag = "1")]
-    pub(super) until: u64,
-    /// Which change closed it.
-    #[prost(fixed64, tag = "2")]
-    pub(super) owner: u64,
-    /// Leases that are in use may still be renewed.
-    #[prost(bool, tag = "3")]
-    pub(super) renewable: bool,
-}
-
 /// A change's sign of life: it lives until this time, and must commit before it.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Beat {
@@ -387,16 +373,6 @@ pub(super) struct Debris {
     /// Raw timestamp of the last sign of somebody who deletes them.
     #[prost(fixed64, tag = "1")]
     pub(super) since: u64,
-}
-
-/// A node's lease: its transactions may rely on the version before this time.
-#[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct LeaseRecord {
-    #[prost(uint64, tag = "1")]
-    pub(super) version: u64,
-    /// Raw timestamp.
-    #[prost(fixed64, tag = "2")]
-    pub(super) end: u64,
 }
 
 fn corrupted(what: &str) -> SqlError {

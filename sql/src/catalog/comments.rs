@@ -54,14 +54,14 @@ pub(crate) async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> Sql
     Ok(())
 }
 
-/// All comments of a database, and those on databases.
+/// All comments of a database, and those on databases. The commit does not depend on them.
 pub(super) async fn read_all(
     txn: &mut Txn,
     database: DatabaseId,
 ) -> SqlResult<BTreeMap<Place, Comment>> {
     let mut rows = Vec::new();
-    for (start, end) in [SHARED, database].map(keys::comments) {
-        rows.extend(txn.scan(start, end, MAX_COMMENTS).await.or_sql()?);
+    for span in [SHARED, database].map(keys::comments) {
+        rows.extend(txn.peek_span(span, MAX_COMMENTS).await.or_sql()?.to_vec());
     }
     let comments = rows.iter().filter_map(|row| {
         let place = keys::commented_in(&row.key)?;

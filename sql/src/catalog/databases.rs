@@ -68,7 +68,15 @@ pub(crate) async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, 
 /// All of them, in the order of their ids.
 pub(crate) async fn all(txn: &mut Txn) -> SqlResult<Vec<Database>> {
     let (start, end) = keys::databases();
-    let rows = txn.scan(start, end, 2 * MAX_DATABASES).await.or_sql()?;
+    decode_all(txn.scan(start, end, 2 * MAX_DATABASES).await.or_sql()?)
+}
+
+/// All databases, for a query. The commit does not depend on them.
+pub(super) async fn browse(txn: &mut Txn) -> SqlResult<Vec<Database>> {
+    decode_all(txn.peek_span(keys::databases(), 2 * MAX_DATABASES).await.or_sql()?.to_vec())
+}
+
+fn decode_all(rows: Vec<txn::rows::Row>) -> SqlResult<Vec<Database>> {
     let is_said = rows.iter().any(|row| row.key == keys::database(MAINTENANCE.1));
     let mut all: Vec<Database> = fixed().chain((!is_said).then(maintenance)).collect();
     for row in rows {

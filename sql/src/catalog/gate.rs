@@ -21,6 +21,8 @@
 //! - B7. A change keeps writers without a lease out by the descriptor that it writes. LOCK TABLE writes none, but a *fence*, which such a
 //!   writer reads and relies on: so that commits below the fence or not at all, and the lock's owner reads above it. A fence counts while
 //!   its owner has the gate closed, and goes with the gate.
+//! - B8. A gate affects only the leases that its level does (`level`). Its owner can raise it to `Structure`, which rewrites
+//!   the row. So the owner's transaction does not lock the row of a weaker gate; B4 alone proves that it still owns it.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -32,10 +34,13 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{CommitDeadline, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
-use super::codec::{self, Beat, Fence, Gate, LeaseRecord, invalid};
-use super::gate_state::{Closed, closed_by, closed_gates};
+use super::codec::{self, Beat, Fence, invalid};
+use super::deadlock::{Detector, Verdict, Waiter};
+use super::gate_state::{Closed, Gate, closed_by, closed_gates};
 use super::keys;
 use super::lease::Leases;
+use super::lease_state::{Lease, LeaseRecord};
+use super::level::Level;
 
 /// How long a beat lasts: the longest that a change whose node has died keeps others out.
 pub(super) const ALIVE: Duration = Duration::from_secs(10);
@@ -50,8 +55,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LAST_PAUSE: Duration = Duration::from_millis(50);
 /// A transaction that others may wait for waits for so long while the gate's owner itself waits for others.
 const STANDOFF: Duration = Duration::from_secs(1);
-/// A change that others may wait for waits so long for another change that waits for others.
-const DEADLOCK: Duration = Duration::from_secs(10);
+/// How long the victim of a deadlock leaves its gates open, so that the other waiters go first.
+pub(super) const GIVE_WAY: Duration = Duration::from_millis(250);
 /// Leases of one table that are looked at: one for each life of a node.
 const MAX_LEASES: usize = 10_000;
 
@@ -62,12 +67,28 @@ pub(super) struct Patience {
     pub(super) limit: Option<Duration>,
     /// Tables that the transaction uses, or changes: others may wait for it.
     pub(super) holds: Vec<TableId>,
+    /// The transaction, as the deadlock detector sees it.
+    pub(super) waiter: Waiter,
+    /// The transaction cannot go on without a lease, so it waits at a shut gate even in a standoff.
+    pub(super) needs_lease: bool,
+}
+
+/// How a wait at a gate has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Passage {
+    /// The gate was open.
+    Open,
+    /// The change has ended, or there was a standoff.
+    Waited,
+    /// The change waits for the caller, which must not queue behind it.
+    Awaited,
 }
 
 /// A wait for a gate.
 struct Wait<'l> {
-    leases: &'l Leases,
+    leases: &'l Arc<Leases>,
     patience: Patience,
+    detector: Detector,
     since: Duration,
     pause: Duration,
     /// Since when it might be for each other.
@@ -75,13 +96,33 @@ struct Wait<'l> {
 }
 
 impl<'l> Wait<'l> {
-    fn new(leases: &'l Leases, patience: Patience) -> Self {
+    fn new(leases: &'l Arc<Leases>, table: TableId, mut patience: Patience) -> Self {
         let since = leases.env().clock.monotonic();
-        Wait { leases, patience, since, pause: FIRST_PAUSE, idle_since: None }
+        patience.waiter.table = table.0;
+        let detector = Detector::new(leases, patience.waiter.clone());
+        Wait { leases, patience, detector, since, pause: FIRST_PAUSE, idle_since: None }
     }
 
-    /// Waits a little longer, or fails with 55P03.
-    async fn pause(&mut self) -> SqlResult<()> {
+    /// Begins to wait for the leases that a level affects or, without one, for the gate.
+    fn begin(&mut self, drains: Option<Level>) {
+        self.patience.waiter.drains = drains.map(i32::from);
+        self.detector = Detector::new(self.leases, self.patience.waiter.clone());
+        self.pause = FIRST_PAUSE;
+    }
+
+    /// Waits a little longer, or fails with 55P03 or 40P01. False if the caller must reopen its gate.
+    async fn pause(&mut self) -> SqlResult<bool> {
+        match self.detector.poll().await {
+            Some(Verdict::Requeue) => return Ok(false),
+            Some(Verdict::Abort) => {
+                let detail = format!(
+                    "The transaction waits for relation {}, whose holder in turn waits for it.",
+                    self.patience.waiter.table
+                );
+                return Err(from_txn(TxnError::Deadlock { detail }));
+            }
+            None => {}
+        }
         let clock = &self.leases.env().clock;
         let mut pause = self.pause;
         if let Some(limit) = self.patience.limit {
@@ -94,35 +135,44 @@ impl<'l> Wait<'l> {
         }
         clock.sleep(pause).await;
         self.pause = (self.pause * 2).min(LAST_PAUSE);
-        Ok(())
+        Ok(true)
     }
 
-    /// True if for `limit` the owner, or some change that waits for us, has been waiting for others.
-    fn is_standoff(&mut self, gate: Closed, limit: Duration) -> bool {
+    /// True if for [`STANDOFF`] the owner, or some change that waits for us, has been waiting for others.
+    fn is_standoff(&mut self, gate: Closed, level: Level) -> bool {
         let now = self.leases.env().clock.monotonic();
-        if self.patience.holds.is_empty() || (gate.shut && !gate.wanted) {
+        if self.patience.holds.is_empty()
+            || gate.is_shut_for(level) && (self.patience.needs_lease || !gate.wanted)
+        {
             self.idle_since = None;
             return false;
         }
-        now.saturating_sub(*self.idle_since.get_or_insert(now)) >= limit
+        now.saturating_sub(*self.idle_since.get_or_insert(now)) >= STANDOFF
     }
 }
 
-/// Waits until the change that is under way on the table has ended (B6). False if there was none. Dropped half-way, it
-/// leaves nothing.
-pub(super) async fn pass(leases: &Leases, table: TableId, patience: Patience) -> SqlResult<bool> {
-    let mut wait = Wait::new(leases, patience);
-    let Some(first) = look(leases, table, &wait.patience).await.or_sql()? else { return Ok(false) };
-    let mut now = first;
+/// Waits until the change of the table that affects leases at this level has ended (B6). Dropped half-way, it leaves
+/// nothing.
+pub(super) async fn pass(
+    leases: &Arc<Leases>,
+    table: TableId,
+    level: Level,
+    patience: Patience,
+) -> SqlResult<Passage> {
+    let found = look(leases, table, &patience).await.or_sql()?;
+    let Some(mut gate) = found.filter(|gate| gate.level <= level) else { return Ok(Passage::Open) };
+    let mut wait = Wait::new(leases, table, patience);
     loop {
-        if wait.is_standoff(now, STANDOFF) {
-            return Ok(true);
+        if !gate.is_shut_for(level) && wait.patience.waiter.holdings.block(table, gate.level) {
+            return Ok(Passage::Awaited);
+        }
+        if wait.is_standoff(gate, level) {
+            return Ok(Passage::Waited);
         }
         wait.pause().await?;
-        match look(leases, table, &wait.patience).await {
-            Ok(Some(found)) if found.owner == first.owner => now = found,
-            Ok(_) => return Ok(true),
-            Err(error) => return Err(from_txn(error)),
+        match look(leases, table, &wait.patience).await.or_sql()? {
+            Some(found) if found.owner == gate.owner => gate = found,
+            _ => return Ok(Passage::Waited),
         }
     }
 }
@@ -164,6 +214,8 @@ pub(super) struct ClosedGate {
     leases: Arc<Leases>,
     table: TableId,
     owner: u64,
+    /// The level at which it is shut.
+    level: Level,
     deadline: CommitDeadline,
     /// It may have put up a fence.
     is_fenced: bool,
@@ -172,53 +224,98 @@ pub(super) struct ClosedGate {
 }
 
 impl ClosedGate {
-    /// Closes the table's gate, waits until no lease on its present version is left, and shuts it. The caller has dropped
-    /// its own use of the lease. Dropped half-way, it leaves an open gate.
+    /// Closes the table's gate, waits until no affected lease is left, and shuts it. The caller's own leases on the table
+    /// are dropped once no other change can come first. Dropped half-way, it leaves an open gate.
     pub(super) async fn close(
         leases: &Arc<Leases>,
         table: TableId,
+        level: Level,
         patience: Patience,
+        mut own: Vec<Lease>,
     ) -> SqlResult<ClosedGate> {
         let (clock, tasks) = (&leases.env().clock, &leases.env().tasks);
-        let gate = ClosedGate {
-            leases: leases.clone(),
-            table,
-            owner: leases.env().rng.next_u64(),
-            deadline: CommitDeadline::new(Timestamp::ZERO),
-            is_fenced: false,
-            life: Arc::default(),
-        };
-        let owner = gate.owner;
-        let mut wait = Wait::new(leases, patience);
+        let mut wait = Wait::new(leases, table, patience);
         loop {
-            let until = clock.now().saturating_add(ALIVE);
-            match seize(leases, table, Beat { owner, until: until.raw() }, &wait.patience).await {
-                Ok(None) => {
-                    gate.deadline.extend(until);
-                    break;
+            let gate = ClosedGate {
+                leases: leases.clone(),
+                table,
+                owner: leases.env().rng.next_u64(),
+                level,
+                deadline: CommitDeadline::new(Timestamp::ZERO),
+                is_fenced: false,
+                life: Arc::default(),
+            };
+            while !gate.seize(wait.patience.limit).await.or_sql()? {
+                wait.pause().await?;
+            }
+            let (deadline, life) = (gate.deadline.clone(), Arc::downgrade(&gate.life));
+            let beats = beat(leases.clone(), keys::beat(table), gate.owner, deadline, life);
+            tasks.spawn("schema gate", Box::pin(beats));
+            own.clear();
+            wait.patience.waiter.holdings.leases.remove(&table.0);
+            if gate.drain(level, &mut wait).await? {
+                return Ok(gate);
+            }
+            drop(gate);
+            wait.begin(None);
+            clock.sleep(GIVE_WAY).await;
+        }
+    }
+
+    /// Closes the gate, with a first beat. False if another change holds it.
+    async fn seize(&self, lock_timeout: Option<Duration>) -> Result<bool, TxnError> {
+        let ClosedGate { table, owner, level, .. } = *self;
+        let until = self.leases.env().clock.now().saturating_add(ALIVE);
+        let seized = self.leases.db().run(TxnOptions::default(), move |txn| {
+            Box::pin(async move {
+                txn.set_lock_timeout(lock_timeout);
+                // The answer of an earlier attempt may have been lost.
+                if closed_by(txn, table).await?.is_some_and(|found| found.owner != owner) {
+                    return Ok::<_, TxnError>(false);
                 }
-                Ok(Some(other)) if wait.is_standoff(other, DEADLOCK) => {
-                    return Err(SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected"));
-                }
-                Ok(Some(_)) => wait.pause().await?,
-                Err(error) => return Err(from_txn(error)),
+                txn.put(keys::gate(table), codec::encode(&row(owner, level, true)))?;
+                txn.put(keys::beat(table), codec::encode(&Beat { owner, until: until.raw() }))?;
+                Ok(true)
+            })
+        });
+        let is_seized = seized.await?;
+        if is_seized {
+            self.deadline.extend(until);
+        }
+        Ok(is_seized)
+    }
+
+    /// Waits for the affected leases and shuts the gate. False if it must be reopened to break a deadlock.
+    async fn drain(&self, level: Level, wait: &mut Wait<'_>) -> SqlResult<bool> {
+        wait.begin(Some(level));
+        loop {
+            self.leases.give_back(self.table, level).await;
+            let is_shut = shut(&self.leases, self.table, self.owner, level).await.or_sql()?;
+            if is_shut.ok_or_else(lost)?
+                || self.leases.env().mutation(Mutant::SchemaChangeDoesNotWait)
+            {
+                return Ok(true);
+            }
+            if !wait.pause().await? {
+                return Ok(false);
             }
         }
-        let (deadline, life) = (gate.deadline.clone(), Arc::downgrade(&gate.life));
-        let beats = beat(leases.clone(), keys::beat(table), owner, deadline, life);
-        tasks.spawn("schema gate", Box::pin(beats));
-        wait.pause = FIRST_PAUSE;
-        loop {
-            leases.give_back(table).await;
-            match shut(leases, table, owner).await.or_sql()? {
-                Some(true) => return Ok(gate),
-                Some(false) if leases.env().mutation(Mutant::SchemaChangeDoesNotWait) => {
-                    return Ok(gate);
-                }
-                Some(false) => wait.pause().await?,
-                None => return Err(lost()),
-            }
+    }
+
+    /// Shuts the gate for a change at this level, unless it already is (B8).
+    pub(super) async fn raise(&mut self, level: Level, mut patience: Patience) -> SqlResult<()> {
+        if self.level <= level {
+            return Ok(());
         }
+        patience.waiter.can_requeue = false;
+        self.drain(level, &mut Wait::new(&self.leases, self.table, patience)).await?;
+        self.level = level;
+        Ok(())
+    }
+
+    /// The level at which the gate is shut.
+    pub(super) fn level(&self) -> Level {
+        self.level
     }
 
     /// False if the change was not heard of for too long. Then it may close the gate anew.
@@ -229,8 +326,12 @@ impl ClosedGate {
     /// Reads the gate in the change's own transaction, whose reads are later than every lease from then on. [`open_with`] is to
     /// come before the commit: what is written earlier may be in the way of all who look at gates, as long as the change goes on.
     pub(super) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
-        let bytes = txn.get_for_update(keys::gate(self.table)).await.or_sql()?.ok_or_else(lost)?;
-        let gate: Gate = codec::decode(&bytes)?;
+        let key = keys::gate(self.table);
+        let bytes = match self.level {
+            Level::Structure => txn.get_for_update(key).await,
+            Level::Writes | Level::Privileges => txn.peek(key).await,
+        };
+        let gate: Gate = codec::decode(&bytes.or_sql()?.ok_or_else(lost)?)?;
         if gate.owner != self.owner {
             return Err(lost());
         }
@@ -296,61 +397,44 @@ fn lost() -> SqlError {
     )
 }
 
-fn row(owner: u64, renewable: bool) -> Gate {
-    Gate { until: u64::MAX, owner, renewable }
+fn row(owner: u64, level: Level, renewable: bool) -> Gate {
+    Gate { until: u64::MAX, owner, renewable, level: level.into(), shut_for_writes: false }
 }
 
-/// Closes the gate, with a first beat, unless another change holds it: then tells how.
-async fn seize(
+/// Shuts the gate at a level if no affected lease is left (L3), and otherwise leaves it closed at that level; rows of leases
+/// that have ended go. True iff it is shut; none if it is not this owner's any more.
+async fn shut(
     leases: &Leases,
     table: TableId,
-    beat: Beat,
-    patience: &Patience,
-) -> Result<Option<Closed>, TxnError> {
-    let (limit, holds) = (patience.limit, Arc::<[TableId]>::from(&patience.holds[..]));
-    let seized = leases.db().run(TxnOptions::default(), move |txn| {
-        let holds = holds.clone();
+    owner: u64,
+    level: Level,
+) -> Result<Option<bool>, TxnError> {
+    let shut = leases.db().run_dated(TxnOptions::default(), move |txn| {
         Box::pin(async move {
-            txn.set_lock_timeout(limit);
-            let found = closed_by(txn, table).await?;
-            // The answer of an earlier attempt may have been lost.
-            if let Some(other) = found.filter(|found| found.owner != beat.owner) {
-                return with_wanted(txn, Some(other), &holds).await;
-            }
-            txn.put(keys::gate(table), codec::encode(&row(beat.owner, true)))?;
-            txn.put(keys::beat(table), codec::encode(&beat))?;
-            Ok(None)
-        })
-    });
-    seized.await
-}
-
-/// Shuts the gate if no lease is left (L3); rows of leases that have ended go. True iff it is shut; none if it is not this
-/// owner's any more.
-async fn shut(leases: &Leases, table: TableId, owner: u64) -> Result<Option<bool>, TxnError> {
-    let shut = leases.db().run(TxnOptions::default(), move |txn| {
-        Box::pin(async move {
-            if closed_by(txn, table).await?.is_none_or(|found| found.owner != owner) {
-                return Ok::<_, TxnError>(None);
-            }
+            let found = closed_by(txn, table).await?.filter(|found| found.owner == owner);
+            let Some(gate) = found else { return Ok::<_, TxnError>(None) };
             let (start, end) = keys::leases(table);
             let rows = txn.scan(start, end, MAX_LEASES).await?;
             let mut is_last = rows.len() < MAX_LEASES;
             for row in rows {
                 let lease: LeaseRecord = codec::decode(&row.value).map_err(invalid)?;
-                if Timestamp::from_raw(lease.end) < txn.read_ts() {
+                is_last &= lease.blocks_until(level) < txn.read_ts();
+                if lease.blocks_until(Level::Structure) < txn.read_ts() {
                     txn.delete(row.key)?;
-                } else {
-                    is_last = false;
                 }
             }
-            if is_last {
-                txn.put(keys::gate(table), codec::encode(&row(owner, false)))?;
+            if is_last || gate.level != level {
+                let shut_for_writes = gate.is_shut_for(Level::Writes);
+                let next = Gate { shut_for_writes, ..row(owner, level, !is_last) };
+                txn.put(keys::gate(table), codec::encode(&next))?;
             }
             Ok(Some(is_last))
         })
     });
-    shut.await
+    let (is_shut, at) = shut.await?;
+    // The change reads at this node's time next, which must not be before the leases' end.
+    leases.env().clock.reach(at).await;
+    Ok(is_shut)
 }
 
 /// Sends beats while the change lives (`life`) and is not taken for dead, and moves its deadline on with them.

@@ -21,6 +21,7 @@
 //! | `v` + table id + view id | a view reads a table, or another view |
 //! | `t` + schema oid | until when the session lives that a temporary schema belongs to |
 //! | `l` + table id + holder | a node's lease on a table; the holder is a random number of the node's present life |
+//! | `y` + a random number | a transaction waits for a gate or a lease (`deadlock`) |
 //! | `f` + name | a database |
 //! | `p` + database id + holder | a node has sessions in a database |
 //! | `e` + database id + kind + … | what the kinds `d`, `n`, `s`, `o`, `u`, `v` and `c` are for the first database, for another |
@@ -109,6 +110,7 @@ pub(crate) fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
         AdvisoryKey::One(number) => key(b'a', &[&[1], &number.to_be_bytes(), &mark(database)]),
         AdvisoryKey::Table(id) => key(b'a', &[&[3], &id.to_be_bytes()]),
         AdvisoryKey::TableUpkeep(id) => key(b'a', &[&[4], &id.to_be_bytes()]),
+        AdvisoryKey::Snapshot(ts) => key(b'a', &[&[5], &ts.to_be_bytes(), &mark(database)]),
         AdvisoryKey::Two(one, other) => {
             key(b'a', &[&[2], &one.to_be_bytes(), &other.to_be_bytes(), &mark(database)])
         }
@@ -213,6 +215,21 @@ pub(super) fn next_id() -> Bytes {
 /// A table's gate.
 pub(super) fn gate(id: TableId) -> Bytes {
     key(b'g', &[&id.0.to_be_bytes()])
+}
+
+/// The record of a wait for a gate or a lease.
+pub(super) fn waiter(id: u64) -> Bytes {
+    key(b'y', &[&id.to_be_bytes()])
+}
+
+/// All records of such waits.
+pub(super) fn waiters() -> (Bytes, Bytes) {
+    (key(b'y', &[]), key(b'z', &[]))
+}
+
+/// A key that is never written. Reading it binds a transaction to its snapshot and cannot conflict.
+pub(crate) fn never_written() -> Bytes {
+    fence(TableId(0))
 }
 
 /// All gates.

@@ -7,9 +7,12 @@
 //! (`Leases::keep`). From then on no transaction begins to use the lease. When the last one that does has ended, its row
 //! goes, and the change with the last row goes on.
 //!
+//! Leases and changes have a level (`level`). The rules below hold for each level separately, with its epoch as the
+//! version: a change ignores the leases that it does not affect.
+//!
 //! Invariants:
 //!
-//! - L1. A transaction uses a leased descriptor only if its reads are at or after `start`, and its commit carries a
+//! - L1. A transaction uses a leased descriptor only if its reads are at or after `start` (or by U2 of `store::acquire`), and its commit carries a
 //!   deadline no later than `end`. (Reads only move forward, so the first needs no second look.)
 //! - L2. A lease is renewed only with the version that it already had; another version is another lease.
 //! - L3. A schema change closes the gate, waits until no row of a lease is left that has not ended, and shuts the gate in
@@ -20,10 +23,9 @@
 //!   whose node dies delays others, and cannot surprise them.
 //! - L5. Whoever has no lease reads the descriptor in its own transaction, where serializability protects it, after it has
 //!   waited for the change that is under way (`store`). So a lease is never needed; it saves a read, and has changes wait
-//!   for the transaction instead of colliding with it. Getting one may fail, and a transaction that has read elsewhere
-//!   already, before the lease began, does without.
+//!   for the transaction instead of colliding with it. Getting one may fail.
 //! - L6. A row goes before its end only when nobody here uses a lease on the table, and nobody can begin to: it is out of
-//!   `leases`, and a row that was written again meanwhile stays.
+//!   the cache, and a row that was written again meanwhile stays.
 //! - L7. As long as a transaction uses a lease, the lease is renewed: a change waits for it as for a lock.
 //! - L8. Who can neither wait longer at a gate nor do without a lease gets one for itself alone, as long as the gate is not shut.
 //! - L9. A lease starts no earlier than where its descriptor was read, whatever the node's clock shows: below the change that has made a
@@ -31,23 +33,25 @@
 //! - L10. A lease that is given back ends where its row is removed, so that is no earlier than any commit that has relied on it. The node's
 //!   clock does not see to this: a commit may have been pushed ahead of it, and the change would go through the rows below that one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
 use sql_catalog::descriptor::roles::ROLES;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
 use txn::db::{Db, TxnError, TxnOptions};
 use txn::{Env, Timestamp};
 
-use super::codec::{self, LeaseRecord, invalid};
+use super::codec::{self, invalid};
 use super::decoded::Decoded;
 use super::gate_state::{Closed, closed_by, closed_gates};
 use super::ids::Ids;
 use super::keys;
+use super::lease_state::{Held, Lease, LeaseRecord, Taken, epoch_of};
+use super::level::Level;
 
 /// How long a lease lasts: the longest that a schema change waits for a node that is dead or cut off.
 const DURATION: Duration = Duration::from_secs(10);
@@ -61,61 +65,26 @@ const LOOK: Duration = Duration::from_millis(150);
 const SWEEP: Duration = Duration::from_secs(5);
 /// Longest that a look takes: it must not keep leases from being renewed.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(900);
-/// Beyond so many leases, those that have ended go: of tables that others have dropped, or nobody uses.
-const MAX_KEPT: usize = 1_000;
 
-/// A lease of this node. Held by whoever uses the descriptor.
-#[derive(Clone)]
-pub(super) struct Lease {
-    pub(super) table: Arc<TableDescriptor>,
-    pub(super) start: Timestamp,
-    pub(super) end: Timestamp,
-    /// A reference to the table's `Uses`.
-    _user: Arc<()>,
+/// A lease that may be taken behind a gate that is closed but not shut.
+#[derive(Clone, Copy)]
+struct Claim {
+    level: Level,
+    /// The epoch that a renewal must find.
+    epoch: Option<u64>,
 }
 
 #[derive(Default)]
 struct State {
-    leases: BTreeMap<TableId, Lease>,
-    names: BTreeMap<(DatabaseId, String, String), TableId>,
+    held: Held,
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
-    uses: BTreeMap<(TableId, u64), Uses>,
     /// The keeper runs.
     is_kept: bool,
     /// Whose deletion is under way (`debris`).
     clearing: BTreeSet<Bytes>,
     /// The latest time at which a transaction of the node has relied on what it holds (L10).
     relied_until: Timestamp,
-}
-
-/// What this node's transactions have of all the leases on a version of a table that it ever had.
-#[derive(Default)]
-struct Uses {
-    /// Where the table is.
-    database: DatabaseId,
-    /// One reference here, one of the present lease, and one of each transaction that relies on one.
-    users: Arc<()>,
-    /// The latest end.
-    end: Timestamp,
-    /// Until when a commit may still arrive of which nobody here knows the outcome.
-    in_doubt: Timestamp,
-}
-
-impl Uses {
-    /// False if no commit that relies on a lease can happen any more, as long as no new one is installed.
-    fn may_commit(&self, now: Timestamp) -> bool {
-        now < self.in_doubt || (now < self.end && self.are_in_use())
-    }
-
-    fn are_in_use(&self) -> bool {
-        Arc::strong_count(&self.users) > 1
-    }
-
-    /// False if they are as good as none. A transaction that outlived its lease may yet extend it, and is counted.
-    fn matter(&self, now: Timestamp) -> bool {
-        now < self.end.max(self.in_doubt) || self.are_in_use()
-    }
 }
 
 /// What a node that uses tables does every [`SWEEP`] beside keeping its leases.
@@ -161,49 +130,58 @@ impl Leases {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The lease on the table of this name that a transaction with these reads may use.
-    pub(super) fn by_name(
-        self: &Arc<Self>,
+    /// The table of this name, if a cached lease shows that it had the name at `read_ts`.
+    pub(super) fn id_of(
+        &self,
         database: DatabaseId,
         schema: &str,
         name: &str,
         read_ts: Timestamp,
-    ) -> Option<Lease> {
-        let id = *self.state().names.get(&(database, schema.to_owned(), name.to_owned()))?;
-        // The table may have another name by now, or lie elsewhere.
-        let is_here = |lease: &Lease| (&*lease.table.schema, &*lease.table.name) == (schema, name);
-        self.by_id(database.place(id), read_ts).filter(is_here)
+    ) -> Option<TableId> {
+        let held = &self.state().held;
+        let id = held.names.get(&(database, schema.to_owned(), name.to_owned()))?;
+        let Taken { table, start, end, .. } = held.cached.get(id)?;
+        let has_name = table.schema == schema && table.name == name;
+        (has_name && (*start..*end).contains(&read_ts)).then_some(*id)
     }
 
-    /// The lease on this table that a transaction with these reads may use.
-    pub(super) fn by_id(self: &Arc<Self>, table: TablePlace, read_ts: Timestamp) -> Option<Lease> {
-        let is_there = |lease: &Lease| lease.table.database == table.database || table.id == ROLES;
-        let lease = self.state().leases.get(&table.id).cloned().filter(is_there)?;
+    /// Begins to use the cached lease on a table, if there is one at this level.
+    pub(super) fn by_id(self: &Arc<Self>, table: TablePlace, level: Level) -> Option<Lease> {
+        let lease = {
+            let held = &self.state().held;
+            let cached =
+                held.cached.get(&table.id).filter(|cached| cached.shared >= Some(level))?;
+            if cached.table.database != table.database && table.id != ROLES {
+                return None;
+            }
+            held.begin_use(cached, level)?
+        };
         let now = self.env.clock.now();
         if now.saturating_add(RENEW_BELOW) >= lease.end {
             self.want(table);
         }
         // A quarter of the renewal time must be left, or the deadline would kill more than the lease saves.
-        let usable = now.max(read_ts).saturating_add(RENEW_BELOW / 4) < lease.end;
-        (read_ts >= lease.start && usable).then_some(lease)
+        (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some(lease)
     }
 
     /// The end until which a commit may rely on this version, which is moved on if little is left. That it lapsed in
     /// between is no harm: versions only grow, so one that is current at two times was so between.
-    pub(super) async fn extended(self: &Arc<Self>, table: &TableDescriptor) -> Option<Timestamp> {
-        let end = self.end_of(table);
+    pub(super) async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
+        let end = self.end_of(lease);
         let enough = self.env.clock.now().saturating_add(RENEW_BELOW / 4);
         if end.is_some_and(|end| end > enough) {
             return end;
         }
+        let (_, level, epoch) = epoch_of(&lease.table, lease.level);
+        let claim = Claim { level, epoch: Some(epoch) };
         // Without one the commit is bound to the lease that it began with, and fails if that has ended.
-        Box::pin(self.take_or_renew(table.place(), Some(table.version))).await;
-        self.end_of(table)
+        Box::pin(self.take_or_renew(lease.table.place(), Some(claim))).await;
+        self.end_of(lease)
     }
 
     /// The latest end of a lease on this version.
-    pub(super) fn end_of(&self, table: &TableDescriptor) -> Option<Timestamp> {
-        self.state().uses.get(&(table.id, table.version)).map(|uses| uses.end)
+    fn end_of(&self, lease: &Lease) -> Option<Timestamp> {
+        self.state().held.uses.get(&epoch_of(&lease.table, lease.level)).map(|uses| uses.end)
     }
 
     /// Takes or renews a lease in the background, unless that is under way.
@@ -221,39 +199,42 @@ impl Leases {
     }
 
     /// A lease by L8.
-    pub(super) async fn jump_queue(self: &Arc<Self>, table: TablePlace) -> Option<Lease> {
-        let taken = self.take(table, None, true).await.ok()??;
-        Some(self.install(taken))
+    pub(super) async fn jump_queue(
+        self: &Arc<Self>,
+        table: TablePlace,
+        level: Level,
+    ) -> Option<Lease> {
+        let taken = self.take(table, Some(Claim { level, epoch: None })).await.ok()??;
+        self.install(&taken, level)
     }
 
-    fn in_background(self: &Arc<Self>, table: TablePlace, version: Option<u64>) {
+    fn in_background(self: &Arc<Self>, table: TablePlace, claim: Option<Claim>) {
         if !self.state().busy.insert(table.id) {
             return;
         }
         let leases = self.clone();
         let task = async move {
-            leases.take_or_renew(table, version).await;
+            leases.take_or_renew(table, claim).await;
             leases.state().busy.remove(&table.id);
         };
         self.env.tasks.spawn("schema lease", Box::pin(task));
     }
 
-    async fn take_or_renew(self: &Arc<Self>, table: TablePlace, version: Option<u64>) {
-        match self.take(table, version, version.is_some()).await {
-            Ok(Some(taken)) => drop(self.install(taken)),
-            Ok(None) if version.is_none() => self.state().remove(table.id),
+    async fn take_or_renew(self: &Arc<Self>, table: TablePlace, claim: Option<Claim>) {
+        match self.take(table, claim).await {
+            Ok(Some(taken)) => drop(self.install(&taken, taken.level)),
+            Ok(None) if claim.is_none() => self.state().held.withdraw(table.id, Level::Structure),
             // That it fails is no harm: a lease only saves a read.
             Ok(None) | Err(_) => {}
         }
     }
 
-    /// One transaction: the gate is open, the descriptor is this, the lease is written. For who `passes` it is enough
-    /// that the gate is not shut.
+    /// Reads the gate and the descriptor, and writes the widest lease that the gate allows, in one
+    /// transaction.
     async fn take(
         &self,
         TablePlace { database, id }: TablePlace,
-        version: Option<u64>,
-        passes: bool,
+        claim: Option<Claim>,
     ) -> Result<Option<Taken>, TxnError> {
         let end = self.env.clock.now().saturating_add(DURATION);
         let own = keys::lease(id, self.holder);
@@ -261,37 +242,41 @@ impl Leases {
             let own = own.clone();
             Box::pin(async move {
                 let gate = closed_by(txn, id).await?;
-                let is_open = gate.is_none();
-                if gate.is_some_and(|gate| gate.shut || !passes) {
-                    return Ok::<_, TxnError>(None);
-                }
+                let shared = gate.map_or(Some(Level::Privileges), |gate| gate.level.unaffected());
+                let level = shared.max(claim.map(|claim| claim.level));
+                let is_allowed = |level: &Level| gate.is_none_or(|gate| !gate.is_shut_for(*level));
+                let Some(level) = level.filter(is_allowed) else { return Ok::<_, TxnError>(None) };
                 let Some(bytes) = txn.get(keys::descriptor(database, id)).await? else {
                     return Ok(None);
                 };
                 let table = codec::decode_table(&bytes).map_err(invalid)?;
-                if version.is_some_and(|version| version != table.version) {
+                if let Some(Claim { level, epoch: Some(epoch) }) = claim
+                    && level.epoch(table.version) != epoch
+                {
                     return Ok(None);
                 }
                 // Another attempt of this node may have got ahead: the row speaks for the latest end.
                 let written = match txn.get(own.clone()).await? {
-                    Some(bytes) => codec::decode::<LeaseRecord>(&bytes).map_err(invalid)?.end,
-                    None => 0,
+                    Some(bytes) => codec::decode::<LeaseRecord>(&bytes).map_err(invalid)?,
+                    None => LeaseRecord::default(),
                 };
-                let record = LeaseRecord { version: table.version, end: end.raw().max(written) };
+                let record = LeaseRecord { version: table.version, ..written }
+                    .with_ends(|at, old| if at <= level { old.max(end) } else { old });
                 txn.put(own, codec::encode(&record))?;
-                Ok(Some((table, is_open, txn.read_ts())))
+                Ok(Some((table, level, shared, txn.read_ts())))
             })
         });
-        let Some((table, is_open, read_at)) = found.await? else { return Ok(None) };
+        let Some((table, level, shared, read_at)) = found.await? else { return Ok(None) };
         // The version was current where it was read, and is until `end`. By L9.
         let start = self.env.clock.reach(read_at).await;
-        Ok(Some(Taken { table: Arc::new(table), start, end, is_open }))
+        Ok(Some(Taken { table: Arc::new(table), level, start, end, shared }))
     }
 
-    fn install(self: &Arc<Self>, taken: Taken) -> Lease {
+    fn install(self: &Arc<Self>, taken: &Taken, level: Level) -> Option<Lease> {
         let (lease, begin) = {
             let mut state = self.state();
-            (state.install(taken), !std::mem::replace(&mut state.is_kept, true))
+            state.held.install(taken.clone());
+            (state.held.begin_use(taken, level), !std::mem::replace(&mut state.is_kept, true))
         };
         if begin {
             self.env.tasks.spawn("schema lease keeper", Box::pin(self.clone().keep()));
@@ -307,19 +292,19 @@ impl Leases {
             let now = self.env.clock.now();
             {
                 let mut state = self.state();
-                state.forget(now);
-                if state.uses.is_empty() {
+                state.held.forget(now);
+                if state.held.uses.is_empty() {
                     state.is_kept = false;
                     return;
                 }
             }
             // Without an answer there is the next look; the change waits for the leases' end at the longest.
-            for (id, _) in self.closed().await.unwrap_or_default() {
-                self.give_back(id).await;
+            for (id, gate) in self.closed().await.unwrap_or_default() {
+                self.give_back(id, gate.level).await;
             }
-            let ending = self.state().in_use_and_ending(now);
-            for (table, version) in ending {
-                self.in_background(table, Some(version));
+            let ending = self.state().held.in_use_and_ending(now, now.saturating_add(RENEW_BELOW));
+            for (table, level, epoch) in ending {
+                self.in_background(table, Some(Claim { level, epoch: Some(epoch) }));
             }
             let time = self.env.clock.monotonic();
             if time.saturating_sub(swept) >= SWEEP {
@@ -345,32 +330,41 @@ impl Leases {
         closed_gates(&mut txn).await
     }
 
-    /// No transaction of this node begins to use a lease on this table any more; if none does, the lease's row goes (L6).
-    pub(super) async fn give_back(&self, id: TableId) {
+    /// Stops handing out the leases that a change at this level waits for, and releases those that no
+    /// transaction uses (L6).
+    pub(super) async fn give_back(&self, id: TableId, change: Level) {
         let now = self.env.clock.now();
-        let end = {
-            let mut state = self.state();
-            state.remove(id);
-            match state.unused(id, now) {
-                Some(end) => end,
-                None => return,
-            }
+        let unused = {
+            let held = &mut self.state().held;
+            held.withdraw(id, change);
+            Level::ALL.map(|level| held.unused(id, level, now).filter(|_| level >= change))
         };
+        if unused.iter().all(Option::is_none) {
+            return;
+        }
         let (own, relied_until) = (keys::lease(id, self.holder), self.relied_until());
         let removed = self.db.run(TxnOptions::default(), move |txn| {
             let own = own.clone();
             Box::pin(async move {
                 let Some(bytes) = txn.get(own.clone()).await? else { return Ok::<_, TxnError>(()) };
                 let row: LeaseRecord = codec::decode(&bytes).map_err(invalid)?;
-                if row.end <= end.raw() {
-                    txn.delete(own)?;
-                    txn.commit_after(relied_until);
+                let left = row.with_ends(|level, end| match Some(end) <= unused[level as usize] {
+                    true => Timestamp::ZERO,
+                    false => end,
+                });
+                match left.blocks_until(Level::Structure) == Timestamp::ZERO {
+                    true => txn.delete(own)?,
+                    false => txn.put(own, codec::encode(&left))?,
                 }
+                txn.commit_after(relied_until);
                 Ok(())
             })
         });
         if removed.await.is_ok() {
-            self.state().forget_unused(id, end);
+            for (level, end) in Level::ALL.into_iter().zip(unused) {
+                let Some(end) = end else { continue };
+                self.state().held.forget_unused(id, level, end);
+            }
         }
     }
 
@@ -385,93 +379,11 @@ impl Leases {
         self.state().relied_until
     }
 
-    /// A commit that relies on the table's lease, which its transaction still has, may arrive until this time.
-    pub(super) fn doubt(&self, table: &TableDescriptor, end: Timestamp) {
+    /// A commit that relies on the table's lease, which its transaction still has, may arrive until its end.
+    pub(super) fn doubt(&self, lease: &Lease) {
         let mut state = self.state();
-        let uses = state.uses.entry((table.id, table.version)).or_default();
-        uses.in_doubt = uses.in_doubt.max(end);
-    }
-}
-
-/// A lease that the catalog holds.
-struct Taken {
-    table: Arc<TableDescriptor>,
-    start: Timestamp,
-    end: Timestamp,
-    /// The table's gate is open: others may use it, too.
-    is_open: bool,
-}
-
-impl State {
-    /// What was taken counts from here on, and is for everybody's use if the gate was open.
-    fn install(&mut self, taken: Taken) -> Lease {
-        if self.leases.len() >= MAX_KEPT {
-            // Its start is about now.
-            self.leases.retain(|_, lease| taken.start < lease.end);
-            let leases = &self.leases;
-            self.names.retain(|_, named| leases.contains_key(named));
-            self.forget(taken.start);
-        }
-        let id = taken.table.id;
-        let uses = self.uses.entry((id, taken.table.version)).or_default();
-        (uses.database, uses.end) = (taken.table.database, uses.end.max(taken.end));
-        let mut lease = Lease {
-            table: taken.table,
-            start: taken.start,
-            end: taken.end,
-            _user: uses.users.clone(),
-        };
-        // Renewed (L2); of two attempts the later end counts.
-        let old = self.leases.get(&id).filter(|old| old.table.version == lease.table.version);
-        if let Some(old) = old {
-            lease.table = old.table.clone();
-            lease.start = old.start;
-            lease.end = old.end.max(lease.end);
-        } else if !taken.is_open {
-            return lease;
-        }
-        let TableDescriptor { database, schema, name, .. } = &*lease.table;
-        self.names.insert((*database, schema.clone(), name.clone()), id);
-        self.leases.insert(id, lease.clone());
-        lease
-    }
-
-    fn forget(&mut self, now: Timestamp) {
-        self.leases.retain(|_, lease| now < lease.end);
-        let leases = &self.leases;
-        self.names.retain(|_, named| leases.contains_key(named));
-        self.uses.retain(|_, uses| uses.matter(now));
-    }
-
-    /// The latest end of the table's leases, if no commit that relies on one can happen any more.
-    fn unused(&self, id: TableId, now: Timestamp) -> Option<Timestamp> {
-        let of_table = || self.uses.range((id, 0)..=(id, u64::MAX)).map(|(_, uses)| uses);
-        let is_used = of_table().any(|uses| uses.may_commit(now));
-        of_table().map(|uses| uses.end).max().filter(|_| !is_used)
-    }
-
-    /// The rows up to this end are gone.
-    fn forget_unused(&mut self, id: TableId, end: Timestamp) {
-        self.uses.retain(|(of, _), uses| *of != id || uses.end > end || uses.are_in_use());
-    }
-
-    /// Versions with a lease that must be renewed, because a transaction relies on it.
-    fn in_use_and_ending(&self, now: Timestamp) -> Vec<(TablePlace, u64)> {
-        let soon = now.saturating_add(RENEW_BELOW);
-        let of = |(&(id, version), uses): (&(TableId, u64), &Uses)| {
-            // What lapsed, its transaction may yet extend; but nobody waits for it.
-            let is_ending = now < uses.end && uses.end <= soon;
-            // The present lease is a user, too.
-            let own = usize::from(self.leases.get(&id).is_some_and(|l| l.table.version == version));
-            (is_ending && Arc::strong_count(&uses.users) > 1 + own)
-                .then_some((uses.database.place(id), version))
-        };
-        self.uses.iter().filter_map(of).collect()
-    }
-
-    fn remove(&mut self, id: TableId) {
-        self.leases.remove(&id);
-        self.names.retain(|_, named| *named != id);
+        let uses = state.held.uses.entry(epoch_of(&lease.table, lease.level)).or_default();
+        uses.in_doubt = uses.in_doubt.max(lease.end);
     }
 }
 

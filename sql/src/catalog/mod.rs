@@ -7,6 +7,7 @@
 pub(crate) mod codec;
 pub(crate) mod comments;
 pub(crate) mod databases;
+mod deadlock;
 mod debris;
 mod decoded;
 mod gate;
@@ -15,6 +16,8 @@ mod ids;
 pub(crate) mod jobs;
 pub(crate) mod keys;
 pub mod lease;
+mod lease_state;
+pub(crate) mod level;
 pub(crate) mod links;
 pub(crate) mod presence;
 pub(crate) mod sequence;

@@ -7,6 +7,9 @@
 //! - C4. A statement neither begins nor gives an outcome with reads that lie beyond the end of a lease: the rows may be of another
 //!   version of their table by then. HAZARD: rows that it has sent before its reads moved there are followed by its 40001.
 
+mod acquire;
+mod browse;
+mod dependents;
 mod locks;
 
 use std::collections::BTreeSet;
@@ -19,25 +22,26 @@ use sql_catalog::descriptor::database::{Database, DatabaseId, TablePlace};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Rights, Securable};
 use sql_catalog::descriptor::roles::{ROLES, Roles};
 use sql_catalog::descriptor::{IndexId, Object, ObjectKind, TableDescriptor, TableId, TableKind};
-use sql_catalog::{LooksUp, system};
+use sql_catalog::system;
 use sql_exec::{OrSql, row};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use txn::db::{CommitDeadline, Db, Isolation, Txn, TxnError, TxnOptions};
+use txn::db::{CommitDeadline, Db, Txn, TxnError, TxnOptions};
 use txn::{Mutant, Timestamp};
 
+use self::acquire::decoded;
+use self::browse::Loaded;
+use self::dependents::Searches;
 use super::comments::{self, Comment, Place};
-use super::gate::{self, ClosedGate, Patience};
-use super::lease::{Lease, Leases};
+use super::deadlock::Holder;
+use super::gate::{self, ClosedGate};
+use super::lease::Leases;
+use super::lease_state::Lease;
+use super::level::Level;
 use super::presence::Presence;
 use super::{MAX_TABLES, codec, databases, debris, keys, links};
 
 /// What a schema's name has that would be there if it had not been dropped.
 const DROPPED: u32 = 0;
-
-/// How often a name is looked up whose table was changed meanwhile.
-const MAX_NAMESAKES: usize = 10;
-/// How often a transaction at READ COMMITTED asks for a lease.
-const LEASE_ATTEMPTS: u32 = 5;
 
 /// A name that is looked up: schema and table.
 pub type QualifiedName = (String, String);
@@ -45,9 +49,60 @@ pub type QualifiedName = (String, String);
 #[derive(Clone)]
 struct Used {
     table: Arc<TableDescriptor>,
+    /// The lease at level `Structure`.
     lease: Option<Lease>,
+    /// The lease at level `Writes`.
+    write_lease: Option<Lease>,
+    /// No such lease was available; see `unleased_writes`.
+    writes_unleased: bool,
+    /// The version at the snapshot when the table was leased, if it existed there.
+    snapshot_version: Option<u64>,
+    /// Otherwise the last read timestamp at which it was found absent.
+    absent_at: Option<Timestamp>,
+    /// It was loaded with the whole catalog, and nothing keeps it from changing.
+    is_browsed: bool,
+    /// The current statement has not yet looked for newer privileges.
+    is_stale: bool,
+    /// The transaction may have accessed rows with it, rather than only looked it up.
+    is_in_use: bool,
     /// The transaction has found no fence at the table, and relies on that.
     is_unfenced: bool,
+}
+
+impl Used {
+    /// A descriptor that the transaction has read or written itself.
+    fn of(table: Arc<TableDescriptor>) -> Used {
+        Used {
+            table,
+            lease: None,
+            write_lease: None,
+            writes_unleased: false,
+            snapshot_version: None,
+            absent_at: None,
+            is_browsed: false,
+            is_stale: false,
+            is_in_use: false,
+            is_unfenced: false,
+        }
+    }
+
+    fn leases(&self) -> impl Iterator<Item = &Lease> {
+        self.lease.iter().chain(&self.write_lease)
+    }
+
+    fn lacks_write_protection(&self) -> bool {
+        self.lease.is_some() && self.write_lease.is_none() && !self.writes_unleased
+    }
+}
+
+/// What the catalog needs to know about the running statement.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Statement {
+    pub(crate) changes_schema: bool,
+    /// It is the first of its transaction.
+    pub(crate) is_first: bool,
+    /// Its transaction is READ ONLY.
+    pub(crate) is_read_only: bool,
 }
 
 /// Gates that a session holds. They outlive the attempts of a transaction that is run again, and end with it.
@@ -55,6 +110,9 @@ struct Used {
 pub struct Gates(BTreeMap<TableId, ClosedGate>);
 
 impl Gates {
+    /// How long the victim of a deadlock waits before it closes its gates again.
+    pub(crate) const GIVE_WAY: Duration = gate::GIVE_WAY;
+
     /// Opens them all.
     pub fn clear(&mut self) {
         self.0.clear();
@@ -78,15 +136,23 @@ pub struct TxnCatalog {
     names: BTreeMap<QualifiedName, TableId>,
     /// Changed or created here: never leased.
     changing: BTreeSet<TableId>,
-    /// Those whose gates open with the commit.
-    entered: BTreeSet<TableId>,
+    /// Those whose gates open with the commit, and the levels at which they are shut.
+    entered: BTreeMap<TableId, Level>,
     /// Those of them whose fences go with it.
     fenced: BTreeSet<TableId>,
     created: BTreeSet<TableId>,
     /// Their gates are closed by the session that this belongs to, for an earlier attempt: there is nobody to wait for.
     gated: BTreeSet<TableId>,
-    /// Everything has been read.
-    whole: bool,
+    loaded: Loaded,
+    searches: Searches,
+    statement: Statement,
+    /// The level at which the running statement changes descriptors.
+    change_level: Level,
+    holder: Arc<Holder>,
+    /// Descriptors that writes have obeyed and that no lease protects. The commit checks them.
+    unleased_writes: BTreeMap<TableId, Arc<TableDescriptor>>,
+    /// The transaction may have intents on the keys of names.
+    has_written_names: bool,
     /// The schemas that users have made, with their oids, if they have been read.
     schemas: Option<BTreeMap<String, u32>>,
     /// The session's temporary schema, which may be younger than the transaction.
@@ -108,6 +174,7 @@ impl TxnCatalog {
     /// Nothing known yet, of a database.
     pub fn new(leases: Arc<Leases>, database: DatabaseId) -> Self {
         TxnCatalog {
+            holder: Holder::new(leases.clone()),
             leases,
             database,
             presence: None,
@@ -115,11 +182,16 @@ impl TxnCatalog {
             used: BTreeMap::new(),
             names: BTreeMap::new(),
             changing: BTreeSet::new(),
-            entered: BTreeSet::new(),
+            entered: BTreeMap::new(),
             fenced: BTreeSet::new(),
             created: BTreeSet::new(),
             gated: BTreeSet::new(),
-            whole: false,
+            loaded: Loaded::Partly,
+            statement: Statement::default(),
+            change_level: Level::Structure,
+            unleased_writes: BTreeMap::new(),
+            searches: Searches::default(),
+            has_written_names: false,
             schemas: None,
             temporary: None,
             comments: None,
@@ -158,11 +230,17 @@ impl TxnCatalog {
             used: self.used.clone(),
             names: self.names.clone(),
             changing: self.changing.clone(),
-            entered: BTreeSet::new(),
+            entered: BTreeMap::new(),
             fenced: BTreeSet::new(),
             created: self.created.clone(),
             gated: self.gated.clone(),
-            whole: self.whole,
+            loaded: self.loaded,
+            statement: self.statement,
+            change_level: Level::Structure,
+            holder: self.holder.clone(),
+            unleased_writes: BTreeMap::new(),
+            searches: Searches::default(),
+            has_written_names: self.has_written_names,
             schemas: self.schemas.clone(),
             temporary: self.temporary.clone(),
             comments: None,
@@ -177,7 +255,14 @@ impl TxnCatalog {
     /// What those have found out: the commit is bound to it as well (C1).
     pub(crate) fn join(&mut self, mut other: TxnCatalog) {
         for (id, used) in std::mem::take(&mut other.used) {
-            self.used.entry(id).or_insert(used);
+            let protection =
+                |used: &Used| (used.leases().count(), !used.is_browsed, used.is_in_use);
+            if self.used.get(&id).is_none_or(|own| protection(own) < protection(&used)) {
+                self.used.insert(id, used);
+            }
+        }
+        for (id, table) in std::mem::take(&mut other.unleased_writes) {
+            self.unleased_writes.entry(id).or_insert(table);
         }
         for (name, id) in std::mem::take(&mut other.names) {
             self.names.entry(name).or_insert(id);
@@ -186,10 +271,26 @@ impl TxnCatalog {
 
     /// The transaction reads the past from here on. It has looked at nothing yet.
     pub fn look_back(&mut self) {
-        (self.is_past, self.whole) = (true, false);
-        self.used.clear();
-        self.names.clear();
-        (self.schemas, self.comments, self.databases) = (None, None, None);
+        self.is_past = true;
+        self.give_back();
+        self.forget_read();
+    }
+
+    /// A statement begins, which must see current privileges.
+    pub(crate) fn begin_statement(&mut self) {
+        for used in self.used.values_mut() {
+            (used.is_stale, used.is_in_use) = (true, true);
+        }
+    }
+
+    /// Describes the running statement.
+    pub(crate) fn know_statement(&mut self, statement: Statement) {
+        (self.statement, self.change_level) = (statement, Level::Structure);
+    }
+
+    /// Declares that the running statement changes descriptors only at this level.
+    pub(crate) fn set_change_level(&mut self, level: Level) {
+        self.change_level = level;
     }
 
     /// From here on, nobody's schema change is waited for any longer.
@@ -199,147 +300,16 @@ impl TxnCatalog {
 
     /// Which gates are the session's own.
     pub fn know_gates(&mut self, gates: &Gates) {
-        self.gated = gates.alive();
+        let alive = gates.alive();
+        if alive != self.gated {
+            self.holder.holdings().gates = alive.iter().map(|id| id.0).collect();
+            self.gated = alive;
+        }
     }
 
     /// What the session's temporary schema is.
     pub(crate) fn know_temporary(&mut self, schema: Option<(Arc<str>, u32)>) {
         self.temporary = schema;
-    }
-
-    fn patience(&self) -> Patience {
-        let holds = self.used.keys().chain(&self.changing).copied().collect();
-        Patience { limit: self.lock_timeout, holds }
-    }
-
-    /// It may as well begin now, or its statement may: it has read nothing that binds it to a time, and what it has written is nobody's
-    /// descriptor.
-    fn may_begin_later(&self, txn: &Txn) -> bool {
-        let is_free = !txn.has_read() || txn.isolation() == Isolation::ReadCommitted;
-        is_free && self.changing.is_empty() && self.gated.is_empty() && !self.is_past
-    }
-
-    /// A lease for a transaction that begins after it. Without one the next change of the table ends it with 40001, which nobody expects at
-    /// READ COMMITTED: there it takes more trouble.
-    async fn new_lease(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<Lease>> {
-        let insists = txn.isolation() == Isolation::ReadCommitted;
-        for _ in 0..if insists { LEASE_ATTEMPTS } else { 1 } {
-            gate::pass(&self.leases, id, self.patience()).await?;
-            self.leases.acquire(self.place(id)).await;
-            if !txn.try_catch_up().await.or_sql()? {
-                return Ok(None);
-            }
-            if let Some(lease) = self.leases.by_id(self.place(id), txn.read_ts()) {
-                return Ok(Some(lease));
-            }
-        }
-        if insists && let Some(lease) = Box::pin(self.leases.jump_queue(self.place(id))).await {
-            return Ok(txn.try_catch_up().await.or_sql()?.then_some(lease));
-        }
-        Ok(None)
-    }
-
-    /// What has the name, as far as others know. Read beside the transaction, which is bound to no time by it.
-    async fn look_up(&self, schema: &str, name: &str) -> SqlResult<Option<Object>> {
-        let mut txn = self.leases.db().begin(TxnOptions::default());
-        find_name(&mut txn, self.database, schema, name).await
-    }
-
-    /// Waits for the change of a table that is under way, and reads at a time after it from here on. True if there was
-    /// one.
-    async fn pass_gate(&self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
-        if self.gated.contains(&id) {
-            return Ok(false);
-        }
-        let waited = gate::pass(&self.leases, id, self.patience()).await?;
-        if waited {
-            txn.catch_up().await.or_sql()?;
-        }
-        Ok(waited)
-    }
-
-    /// The table of this name, leased or read.
-    pub async fn table(
-        &mut self,
-        txn: &mut Txn,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        let qualified = (schema.to_owned(), name.to_owned());
-        if let Some(used) = self.names.get(&qualified).and_then(|id| self.used.get(id)) {
-            return Ok(Some(used.table.clone()));
-        }
-        if !self.is_past
-            && let Some(lease) = self.leases.by_name(self.database, schema, name, txn.read_ts())
-            && !self.changing.contains(&lease.table.id)
-        {
-            return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
-        }
-        if self.may_begin_later(txn)
-            && let Some(Object { kind, table, .. }) = self.look_up(schema, name).await?
-            && kind.has_descriptor()
-            && let Some(lease) = self.new_lease(txn, table).await?
-            && lease.table.schema == schema
-            && lease.table.name == name
-        {
-            return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
-        }
-        for _ in 0..MAX_NAMESAKES {
-            let Some(Object { kind, table, .. }) =
-                find_name(txn, self.database, schema, name).await?
-            else {
-                return Ok(None);
-            };
-            if !kind.has_descriptor() {
-                return Ok(None);
-            }
-            let table = self.table_by_id(txn, table).await?;
-            // The change that it waited for may have dropped the table, or given its name to another.
-            if table.as_ref().is_some_and(|table| table.schema == schema && table.name == name) {
-                return Ok(table);
-            }
-        }
-        Ok(None)
-    }
-
-    /// The table with this id, leased or read.
-    pub async fn table_by_id(
-        &mut self,
-        txn: &mut Txn,
-        id: TableId,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        if let Some(used) = self.used.get(&id) {
-            return Ok(Some(used.table.clone()));
-        }
-        if !self.changing.contains(&id)
-            && !self.is_past
-            && let Some(lease) = self.leases.by_id(self.place(id), txn.read_ts())
-        {
-            return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
-        }
-        Box::pin(self.fetch_by_id(txn, id)).await
-    }
-
-    /// As [`TxnCatalog::table_by_id`], of a table that is not known yet.
-    async fn fetch_by_id(
-        &mut self,
-        txn: &mut Txn,
-        id: TableId,
-    ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        if !self.changing.contains(&id) && !self.is_past {
-            if self.may_begin_later(txn)
-                && let Some(lease) = self.new_lease(txn, id).await?
-            {
-                return Ok(Some(self.enter(lease.table.clone(), Some(lease))));
-            }
-            self.pass_gate(txn, id).await?;
-            self.leases.want(self.place(id));
-        }
-        let Some(bytes) = txn.get(keys::descriptor(self.database, id)).await.or_sql()? else {
-            return Ok(None);
-        };
-        let table = Arc::new(codec::decode_table(&bytes)?);
-        Ok(Some(self.enter(table, None)))
     }
 
     /// The table that an index of this name belongs to.
@@ -349,7 +319,7 @@ impl TxnCatalog {
         schema: &str,
         name: &str,
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        match find_name(txn, self.database, schema, name).await? {
+        match self.object(txn, schema, name).await? {
             Some(Object { kind: ObjectKind::Index, table, .. }) => {
                 self.table_by_id(txn, table).await
             }
@@ -357,24 +327,18 @@ impl TxnCatalog {
         }
     }
 
-    /// What has this name.
-    pub async fn object(
-        &self,
-        txn: &mut Txn,
-        schema: &str,
-        name: &str,
-    ) -> SqlResult<Option<Object>> {
-        find_name(txn, self.database, schema, name).await
+    fn enter(&mut self, mut used: Used) {
+        if let Some(presence) = &self.presence {
+            used.table = presence.seen(used.table);
+        }
+        let TableDescriptor { id, schema, name, .. } = &*used.table;
+        self.names.insert((schema.clone(), name.clone()), *id);
+        self.used.insert(*id, used);
     }
 
-    fn enter(&mut self, table: Arc<TableDescriptor>, lease: Option<Lease>) -> Arc<TableDescriptor> {
-        let table = match &self.presence {
-            Some(presence) => presence.seen(table),
-            None => table,
-        };
-        self.names.insert((table.schema.clone(), table.name.clone()), table.id);
-        self.used.insert(table.id, Used { table: table.clone(), lease, is_unfenced: false });
-        table
+    fn forget(&mut self, id: TableId) {
+        self.used.remove(&id);
+        self.names.retain(|_, named| *named != id);
     }
 
     /// The oid of a schema, if it exists.
@@ -388,10 +352,10 @@ impl TxnCatalog {
         {
             return Ok(Some(*oid));
         }
-        let made = match &self.schemas {
-            Some(schemas) => schemas.get(name).copied(),
-            None => find_name(txn, self.database, "", name).await?.map(|object| object.oid),
-        };
+        let made = Box::pin(self.object(txn, "", name)).await?.map(|object| object.oid);
+        if let (Some(schemas), Some(oid)) = (&mut self.schemas, made) {
+            schemas.insert(name.to_owned(), oid);
+        }
         Ok(made.or(always).filter(|oid| *oid != DROPPED))
     }
 
@@ -408,24 +372,15 @@ impl TxnCatalog {
     ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         let mut found = Vec::new();
         for id in relations(txn, self.database, schema).await? {
+            // Read rather than leased: the caller is about to change them.
+            if self.used.get(&id).is_none_or(|used| used.is_browsed)
+                && let Some(table) = decoded(txn.get(keys::descriptor(self.database, id)).await)?
+            {
+                self.enter(Used::of(table));
+            }
             found.extend(self.table_by_id(txn, id).await?);
         }
         Ok(found)
-    }
-
-    /// Reads which schemas there are.
-    pub async fn load_schemas(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        if self.schemas.is_some() {
-            return Ok(());
-        }
-        let (start, end) = keys::schemas(self.database);
-        let rows = txn.scan(start, end, MAX_TABLES).await.or_sql()?;
-        let schemas = rows.iter().filter_map(|row| {
-            let name = keys::schema_in(&row.key)?;
-            Some(codec::decode_object(&row.value).map(|object| (name, object.oid)))
-        });
-        self.schemas = Some(schemas.collect::<SqlResult<_>>()?);
-        Ok(())
     }
 
     /// The schemas that users have made, as far as the transaction knows.
@@ -448,6 +403,7 @@ impl TxnCatalog {
 
     fn put_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
         let object = Object { kind: ObjectKind::Schema, oid, table: TableId(oid) };
+        self.has_written_names = true;
         txn.put(keys::schema(self.database, name), codec::encode_object(object)).or_sql()?;
         if let Some(schemas) = &mut self.schemas {
             schemas.insert(name.to_owned(), oid);
@@ -464,53 +420,12 @@ impl TxnCatalog {
     }
 
     fn forget_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
+        self.has_written_names = true;
         txn.delete(keys::schema(self.database, name)).or_sql()?;
         if let Some(schemas) = &mut self.schemas {
             schemas.remove(name);
         }
         Ok(())
-    }
-
-    /// Reads every descriptor.
-    pub async fn load_whole(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        if self.comments.is_none() {
-            self.comments = Some(comments::read_all(txn, self.database).await?);
-        }
-        if self.whole {
-            return Ok(());
-        }
-        self.load_schemas(txn).await?;
-        let (start, end) = keys::descriptors(self.database);
-        let rows = txn.scan(start, end, MAX_TABLES + 1).await.or_sql()?;
-        if rows.len() > MAX_TABLES {
-            let text = format!("the catalog has more than {MAX_TABLES} tables");
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
-        }
-        let decoded = self.presence.as_ref().map_or(&self.leases.decoded, |known| &known.decoded);
-        for table in decoded.tables(&rows)? {
-            // What was leased stays so: the commit is bound to it already.
-            if !self.used.contains_key(&table.id) {
-                self.enter(table, None);
-            }
-        }
-        if self.database != DatabaseId::FIRST {
-            // They lie among the first one's.
-            self.roles(txn).await?;
-        }
-        self.whole = true;
-        Ok(())
-    }
-
-    /// Reads what a statement may ask for, and no more: what is read must not change before the commit.
-    pub(crate) async fn load(&mut self, txn: &mut Txn, what: LooksUp) -> SqlResult<()> {
-        if what == LooksUp::Databases && self.databases.is_none() {
-            self.databases = Some(databases::all(txn).await?);
-        }
-        match what {
-            LooksUp::Nothing => Ok(()),
-            LooksUp::Schemas => self.load_schemas(txn).await,
-            LooksUp::Objects | LooksUp::Databases => self.load_whole(txn).await,
-        }
     }
 
     /// All databases, if they have been read.
@@ -566,9 +481,15 @@ impl TxnCatalog {
         self.changing.iter().copied()
     }
 
-    /// True iff nothing exists beyond what is known.
+    /// True iff all descriptors have been loaded. Tables may have been committed since.
     pub fn is_whole(&self) -> bool {
-        self.whole
+        self.loaded != Loaded::Partly
+    }
+
+    /// Whether a schema change must acquire this descriptor before it builds on it. A query acquires
+    /// the tables of its plan after binding instead, so a mere `regclass` waits for no change.
+    pub(super) fn must_acquire(&self, id: TableId) -> bool {
+        self.statement.changes_schema && self.used.get(&id).is_some_and(|used| used.is_browsed)
     }
 
     /// Makes ready to change a table (C2). What was known of it must still be so.
@@ -578,51 +499,77 @@ impl TxnCatalog {
         gates: &mut Gates,
         id: TableId,
     ) -> SqlResult<Arc<TableDescriptor>> {
+        let level = if id == ROLES { Level::Privileges } else { self.change_level };
+        Box::pin(self.begin_change_at(txn, gates, id, level)).await
+    }
+
+    /// The same at a given level.
+    pub(crate) async fn begin_change_at(
+        &mut self,
+        txn: &mut Txn,
+        gates: &mut Gates,
+        id: TableId,
+        level: Level,
+    ) -> SqlResult<Arc<TableDescriptor>> {
         let gone = || SqlError::new(SqlState::UNDEFINED_TABLE, "the table does not exist any more");
-        if self.created.contains(&id) || self.changing.contains(&id) {
+        if self.created.contains(&id) || self.entered.get(&id).is_some_and(|shut| *shut <= level) {
             return self.table_by_id(txn, id).await?.ok_or_else(gone);
         }
-        let before = self.used.remove(&id).map(|used| used.table.version);
         // One of an earlier attempt may have been taken for dead by the cluster.
         gates.0.retain(|_, gate| gate.is_alive());
-        let patience = self.patience();
+        self.know_gates(gates);
+        let mut patience = self.patience(txn);
+        let before = self.used.get(&id).filter(|used| !used.is_browsed).map(|used| {
+            (used.table.clone(), if used.is_stale { Level::Structure } else { Level::Privileges })
+        });
+        let own = self.surrender_leases(id);
+        self.used.remove(&id);
+        patience.waiter.can_requeue = own.is_empty();
+        if own.is_empty() {
+            patience.waiter.holdings.leases.remove(&id.0);
+        }
         let gate = match gates.0.entry(id) {
-            Entry::Occupied(gate) => gate.into_mut(),
+            Entry::Occupied(gate) => {
+                let gate = gate.into_mut();
+                gate.raise(level, patience).await?;
+                gate
+            }
             Entry::Vacant(place) => {
-                place.insert(ClosedGate::close(&self.leases, id, patience).await?)
+                place.insert(ClosedGate::close(&self.leases, id, level, patience, own).await?)
             }
         };
+        txn.observe_lock_waits(self.holder.clone());
         txn.catch_up().await.or_sql()?;
         gate.enter(txn).await?;
-        self.entered.insert(id);
+        self.entered.insert(id, gate.level());
         self.changing.insert(id);
+        self.know_gates(gates);
         let table = self.table_by_id(txn, id).await?.ok_or_else(gone)?;
-        if before.is_some_and(|before| before != table.version) {
-            let text = "could not serialize access due to a concurrent schema change";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
+        self.searches.note_change(&table);
+        self.unleased_writes.retain(|of, then| *of != id || !Level::Writes.agrees(then, &table));
+        if before.is_some_and(|(before, known)| !known.agrees(&before, &table)) {
+            return Err(concurrent_change());
         }
         Ok(table)
+    }
+
+    /// Gives up the transaction's leases on a table. If it may have written under them, the commit
+    /// checks the descriptor instead, and the leases are returned for the caller to drop.
+    fn surrender_leases(&mut self, id: TableId) -> Vec<Lease> {
+        self.holder.holdings().leases.remove(&id.0);
+        let Some(used) = self.used.get_mut(&id) else { return Vec::new() };
+        let (lease, write_lease) = (used.lease.take(), used.write_lease.take());
+        // Objects that the transaction has created may name any role.
+        let needed = if id == ROLES { &lease } else { &write_lease };
+        let Some(needed) = needed.as_ref().filter(|_| used.is_in_use) else { return Vec::new() };
+        self.unleased_writes.entry(id).or_insert_with(|| needed.table.clone());
+        lease.into_iter().chain(write_lease).collect()
     }
 
     /// The next ids: a table's or an index's. Outside of the transaction: changes of different tables do not wait for each other, and an id
     /// that is not used after all is nobody's.
     pub async fn allocate(&self, count: u32) -> SqlResult<u32> {
         self.leases.ids().allocate(self.leases.db(), count).await
-    }
-
-    /// The descriptor that has the roles; none as long as there is only the first.
-    pub(crate) async fn roles(&mut self, txn: &mut Txn) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        if let Some(used) = self.used.get(&ROLES) {
-            return Ok(Some(used.table.clone()));
-        }
-        let is_leased = || self.leases.by_id(self.place(ROLES), txn.read_ts()).is_some();
-        if self.whole
-            || !is_leased()
-                && txn.get(keys::descriptor(self.database, ROLES)).await.or_sql()?.is_none()
-        {
-            return Ok(None);
-        }
-        self.table_by_id(txn, ROLES).await
     }
 
     /// What is made from here on is this role's.
@@ -646,6 +593,10 @@ impl TxnCatalog {
                 table.rights.own.grants = None;
             }
         }
+        if table.id == ROLES {
+            // Its absence was read outside the transaction, and another may create it too.
+            txn.rely_on(&keys::descriptor(self.database, ROLES));
+        }
         self.created.insert(table.id);
         self.changing.insert(table.id);
         self.write(txn, None, table)
@@ -658,7 +609,11 @@ impl TxnCatalog {
         old: &TableDescriptor,
         mut table: TableDescriptor,
     ) -> SqlResult<()> {
-        table.version = old.version + 1;
+        let level = self.entered.get(&old.id).copied().unwrap_or(Level::Structure);
+        if !level.permits(old, &table) {
+            return Err(SqlError::internal(format!("a change exceeds its level {level:?}")));
+        }
+        table.version = level.next_version(old.version);
         self.write(txn, Some(old), table)
     }
 
@@ -671,6 +626,8 @@ impl TxnCatalog {
         if table.id != ROLES {
             table.database = self.database;
         }
+        self.check_outlives_nothing(&table)?;
+        self.has_written_names = true;
         let (gone, here) = (old.map(names_of).unwrap_or_default(), names_of(&table));
         for (name, object) in &gone {
             if here.get(name) != Some(object) {
@@ -686,7 +643,7 @@ impl TxnCatalog {
         links::write(txn, old, Some(&table))?;
         txn.put(keys::descriptor(self.database, table.id), codec::encode_table(&table)).or_sql()?;
         self.names.retain(|_, id| *id != table.id);
-        self.enter(Arc::new(table), None);
+        self.enter(Used::of(Arc::new(table)));
         Ok(())
     }
 
@@ -711,6 +668,10 @@ impl TxnCatalog {
 
     /// Removes a table from the catalog, and its rows behind the commit.
     pub fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
+        if self.entered.get(&table.id).is_some_and(|level| *level != Level::Structure) {
+            return Err(SqlError::internal("a table is dropped without waiting for its readers"));
+        }
+        self.has_written_names = true;
         for name in names_of(table).keys() {
             txn.delete(keys::name(self.database, &name.0, &name.1)).or_sql()?;
         }
@@ -724,55 +685,34 @@ impl TxnCatalog {
             None if !table.is_relation() => {}
             None => self.leave(txn, row::table_prefix(table.place()))?,
         }
-        self.used.remove(&table.id);
-        self.names.retain(|_, id| *id != table.id);
+        self.forget(table.id);
         Ok(())
     }
 
     /// What was read has to be read anew: the transaction has gone back to a savepoint, and what it wrote may be gone; or its
     /// next statement sees another time. Leases stay, and so do gates.
     pub fn forget_read(&mut self) {
-        self.whole = false;
+        self.loaded = Loaded::Partly;
         (self.schemas, self.comments, self.databases) = (None, None, None);
         self.used.retain(|_, used| used.lease.is_some());
+        self.used.values_mut().for_each(|used| used.is_stale = true);
         let used = &self.used;
         self.names.retain(|_, id| used.contains_key(id));
-    }
-
-    /// A statement is about to write by these tables' descriptors: those that are not leased must hold at the commit, at
-    /// every level (C1). 40001 if somebody has locked one of them, who could not wait for this transaction (B7 of `gate`).
-    pub async fn rely_on(&mut self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
-        for &(id, _) in tables {
-            let Some(used) = self.used.get_mut(&id) else { continue };
-            if used.lease.is_some() || self.changing.contains(&id) {
-                continue;
-            }
-            txn.rely_on(&keys::descriptor(self.database, id));
-            // Behind the session's own gate there is nobody else's fence.
-            if self.gated.contains(&id) {
-                continue;
-            }
-            if !used.is_unfenced && Box::pin(gate::is_fenced(txn, id)).await.or_sql()? {
-                let text =
-                    format!("could not serialize access: \"{}\" has been locked", used.table.name);
-                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
-            }
-            used.is_unfenced = true;
-            txn.rely_on(&keys::fence(id));
-        }
-        Ok(())
     }
 
     /// 40001 if one of its tables has been changed meanwhile, by somebody who could not wait for this transaction. That cannot commit
     /// any more; this is for what it comes upon beside it before, and takes for an error.
     pub(crate) async fn check_current(&self) -> SqlResult<()> {
-        let used = self.used.iter().filter(|(id, _)| **id != ROLES && !self.changing.contains(id));
+        let used = self
+            .used
+            .iter()
+            .filter(|(id, used)| **id != ROLES && !used.is_browsed && !self.changing.contains(id));
         let (keys, tables): (Vec<_>, Vec<_>) =
             used.map(|(id, used)| (keys::descriptor(self.database, *id), &used.table)).unzip();
         let mut beside = self.leases.db().begin(TxnOptions::default());
         for (table, now) in tables.into_iter().zip(beside.get_many(&keys).await.or_sql()?) {
             let now = now.map(|bytes| codec::decode_table(&bytes)).transpose()?;
-            if now.is_none_or(|now| now.version != table.version) {
+            if now.is_none_or(|now| !Level::Structure.agrees(&now, table)) {
                 let text =
                     format!("could not serialize access: \"{}\" has been changed", table.name);
                 return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
@@ -783,14 +723,27 @@ impl TxnCatalog {
 
     /// True iff reads at this time lie within all leases, as far as the transaction knows their ends.
     pub(crate) fn covers(&self, read_ts: Timestamp) -> bool {
-        self.used.values().filter_map(|used| used.lease.as_ref()).all(|lease| read_ts < lease.end)
+        self.used.values().all(|used| {
+            used.absent_at.is_none_or(|at| at == read_ts)
+                && used.lease.as_ref().is_none_or(|lease| read_ts < lease.end)
+        })
     }
 
     /// Sees to it that they do (C4). 40001 if one cannot be had for so long: its table has been changed, or may have been.
     pub(crate) async fn cover(&mut self, read_ts: Timestamp) -> SqlResult<()> {
-        for Used { table, lease, .. } in self.used.values_mut() {
+        for Used { table, lease, absent_at, .. } in self.used.values_mut() {
+            if absent_at.is_some_and(|at| at != read_ts) {
+                // The snapshot has advanced, possibly to an earlier structure of the table.
+                let options = TxnOptions { as_of: Some(read_ts), ..TxnOptions::default() };
+                let key = keys::descriptor(self.database, table.id);
+                *absent_at = match decoded(self.leases.db().begin(options).get(key).await)? {
+                    None => Some(read_ts),
+                    Some(seen) if Level::Structure.agrees(&seen, table) => None,
+                    Some(_) => return Err(concurrent_change()),
+                };
+            }
             let Some(lease) = lease.as_mut().filter(|lease| lease.end <= read_ts) else { continue };
-            lease.end = lease.end.max(self.leases.extended(table).await.unwrap_or_default());
+            lease.end = lease.end.max(self.leases.extended(lease).await.unwrap_or_default());
             if lease.end <= read_ts && !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
                 return Err(sql_exec::from_txn(TxnError::DeadlineExceeded));
             }
@@ -800,6 +753,7 @@ impl TxnCatalog {
 
     /// The transaction is rolled back, and will not go on: no change waits for it any more.
     pub fn give_back(&mut self) {
+        self.holder.holdings().leases.clear();
         self.used.clear();
         self.names.clear();
     }
@@ -810,19 +764,31 @@ impl TxnCatalog {
         if let Some(presence) = &self.presence {
             presence.bind(txn, self.leases.env().clock.now())?;
         }
-        for table in std::mem::take(&mut self.entered) {
+        if self.is_changing() {
+            Box::pin(self.validate_searches(txn)).await?;
+        }
+        for (id, then) in std::mem::take(&mut self.unleased_writes) {
+            let key = keys::descriptor(self.database, id);
+            let now = decoded(Box::pin(txn.get(key.clone())).await)?;
+            if now.is_none_or(|now| !Level::Writes.agrees(&then, &now)) {
+                return Err(concurrent_change());
+            }
+            txn.rely_on(&key);
+        }
+        for table in std::mem::take(&mut self.entered).into_keys() {
             gate::open_with(txn, table)?;
         }
         for table in std::mem::take(&mut self.fenced) {
             txn.delete(keys::fence(table)).or_sql()?;
         }
         for used in self.used.values_mut() {
-            let Some(lease) = &mut used.lease else { continue };
-            if let Some(end) = self.leases.extended(&used.table).await {
-                lease.end = lease.end.max(end);
-            }
-            if !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
-                txn.commit_before(CommitDeadline::new(lease.end));
+            for lease in used.lease.iter_mut().chain(&mut used.write_lease) {
+                if let Some(end) = self.leases.extended(lease).await {
+                    lease.end = lease.end.max(end);
+                }
+                if !self.leases.env().mutation(Mutant::CommitPastSchemaLease) {
+                    txn.commit_before(CommitDeadline::new(lease.end));
+                }
             }
         }
         self.committing = true;
@@ -846,12 +812,17 @@ impl Drop for TxnCatalog {
         if !self.committing {
             return;
         }
-        for used in self.used.values() {
-            if let Some(lease) = &used.lease {
-                self.leases.doubt(&used.table, lease.end);
-            }
+        for lease in self.used.values().flat_map(Used::leases) {
+            self.leases.doubt(lease);
         }
     }
+}
+
+/// 40001 for a table that another transaction has changed.
+pub(crate) fn concurrent_change() -> SqlError {
+    let text = "could not serialize access due to a concurrent schema change";
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, text)
+        .hint("The transaction might succeed if retried.")
 }
 
 /// The names that a table takes, with what has them. The primary key of a table without one has none.

@@ -7,7 +7,8 @@
 //! - E1. Beside the schema there is a row that says until when its session lives, at least. The session's node renews it.
 //!   When it has ended, any node removes the schema (`sweep`).
 //! - E2. What makes something in the schema commits before that time, and has read the schema's name: nothing comes to be in
-//!   a schema that is gone.
+//!   a schema that is gone. A transaction whose snapshot is older than the schema reads its fence key instead, which only
+//!   the removal writes.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -108,9 +109,8 @@ impl TemporarySchema {
     /// A transaction makes something in it (E2).
     pub(crate) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         if txn.read_ts() < self.born {
-            txn.catch_up().await.or_sql()?;
-        }
-        if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
+            txn.rely_on(&keys::fence(TableId(self.oid)));
+        } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
             let text = "the session's temporary tables are gone: it was not heard of for too long";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
@@ -202,6 +202,7 @@ async fn remove_some(
     let is_last = found.len() <= PORTION;
     if is_last {
         txn.delete(keys::schema(database, &name)).or_sql()?;
+        txn.delete(keys::fence(TableId(oid))).or_sql()?;
         txn.delete(keys::temporary(database, oid)).or_sql()?;
     }
     catalog.bind_commit(&mut txn).await?;

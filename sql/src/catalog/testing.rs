@@ -12,7 +12,9 @@ use txn::db::{Config, Db, TxnOptions};
 use txn::testing::LocalCluster;
 
 use super::gate::{ClosedGate, Patience, open_with};
-use super::lease::{Lease, Leases};
+use super::lease::Leases;
+use super::lease_state::Lease;
+use super::level::Level;
 use super::store::TxnCatalog;
 
 /// Two nodes that share the data, as far as leases go.
@@ -61,11 +63,11 @@ impl World {
     /// A lease of this node, as a transaction has it.
     pub(super) async fn used_here(&self) -> Lease {
         self.lease(&self.here).await;
-        self.here.by_id(self.table.place(), self.here.env().clock.now()).unwrap()
+        self.here.by_id(self.table.place(), Level::Structure).unwrap()
     }
 
     pub(super) fn has_lease(&self, leases: &Arc<Leases>) -> bool {
-        leases.by_id(self.table.place(), leases.env().clock.now()).is_some()
+        leases.by_id(self.table.place(), Level::Structure).is_some()
     }
 
     pub(super) async fn close(&self, leases: &Arc<Leases>) -> ClosedGate {
@@ -77,7 +79,7 @@ impl World {
         leases: &Arc<Leases>,
         patience: Patience,
     ) -> SqlResult<ClosedGate> {
-        ClosedGate::close(leases, self.id(), patience).await
+        ClosedGate::close(leases, self.id(), Level::Structure, patience, Vec::new()).await
     }
 
     /// Commits a change behind its gate, in a transaction that takes `pause`.

@@ -113,7 +113,8 @@ impl<'a> StatementCatalog<'a> {
     }
 
     fn miss(&self, what: Missing) {
-        if !self.catalog.is_whole() && !self.absent.contains(&what) {
+        let is_loaded = what == Missing::Whole && self.catalog.is_whole();
+        if !is_loaded && !self.absent.contains(&what) {
             self.missing.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
         }
     }
@@ -144,7 +145,7 @@ impl<'a> StatementCatalog<'a> {
             _ => schema,
         };
         let found = self.by_name().get(&(schema, name)).map(|table| Arc::clone(table));
-        if found.is_none() {
+        if found.as_ref().is_none_or(|table| self.catalog.must_acquire(table.id)) {
             self.miss(Missing::Name((schema.to_owned(), name.to_owned())));
         }
         found
@@ -298,11 +299,12 @@ impl CatalogView for StatementCatalog<'_> {
         }
         let path = self.identity.search_path.iter();
         let mut found = Vec::new();
+        // As in PostgreSQL, a temporary function is found only by its qualified name.
+        let path = path.filter(|schema| !system::is_temporary_schema(schema));
         for schema in path.filter(|schema| !system::is_virtual_schema(schema)) {
             match self.in_schema(schema, &name) {
                 Some(group) => found.push(group),
                 // One that comes to be there may be meant from then on.
-                None if system::is_temporary_schema(schema) => {}
                 None => self.is_shadowable.store(true, Ordering::Relaxed),
             }
         }
@@ -314,7 +316,7 @@ impl CatalogView for StatementCatalog<'_> {
             return Ok(Some(table));
         }
         let found = self.catalog.known_by_id(id).cloned();
-        if found.is_none() {
+        if found.is_none() || self.catalog.must_acquire(id) {
             self.miss(Missing::Id(id));
         }
         Ok(found)

@@ -34,6 +34,7 @@ use super::alter::violated;
 use super::rows::{contains_null, duplicated};
 use super::{Table, column};
 use crate::catalog::jobs::{Job, NamedCheck, Progress, Task};
+use crate::catalog::level::Level;
 use crate::work::Work;
 use crate::work::sinks::Collected;
 
@@ -277,6 +278,9 @@ impl Work<'_> {
 
     /// A job is through the rows: its index is there for queries, its constraint is valid, its table has the next form.
     pub(crate) async fn complete_job(&mut self, job: &Job) -> SqlResult<()> {
+        if matches!(job.task, Some(Task::ForeignKey(_))) {
+            self.open.catalog.set_change_level(Level::Writes);
+        }
         let old = self.change_for(job).await?.ok_or_else(|| gone(job))?;
         if let Some(Task::Transition(left)) = &job.task {
             return self.complete_transition(&old, &left.text).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use sql_catalog::descriptor::database::{Database, DatabaseId, TEMPLATES};
 use sql_catalog::descriptor::rights::Rights;
-use sql_catalog::descriptor::roles::ROLES;
+use sql_catalog::descriptor::roles::{ROLES, StoredSetting};
 use sql_exec::{OrSql, row};
 use sql_parse::{
     AlterDatabase, AlterDatabaseAction, CreateDatabase, DatabaseOption, DropDatabase, RoleSpec,
@@ -160,8 +160,14 @@ impl Run for DropDatabase {
         work.wait_until_deserted(&database, self.force).await?;
         let table = work.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles.as_ref());
-        if roles.is_some_and(|roles| roles.elsewhere.contains_key(&database.id)) {
-            let forgotten = work.change_roles(|roles| Ok(roles.elsewhere.remove(&database.id)));
+        let is_its = |setting: &StoredSetting| setting.database == Some(database.id);
+        if roles.is_some_and(|roles| {
+            roles.elsewhere.contains_key(&database.id) || roles.settings.iter().any(is_its)
+        }) {
+            let forgotten = work.change_roles(|roles| {
+                roles.settings.retain(|setting| !is_its(setting));
+                Ok(roles.elsewhere.remove(&database.id))
+            });
             forgotten.await?;
         }
         work.open.catalog.drop_database(&mut work.open.txn, &database)?;

@@ -208,7 +208,7 @@ fn mentions(text: &str, name: &str) -> bool {
 }
 
 async fn mentioning(work: &mut Work<'_>, name: &str) -> SqlResult<Vec<Table>> {
-    work.open.catalog.load_whole(&mut work.open.txn).await?;
+    work.open.catalog.search_dependents(&mut work.open.txn).await?;
     let has = |table: &&Table| table.definitions().iter().any(|(_, text)| mentions(text, name));
     Ok(work.open.catalog.known().filter(has).cloned().collect())
 }

@@ -191,7 +191,7 @@ impl Work<'_> {
 
     async fn comment_like(&mut self, id: TableId, source: &TableDescriptor) -> SqlResult<()> {
         let open = &mut *self.open;
-        open.catalog.load_whole(&mut open.txn).await?;
+        open.catalog.browse(&mut open.txn).await?;
         let table = open.catalog.table_by_id(&mut open.txn, id).await?;
         let table = table.ok_or_else(|| SqlError::internal("a table that was just made"))?;
         let mut found: Vec<(ColumnId, Comment)> = Vec::new();

@@ -37,6 +37,7 @@ mod index;
 mod inherit;
 mod job;
 mod key;
+mod level;
 mod like;
 mod next_form;
 mod owner;
@@ -49,6 +50,7 @@ mod rows;
 mod schema;
 mod sequence;
 mod split_at;
+mod stored_settings;
 mod temporary;
 mod transition;
 mod trigger;
@@ -99,6 +101,7 @@ macro_rules! dispatch {
     ($($statement:ident: $word:literal;)*) => {
         /// Runs a change of the schema.
         pub(crate) async fn run(mut work: Work<'_>, change: &Change) -> SqlResult<Done> {
+            work.open.catalog.set_change_level(level::of(change));
             match change {
                 $(Change::$statement(statement) => {
                     // The statements of a DO block are checked one by one.

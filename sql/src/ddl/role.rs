@@ -8,6 +8,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::depend::shown;
 use super::{Done, Run, notice};
+use crate::catalog::level::Level;
 use crate::work::Work;
 use crate::work::authority::{denied, noun};
 
@@ -149,6 +150,11 @@ impl Run for DropRole {
                 );
                 return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, text));
             }
+            // Waits for schema changes that may be giving the role something.
+            let open = &mut *work.open;
+            open.catalog
+                .begin_change_at(&mut open.txn, work.gates, ROLES, Level::Structure)
+                .await?;
             let uses = work.uses_of_role(role).await?;
             if !uses.is_empty() {
                 let text =
@@ -166,6 +172,7 @@ impl Run for DropRole {
                 !doomed.contains(&known.role) && !doomed.contains(&known.member)
             };
             roles.members.retain(stays);
+            roles.settings.retain(|known| known.role.is_none_or(|role| !doomed.contains(&role)));
             Ok(())
         })
         .await?;

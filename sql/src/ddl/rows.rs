@@ -13,6 +13,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
 use super::{Table, about, column_name, quote, quoted, shown_key};
+use crate::catalog::level::Level;
 use crate::work::Work;
 
 /// Rows that are indexed in the change's own transaction.
@@ -65,6 +66,13 @@ impl Work<'_> {
 
     /// Deletes every entry of every index.
     pub(super) async fn clear_table(&mut self, table: &TableDescriptor) -> SqlResult<()> {
+        if self.open.is_read_committed() && !self.open.alone && !table.is_temporary() {
+            // A concurrent write would fail the commit, which this level must avoid.
+            let open = &mut *self.open;
+            open.catalog
+                .begin_change_at(&mut open.txn, self.gates, table.id, Level::Writes)
+                .await?;
+        }
         self.clear(row::table_span(table.place())).await
     }
 

@@ -1,7 +1,5 @@
 //! Schemas: names that begin with one are all that it consists of.
 
-use std::sync::Arc;
-
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
@@ -211,9 +209,9 @@ impl Work<'_> {
 
     /// Everything of a schema that has a descriptor.
     pub(super) async fn tables_of_schema(&mut self, schema: &str) -> SqlResult<Vec<Table>> {
-        self.open.catalog.load_whole(&mut self.open.txn).await?;
-        let known = self.open.catalog.known().filter(|table| table.schema == schema);
-        Ok(known.map(Arc::clone).collect())
+        let mut tables = self.open.catalog.relations(&mut self.open.txn, schema).await?;
+        tables.sort_by_key(|table| table.id);
+        Ok(tables)
     }
 
     /// Gives a table, a view, a sequence or a type another schema.

@@ -263,7 +263,7 @@ impl Work<'_> {
         &mut self,
         ty: UserType,
     ) -> SqlResult<Vec<(Table, Vec<ColumnId>)>> {
-        self.open.catalog.load_whole(&mut self.open.txn).await?;
+        self.open.catalog.search_dependents(&mut self.open.txn).await?;
         let oid = ty.oid();
         let tables = self.open.catalog.known().filter_map(|table| {
             let columns = table.columns.iter().filter(|column| column.ty.holds(oid));

@@ -23,6 +23,7 @@ mod copy_in;
 mod copy_lines;
 mod copy_out;
 mod cursor;
+mod defaults;
 mod extended;
 mod job;
 mod kept;
@@ -76,6 +77,11 @@ pub use portal::Description;
 /// How much longer it takes to parse and bind a text than to go through it.
 const TEXT_WORK: usize = 64;
 
+/// The hint of every 40001.
+const RETRY_HINT: &str = "The transaction might succeed if retried. If the application cannot retry, \
+    run it at READ COMMITTED: ALTER ROLE ... SET default_transaction_isolation = 'read committed' \
+    (or ALTER DATABASE ... SET).";
+
 /// What ReadyForQuery says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnStatus {
@@ -111,6 +117,8 @@ pub struct Session {
     /// Where others see what it is doing, if it has a number.
     seat: Option<Seat>,
     settings: Settings,
+    /// The stored defaults could not be read yet.
+    lacks_defaults: bool,
     sequences: SessionSequences,
     generator: Generator,
     advisory: SessionAdvisory,
@@ -171,6 +179,7 @@ impl Session {
             number: 0,
             seat: None,
             settings,
+            lacks_defaults: false,
             sequences: SessionSequences::default(),
             generator: Generator::default(),
             temporary: None,
@@ -445,7 +454,10 @@ impl Session {
             self.is_lasting();
         }
         self.advisory.settle();
-        error
+        match error.state {
+            SqlState::SERIALIZATION_FAILURE => error.hint(RETRY_HINT),
+            _ => error,
+        }
     }
 
     /// What ends with a transaction. Returns what clients are told.

@@ -14,7 +14,7 @@ use txn::db::TxnError;
 use super::portal::{check_same, gives_rows};
 use super::reply::text_rows;
 use super::{Session, Step, control};
-use crate::catalog::store::schema_exists;
+use crate::catalog::store::{self, Gates, schema_exists};
 use crate::ddl;
 use crate::work::Work;
 use crate::work::authority::{Acting, Who};
@@ -29,7 +29,7 @@ const MAX_COMMITTED_ATTEMPTS: u32 = 1_000;
 const MAX_CHANGE_ATTEMPTS: u32 = 100;
 
 /// Longest that an attempt at a schema change waits for a row's lock: others may wait for the change by its gate and its
-/// leases, which are in no graph of waits. Then it gives way, and begins anew.
+/// leases. Then it gives way, and begins anew.
 const CHANGE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a statement is run.
@@ -55,7 +55,9 @@ impl Session {
         if changes_schema(&parsed.statement) && self.settings.present().autocommit_before_ddl {
             return Box::pin(self.run_apart(parsed, mode, sink)).await;
         }
-        self.run_attempts(parsed, mode, sink).await
+        let step = self.run_attempts(parsed, mode, sink).await;
+        self.changing = false;
+        step
     }
 
     /// Runs a change of the schema in a transaction of its own, where it may leave a job. What was before it is committed, and a block goes on
@@ -106,7 +108,7 @@ impl Session {
         self.find_time(parsed).await?;
         self.note_lasting(&parsed.statement);
         let most = match parsed.statement {
-            Statement::Change(_) => MAX_CHANGE_ATTEMPTS,
+            Statement::Change(_) => MAX_CHANGE_ATTEMPTS.max(self.attempts()),
             _ => self.attempts(),
         };
         if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
@@ -184,6 +186,13 @@ impl Session {
         if was_victim {
             self.is_lasting();
         }
+        if let State::Open(open) = &mut self.state
+            && error.state == SqlState::DEADLOCK_DETECTED
+        {
+            // Only a transaction that releases everything lets the others go on.
+            open.is_deadlock_victim = !was_victim && open.statements == 0;
+            return open.is_deadlock_victim;
+        }
         !was_victim && error.asks_for_another_attempt()
     }
 
@@ -198,10 +207,16 @@ impl Session {
         if matches!(&self.state, State::Open(open) if open.is_read_committed()) {
             self.read_ahead_but(portal).await?;
         }
-        match &mut self.state {
-            State::Open(open) if open.is_read_committed() => Box::pin(open.begin_statement()).await,
-            _ => Ok(()),
+        self.changing = false;
+        let State::Open(open) = &mut self.state else { return Ok(()) };
+        open.catalog.begin_statement();
+        if open.is_read_committed() {
+            Box::pin(open.begin_statement()).await?;
+        } else if open.explicit && open.statements == 0 && !open.txn.has_read() {
+            // As in PostgreSQL, the first statement takes the snapshot, not BEGIN.
+            Box::pin(open.txn.try_catch_up()).await.or_sql()?;
         }
+        Ok(())
     }
 
     /// Before the first rows of a statement leave: it cannot begin anew any more, and must not have to.
@@ -216,6 +231,15 @@ impl Session {
     /// transaction has left none.)
     pub(super) async fn restart(&mut self, attempt: u32) -> SqlResult<bool> {
         self.advisory.undo();
+        if let State::Open(open) = &mut self.state
+            && open.is_deadlock_victim
+        {
+            open.give_back();
+            if self.changing {
+                self.gates.clear();
+                self.engine.env.clock.sleep(Gates::GIVE_WAY).await;
+            }
+        }
         match &mut self.state {
             State::Open(open) if open.can_repeat_statement() => open.repeat_statement().await?,
             State::Open(open) if open.statements == 0 => {
@@ -261,6 +285,7 @@ impl Session {
     /// Finds out whether `$user` in the search path means anything: once in a session, and after it has changed schemas. Read
     /// beside the transaction, which is bound to no time by it.
     pub(super) async fn find_schema_of_user(&mut self) -> SqlResult<()> {
+        self.load_defaults().await?;
         if self.settings.lacks_schema_of_user() {
             let exists =
                 schema_exists(&self.engine.db, self.engine.database, self.settings.user()).await?;
@@ -289,6 +314,11 @@ impl Session {
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.number);
         open.catalog.set_lock_timeout(lock_timeout);
+        open.catalog.know_statement(store::Statement {
+            changes_schema: self.changing,
+            is_first: open.statements == 0,
+            is_read_only: open.read_only,
+        });
         open.catalog.know_gates(&self.gates);
         let temporary = self.temporary.as_ref().map(|schema| (schema.name().clone(), schema.oid()));
         open.catalog.know_temporary(temporary);

@@ -224,6 +224,11 @@ pub(super) const KNOWN: &[Known] = &[
     known("transaction_isolation", "serializable", Kind::Isolation),
     known("transaction_read_only", "off", Kind::Bool),
     known("transform_null_equals", "off", Kind::Only(false)),
+    // VACUUM has no work to pace. Tools set these, so they are kept and shown.
+    known("vacuum_cost_delay", "0", Kind::Amount(Unit::Time, 0)),
+    known("vacuum_cost_limit", "200", Kind::Integer(1, 10_000)),
+    known("vacuum_freeze_min_age", "50000000", Kind::Integer(0, 1_000_000_000)),
+    known("vacuum_freeze_table_age", "150000000", Kind::Integer(0, 2_000_000_000)),
     // What a statement may hold, not an operator of it.
     known("work_mem", "64MB", Kind::Amount(Unit::Memory, 64)),
     known("xmloption", "content", Kind::OneOf(&["content", "document"])),

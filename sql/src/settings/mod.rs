@@ -5,6 +5,7 @@
 
 mod assignments;
 mod list;
+mod stored;
 mod value;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::time::Duration;
 use sql_parse::{IsolationLevel, Name, TEMPORARY_SCHEMA};
 use sql_planner::Without;
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::identifier::quoted_identifier;
+use sql_values::identifier::{quoted_identifier, schemas_in_path};
 use sql_values::memory::DEFAULT_STATEMENT_BYTES;
 use sql_values::types::TextStyle;
 
@@ -55,6 +56,8 @@ pub(crate) struct Described {
 pub(crate) struct Settings {
     /// What RESET goes back to, where it is not the list's default.
     start: BTreeMap<String, String>,
+    /// The source of each value in `start` that is a default of the role or the database.
+    sources: BTreeMap<String, &'static str>,
     session: BTreeMap<String, String>,
     local: BTreeMap<String, String>,
     /// The session's values before the present transaction changed any.
@@ -327,7 +330,10 @@ impl Settings {
             lock_timeout: self.time("lock_timeout"),
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
             session_role: self.said("session_authorization"),
-            role: self.said("role").filter(|role| **role != *"none"),
+            role: self
+                .said("role")
+                .or_else(|| self.default_role())
+                .filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
             commit_wait: self.is_on("commit_wait"),
             without: match self.get("debug_plan_without").as_deref() {
@@ -526,7 +532,7 @@ impl Settings {
             vartype,
             source: match (is_set, is_start) {
                 (true, _) => "session",
-                (false, true) => "client",
+                (false, true) => self.sources.get(&key).copied().unwrap_or("client"),
                 (false, false) => "default",
             },
             range,
@@ -538,9 +544,9 @@ impl Settings {
 
     fn search_path(&self) -> Vec<String> {
         let text = self.get("search_path").unwrap_or_default();
-        let parts = text.split(',').map(|part| part.trim().trim_matches('"'));
+        let parts = schemas_in_path(&text);
         let temporary = self.present.temporary.as_deref().map(str::to_owned);
-        let named = parts.filter(|part| !part.is_empty()).filter_map(|part| match part {
+        let named = parts.iter().filter_map(|part| match part.as_str() {
             "$user" => (self.has_schema == Some(true)).then(|| self.user().to_owned()),
             TEMPORARY_SCHEMA => temporary.clone(),
             part => Some(part.to_owned()),

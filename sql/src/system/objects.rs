@@ -535,7 +535,7 @@ fn advisory_lock(rows: &mut Builder<'_>, lock: &ShownLock) {
     let (class, object, kind) = match key {
         AdvisoryKey::One(number) => ((number >> 32) as u32, number as u32, 1),
         AdvisoryKey::Two(one, other) => (one as u32, other as u32, 2),
-        AdvisoryKey::Table(_) | AdvisoryKey::TableUpkeep(_) => return,
+        AdvisoryKey::Table(_) | AdvisoryKey::TableUpkeep(_) | AdvisoryKey::Snapshot(_) => return,
     };
     let is_shared = lock.strength() == LockStrength::Share;
     rows.add(&[

@@ -1,6 +1,8 @@
 //! System tables about roles and privileges.
 
-use sql_catalog::descriptor::database::Database;
+use std::collections::BTreeSet;
+
+use sql_catalog::descriptor::database::{Database, DatabaseId};
 use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Grant, Rights, Securable, Shown};
 use sql_catalog::descriptor::roles::{
     Authority, DATABASE_OWNER, Role, RoleOptions, Roles, name_of_role, role_of_name,
@@ -77,13 +79,24 @@ const GROUP: RoleOptions = RoleOptions {
     bypass_rls: false,
 };
 
+/// The defaults of exactly this database and role, as `name=value`; NULL if there are none.
+fn config(roles: &Roles, database: Option<DatabaseId>, role: Option<u32>) -> Datum {
+    let own =
+        roles.settings.iter().filter(|known| (known.database, known.role) == (database, role));
+    let mut shown = own.map(|known| text(format!("{}={}", known.name, known.value))).peekable();
+    if shown.peek().is_some() { Datum::Array(shown.collect()) } else { Datum::Null }
+}
+
 fn role(rows: &mut Builder<'_>, role: &Role) {
     let RoleOptions { superuser, inherit, create_role, create_db, login, replication, bypass_rls } =
         role.options;
     if !login && matches!(rows.table.name.as_str(), "pg_user" | "pg_shadow") {
         return;
     }
+    let config = config(&rows.known.roles, None, Some(role.oid));
     rows.add(&[
+        ("rolconfig", config.clone()),
+        ("useconfig", config),
         ("oid", Datum::Oid(role.oid)),
         ("rolname", text(role.name.as_str())),
         ("rolsuper", Datum::Bool(superuser)),
@@ -120,6 +133,16 @@ pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
                     ("member", Datum::Oid(known.member)),
                     ("grantor", Datum::Oid(known.grantor)),
                     ("admin_option", Datum::Bool(known.admin)),
+                ]);
+            }
+        }
+        "pg_db_role_setting" => {
+            let scopes = all.settings.iter().map(|known| (known.database, known.role));
+            for (database, role) in scopes.collect::<BTreeSet<_>>() {
+                rows.add(&[
+                    ("setdatabase", Datum::Oid(database.map_or(0, |id| id.0))),
+                    ("setrole", Datum::Oid(role.unwrap_or(0))),
+                    ("setconfig", config(&all, database, role)),
                 ]);
             }
         }

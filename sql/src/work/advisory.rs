@@ -288,6 +288,11 @@ impl AdvisoryLocks for StatementAdvisory<'_> {
                     if wait { Datum::text("") } else { Datum::Bool(is_had) }
                 }
                 AdvisoryRequest::Unlock { key, shared } => Datum::Bool(self.unlock((key, shared))),
+                AdvisoryRequest::ExportSnapshot => {
+                    let (key, identifier) = super::snapshot::export(txn, self.depth).await?;
+                    self.lock(txn, (key, true), true, true).await?;
+                    Datum::text(identifier)
+                }
                 AdvisoryRequest::UnlockAll => {
                     self.session.unlock_all();
                     Datum::text("")

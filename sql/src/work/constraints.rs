@@ -252,7 +252,7 @@ impl Work<'_> {
 
     /// The constraints of a name, in the first schema that has one.
     async fn find_constraints(&mut self, name: &Name, found: &mut Vec<u32>) -> SqlResult<()> {
-        self.open.catalog.load_whole(&mut self.open.txn).await?;
+        self.open.catalog.browse(&mut self.open.txn).await?;
         let schemas = self.settings.present().schemas_of(name);
         for schema in schemas {
             let tables = self.open.catalog.known().filter(|table| table.schema == schema);
@@ -275,6 +275,7 @@ impl Work<'_> {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
             }
             found.extend(named.iter().map(|(_, oid, _)| *oid));
+            add_partition_constraints(self.open.catalog.known(), found);
             return Ok(());
         }
         let text = format!("constraint \"{}\" does not exist", name.name);
@@ -581,6 +582,11 @@ impl Work<'_> {
         let ids = index.key.iter().map(|(id, _)| *id).collect();
         let columns = Columns { table: table.clone(), ids };
         let (types, table) = (columns.types(), own(table));
+        if self.open.is_read_committed() {
+            // With the new keys written as intents, at least one of two writers of a key sees the
+            // other. The counts then need not hold at the commit.
+            self.open.txn.write_through([]).await.or_sql()?;
+        }
         for keys in keys.chunks(PORTION) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -591,13 +597,13 @@ impl Work<'_> {
                     columns.among(),
                     names.join(", ")
                 );
-                if self.ask(&text, &types, &values).await?.is_empty() {
+                if self.ask_held(&text, &types, &values).await?.is_empty() {
                     continue;
                 }
             }
             let text = format!("select 1 from {table} where {} limit 2", columns.equal(1));
             for key in keys {
-                if self.ask(&text, &types, key).await?.len() > 1 {
+                if self.ask_held(&text, &types, key).await?.len() > 1 {
                     let name = &index.name;
                     let text = format!("duplicate key value violates unique constraint \"{name}\"");
                     let detail = format!("{} already exists.", self.shown(&columns, key));
@@ -649,20 +655,10 @@ impl Work<'_> {
         format!("Key ({})=({})", columns.names(), shown.collect::<Vec<_>>().join(", "))
     }
 
-    /// Runs a statement of our own with parameters. What it finds, and does not find, holds at the commit at every isolation
-    /// level (R2).
-    async fn ask(
-        &mut self,
-        text: &str,
-        types: &[SqlType],
-        values: &[Datum],
-    ) -> SqlResult<Vec<Row>> {
-        self.ask_with(text, types, values, false).await
-    }
-
-    /// The same about rows that refer to a key which the transaction has locked to change it or to take it away. Whoever makes such a
-    /// row waits for that lock, or had its own before (R4). So at READ COMMITTED, where all of them are seen, nothing has to be relied upon: or
-    /// a table without an index for the question could not be written by two.
+    /// Runs a query about keys that the transaction has locked or written as intents. A conflicting writer waits for
+    /// those, or came first (R4). So at READ COMMITTED, where the query sees all such writers, the commit does not depend
+    /// on its result; otherwise two transactions could not write a table that lacks an index for it. At other levels the
+    /// result holds at the commit (R2).
     async fn ask_held(
         &mut self,
         text: &str,
@@ -672,6 +668,7 @@ impl Work<'_> {
         self.ask_with(text, types, values, true).await
     }
 
+    /// The same; unless `is_held`, the result holds at the commit at every level.
     async fn ask_with(
         &mut self,
         text: &str,
@@ -708,6 +705,27 @@ impl Work<'_> {
         let mut work = self.as_role(owner.as_ref());
         work.execute_noting(values, &plan, RunMode::Run(&mut rows), true).await?;
         Ok(rows.0)
+    }
+}
+
+/// Adds the constraints that partitions, at any depth, derive from those in `oids`.
+fn add_partition_constraints<'t>(
+    tables: impl Iterator<Item = &'t Arc<TableDescriptor>>,
+    oids: &mut Vec<u32>,
+) {
+    let mut children: BTreeMap<Option<u32>, Vec<u32>> = BTreeMap::new();
+    for table in tables {
+        let indexes = table.maintained().map(|index| (index.parent, index.oid));
+        let keys = table.foreign_keys.iter().map(|key| (key.parent, key.oid));
+        let triggers = table.triggers.iter().map(|trigger| (trigger.parent, trigger.oid));
+        for (parent, oid) in indexes.chain(keys).chain(triggers) {
+            children.entry(parent).or_default().push(oid);
+        }
+    }
+    let mut at = 0;
+    while let Some(parent) = oids.get(at).copied() {
+        oids.extend(children.remove(&Some(parent)).unwrap_or_default());
+        at += 1;
     }
 }
 

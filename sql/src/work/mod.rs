@@ -17,6 +17,7 @@ pub(crate) mod routines;
 pub(crate) mod sequences;
 pub(crate) mod set_config;
 pub(crate) mod sinks;
+pub(crate) mod snapshot;
 mod table_locks;
 pub(crate) mod transaction;
 mod triggers;
@@ -51,7 +52,7 @@ use txn::Mutant;
 use txn::db::Txn;
 
 use crate::catalog::keys;
-use crate::catalog::store::Gates;
+use crate::catalog::store::{Gates, concurrent_change};
 use crate::catalog::temporary::TemporarySchema;
 use crate::catalog::view::{Identity, Missing, StatementCatalog};
 use crate::notify::{Listening, Notes};
@@ -297,7 +298,7 @@ impl Work<'_> {
     async fn load_named(&mut self, text: &str) -> SqlResult<bool> {
         let has_names = has_names(text);
         if has_names {
-            self.open.catalog.load_whole(&mut self.open.txn).await?;
+            self.open.catalog.browse(&mut self.open.txn).await?;
         }
         Ok(has_names)
     }
@@ -313,17 +314,22 @@ impl Work<'_> {
             shows |= columns.any(|column| column.ty.holds_names());
         }
         if shows {
-            self.open.catalog.load_whole(&mut self.open.txn).await?;
+            self.open.catalog.browse(&mut self.open.txn).await?;
         }
         Ok(shows)
     }
 
+    /// Acquires the tables of a plan, and says whether they are as the plan assumes (P1).
     pub(crate) async fn is_current(&mut self, plan: &Plan) -> SqlResult<bool> {
         for (id, version) in &plan.tables {
             if id.0 < FIRST_USER_ID {
                 continue;
             }
-            let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let table = match plan.writes {
+                true => catalog.table_for_writes(txn, *id).await?,
+                false => catalog.table_by_id(txn, *id).await?,
+            };
             let is_same = |table: &TableDescriptor| {
                 table.version == *version || self.engine.env.mutation(Mutant::PlanOfOldSchema)
             };
@@ -353,7 +359,18 @@ impl Work<'_> {
             Shape::As(types) => sql_planner::plan_as(query, types, environment),
             Shape::Value(ty) => sql_planner::plan_value(query, *ty, environment),
         };
-        self.bind_looking(parameters, plan).await
+        let mut attempts = 0;
+        loop {
+            // The binder may have seen descriptors that were only browsed. Each round acquires one.
+            let bound = self.bind_looking(parameters, &plan).await?;
+            if self.is_current(&bound.0).await? {
+                return Ok(bound);
+            }
+            attempts += 1;
+            if attempts > bound.0.tables.len() {
+                return Err(concurrent_change());
+            }
+        }
     }
 
     /// Binds a condition over the columns of a table, whose descriptor need not be written.
@@ -415,7 +432,7 @@ impl Work<'_> {
         match what {
             Missing::Name((schema, name)) => Ok(catalog.table(txn, schema, name).await?.is_some()),
             Missing::Id(id) => Ok(catalog.table_by_id(txn, *id).await?.is_some()),
-            Missing::Whole => catalog.load_whole(txn).await.map(|()| true),
+            Missing::Whole => catalog.browse(txn).await.map(|()| true),
         }
     }
 
@@ -597,11 +614,7 @@ impl Work<'_> {
             may_repeat: open.alone && open.restarts == 0 && !matches!(mode, RunMode::Each(_)),
         };
         let txn = &mut open.txn;
-        // What MERGE writes is made of rows that nothing locks when they are read; and whoever asks may rely on what it finds.
-        let relied = txn.rely(true);
-        txn.rely(relied || matches!(plan.root, Node::Merge(_)));
         let done = run_as(mode, plan, txn, &context).await;
-        txn.rely(relied);
         sequences.give_back().await;
         if let Some(inner) = routines.end(&mut open.txn) {
             open.join(*inner, &engine.memory)?;
@@ -712,7 +725,11 @@ impl Work<'_> {
         let mut plan = self.bind(&own_query(text)?, &[]).await?;
         self.load_names(&plan).await?;
         plan.needs.retain(|need| need.table != table);
-        self.run(&Arc::new(plan), &[], &mut Collected::default()).await
+        // The query reads at the transaction's isolation level, like any other.
+        let relied = self.open.txn.rely(false);
+        let filled = self.run(&Arc::new(plan), &[], &mut Collected::default()).await;
+        self.open.txn.rely(relied);
+        filled
     }
 
     /// Binds a query of our own, for its errors.
@@ -735,7 +752,7 @@ impl Work<'_> {
 
     async fn row_of(&mut self, exprs: Vec<Expr>, types: Vec<SqlType>) -> SqlResult<Row> {
         if types.iter().any(|ty| ty.holds_names()) {
-            self.open.catalog.load_whole(&mut self.open.txn).await?;
+            self.open.catalog.browse(&mut self.open.txn).await?;
         }
         let plan = Plan::of(Node::Values(node::Values { rows: vec![exprs], types }));
         let mut rows = Collected::default();

@@ -10,7 +10,7 @@
 //! - K1. No mode lets more happen beside it than in PostgreSQL. The strong ones let less: they are all ACCESS EXCLUSIVE.
 //! - K2. Who waits for a table's advisory lock has no lease on that table, for which its owner might wait. So those who wait for each
 //!   other's locks are in the graph of waits, where deadlocks are found.
-//! - K3. Waits at gates and for leases are in no graph. A cycle through one has a transaction that waits while it has a strong lock, or
+//! - K3. Waits at gates and for leases are not in that graph. A cycle through both has a transaction that waits while it has a strong lock, or
 //!   waits for a table's lock while it has something else: these waits end after [`PATIENCE`].
 //! - K4. Privileges are checked before anybody is kept waiting.
 

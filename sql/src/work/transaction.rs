@@ -119,6 +119,8 @@ pub(crate) struct OpenTxn {
     pub(crate) uses_temporary: bool,
     /// It keeps all others away from a table (`work::table_locks`).
     pub(crate) has_locked_table: bool,
+    /// Its first statement was the victim of a deadlock.
+    pub(crate) is_deadlock_victim: bool,
     /// What it says, and on what its session listens then.
     pub(crate) notes: Notes,
     /// Of one that is lent to a trigger's function: what the statement around it has not written yet.
@@ -192,6 +194,7 @@ impl OpenTxn {
             temporary: BTreeSet::new(),
             uses_temporary: false,
             has_locked_table: false,
+            is_deadlock_victim: false,
             notes: Notes::default(),
             unwritten: None,
             savepoints: Vec::new(),

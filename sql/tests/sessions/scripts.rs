@@ -1,4 +1,5 @@
 //! Scripts over several sessions: `sql/testdata/sessions`; `UPDATE_GOLDENFILES=1` writes what they show.
+//! `ONLY=part` runs only the scripts whose names contain `part`.
 //!
 //! `a: "SQL"` runs a text in A's session and shows what comes back, rows as their values between commas. With the tag `[bg]`
 //! it goes on by itself, until `wait a`. A name with `@2` is of a client of another node. The time is tokio's, paused: it
@@ -87,6 +88,7 @@ impl World {
         });
         match opened {
             Ok(session) => {
+                let session = self.runtime.block_on(session.with_stored_defaults());
                 drop(self.sessions.insert(name.to_owned(), Arc::new(Mutex::new(session))))
             }
             Err(error) => return format!("FATAL {}: {}", error.state.0, error.message),
@@ -179,6 +181,9 @@ fn scripts() {
     let files = std::fs::read_dir(dir).expect("a directory of scripts");
     let mut paths: Vec<_> = files.map(|file| file.expect("a script").path()).collect();
     paths.sort();
+    let only = std::env::var("ONLY").unwrap_or_default();
+    paths
+        .retain(|path| path.file_name().is_some_and(|name| name.to_string_lossy().contains(&only)));
     assert!(!paths.is_empty());
     for path in paths {
         goldenscript::run(&mut World::new(), &path).expect("a script that can be read");

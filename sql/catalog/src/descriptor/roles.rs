@@ -81,6 +81,19 @@ pub struct DefaultRights {
     pub grants: Vec<Grant>,
 }
 
+/// The default of a setting for new sessions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredSetting {
+    /// The database that it applies to, or none for all.
+    pub database: Option<DatabaseId>,
+    /// The login role that it applies to, or none for all.
+    pub role: Option<u32>,
+    /// The setting, as SHOW spells it.
+    pub name: String,
+    /// The value as it was written.
+    pub value: String,
+}
+
 /// All of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
@@ -98,6 +111,8 @@ pub struct Roles {
     pub here: DatabaseId,
     /// The same of other databases, as far as anything was said.
     pub elsewhere: BTreeMap<DatabaseId, DatabaseRights>,
+    /// The defaults of settings, for all roles and databases.
+    pub settings: Vec<StoredSetting>,
 }
 
 /// What is said of one database: as the fields of [`Roles`] with the same names.
@@ -153,6 +168,17 @@ impl Roles {
     pub fn first() -> TableDescriptor {
         let table = TableDescriptor::new(ROLES, "pg_catalog", "pg_authid", TableKind::Stored);
         TableDescriptor { roles: Some(Roles::default()), ..table }
+    }
+
+    /// The defaults for a session, most specific first. A role's defaults precede a database's.
+    pub fn settings_for(&self, role: u32, database: DatabaseId) -> Vec<&StoredSetting> {
+        let applies = |setting: &&StoredSetting| {
+            setting.role.is_none_or(|of| of == role)
+                && setting.database.is_none_or(|of| of == database)
+        };
+        let mut all: Vec<_> = self.settings.iter().filter(applies).collect();
+        all.sort_by_key(|setting| (setting.role.is_none(), setting.database.is_none()));
+        all
     }
 
     /// The role of a name.

@@ -122,8 +122,6 @@ impl AlterDatabase {
             AlterDatabaseAction::Owner(RoleSpec::parse(cursor)?)
         } else if cursor.eat("refresh collation version") {
             AlterDatabaseAction::Options(Vec::new())
-        } else if cursor.is("set") || cursor.is("reset") {
-            return Err(SqlError::unsupported("ALTER DATABASE ... SET or RESET"));
         } else {
             AlterDatabaseAction::Options(options(cursor)?)
         };

@@ -29,6 +29,7 @@ mod routine;
 mod schema;
 mod sequence;
 mod split_at;
+mod stored_settings;
 mod trigger;
 mod view;
 mod zone;
@@ -77,6 +78,7 @@ pub use sequence::{
     AlterSequence, AlterSequenceAction, CreateSequence, DropSequence, OwnedBy, SequenceOption,
 };
 pub use split_at::SplitAt;
+pub use stored_settings::{AlterDatabaseSettings, AlterRoleSettings};
 pub use trigger::{AlterTrigger, CreateTrigger, DropTrigger, Triggers};
 pub use view::{CreateTableAs, CreateView, DropView, Refresh, Switches, ViewCheck, view_options};
 pub use zone::{ConfigureZone, RangesOf, ZONE_PROVIDER, ZoneValue};
@@ -125,9 +127,11 @@ macro_rules! changes {
             AlterCollation: "alter";
             DropCollation: "drop";
             CreateDatabase: "create";
+            AlterDatabaseSettings: "alter";
             AlterDatabase: "alter";
             DropDatabase: "drop";
             CreateRole: "create";
+            AlterRoleSettings: "alter";
             AlterRole: "alter";
             DropRole: "drop";
             DefaultPrivileges: "alter";
@@ -180,6 +184,10 @@ impl Change {
             Change::CreateTableAs(create) => (create.lasting, &create.name),
             Change::CreateView(create) => (create.lasting, &create.name),
             Change::CreateSequence(create) => (create.lasting, &create.name),
+            Change::CreateRoutine(create) => (Lasting::Permanent, &create.name),
+            Change::CreateAggregate(create) => (Lasting::Permanent, &create.name),
+            Change::CreateType(create) => (Lasting::Permanent, &create.name),
+            Change::CreateDomain(create) => (Lasting::Permanent, &create.name),
             _ => return false,
         };
         lasting.is_temporary() || name.schema.as_deref() == Some(TEMPORARY_SCHEMA)

@@ -101,7 +101,7 @@ const OPTIONS: [&str; 7] =
     ["superuser", "inherit", "createrole", "createdb", "login", "replication", "bypassrls"];
 
 /// ROLE, USER or GROUP; but not USER MAPPING.
-fn kind(cursor: &mut Cursor<'_>) -> Option<&'static str> {
+pub(super) fn kind(cursor: &mut Cursor<'_>) -> Option<&'static str> {
     if cursor.is("user") && cursor.is_at(1, "mapping") {
         return None;
     }
@@ -176,9 +176,6 @@ fn reserved(name: &str) -> SqlError {
 impl AlterRole {
     pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
         let Some(kind) = kind(cursor) else { return Ok(None) };
-        if cursor.eat("all") {
-            return Err(SqlError::unsupported("settings of roles"));
-        }
         let role = RoleSpec::parse(cursor)?;
         let action = if cursor.eat("rename to") {
             AlterRoleAction::Rename(cursor.ident()?)
@@ -189,8 +186,6 @@ impl AlterRole {
             }
             cursor.expect("user")?;
             AlterRoleAction::Members(roles(cursor)?, adds)
-        } else if cursor.is("set") || cursor.is("reset") || cursor.is("in") {
-            return Err(SqlError::unsupported("settings of roles"));
         } else {
             let said = said(cursor)?;
             if !said.within.is_empty() || !said.members.is_empty() {

@@ -92,7 +92,7 @@ pub struct RoutineOptions {
     pub settings: Vec<SettingClause>,
 }
 
-/// A SET or RESET clause of a function.
+/// A SET or RESET clause of a function, a role or a database.
 #[derive(Clone, Debug)]
 pub enum SettingClause {
     /// SET with a value, or TO DEFAULT.
@@ -330,6 +330,16 @@ fn returns(
     Ok(Some((ty, is_set)))
 }
 
+impl SettingClause {
+    /// None if neither SET nor RESET is next.
+    pub(super) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Option<Self>> {
+        if cursor.eat("reset") {
+            return Ok(Reset::parse(cursor, "reset")?.map(SettingClause::Reset));
+        }
+        cursor.eat("set").then(|| set_clause(cursor)).transpose()
+    }
+}
+
 /// Parses a SET clause, after its first word.
 fn set_clause(cursor: &mut Cursor<'_>) -> SqlResult<SettingClause> {
     let start = cursor.index;
@@ -392,11 +402,8 @@ fn option(cursor: &mut Cursor<'_>, options: &mut RoutineOptions) -> SqlResult<bo
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text));
         }
         (word, Some(format!("{word} {number}")))
-    } else if cursor.eat("set") {
-        options.settings.push(set_clause(cursor)?);
-        return Ok(true);
-    } else if cursor.eat("reset") {
-        options.settings.extend(Reset::parse(cursor, "reset")?.map(SettingClause::Reset));
+    } else if let Some(clause) = SettingClause::parse(cursor)? {
+        options.settings.push(clause);
         return Ok(true);
     } else if cursor.is("window") || cursor.is("transform") || cursor.is("support") {
         let word = cursor.ident()?.to_uppercase();

@@ -31,6 +31,7 @@ macro_rules! controls {
     ($with:ident) => {
         $with! {
             Begin: "begin" | "start";
+            SetSnapshot: "set";
             SetTransaction: "set";
             SetConstraints: "set";
             FinishPrepared: "commit" | "rollback";

@@ -1,6 +1,7 @@
 //! Settings: SET, SHOW, RESET.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
+use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, IntervalFields, SqlType, TextFormat, Zone, datetime};
 use sqlparser::tokenizer::Token;
 
@@ -42,7 +43,8 @@ impl Set {
         }
         if cursor.is("schema") && matches!(cursor.rest(), [_, _]) {
             cursor.index += 1;
-            let value = SetValue::Values(vec![cursor.string().ok_or_else(|| cursor.error())?]);
+            let schema = cursor.string().ok_or_else(|| cursor.error())?;
+            let value = SetValue::Values(vec![quoted_identifier(&schema)]);
             return Ok(Some(Set { name: "search_path".into(), value, local }));
         }
         let of_words = cursor.is("time") || cursor.is_at(1, "authorization") || cursor.is("role");
@@ -55,7 +57,10 @@ impl Set {
         if cursor.eat("default") || (name == "timezone" && cursor.eat("local")) {
             return Ok(Some(Set { name, value: SetValue::Default, local }));
         }
-        let values = cursor.list(|cursor| set_value(cursor))?;
+        let mut values = cursor.list(|cursor| set_value(cursor))?;
+        if name == "search_path" {
+            values = values.iter().map(|schema| quoted_identifier(schema)).collect();
+        }
         Ok(Some(Set { name, value: SetValue::Values(values), local }))
     }
 }

@@ -79,6 +79,19 @@ impl SetTransaction {
     }
 }
 
+/// SET TRANSACTION SNAPSHOT, with the snapshot's identifier.
+#[derive(Clone, Debug)]
+pub struct SetSnapshot(pub String);
+
+impl SetSnapshot {
+    pub(crate) fn parse(cursor: &mut Cursor<'_>, _: &str) -> SqlResult<Option<Self>> {
+        if !cursor.eat("transaction snapshot") {
+            return Ok(None);
+        }
+        Ok(Some(SetSnapshot(cursor.string().ok_or_else(|| cursor.error())?)))
+    }
+}
+
 /// SET CONSTRAINTS.
 #[derive(Clone, Debug)]
 pub struct SetConstraints {

@@ -4,7 +4,7 @@ use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME};
 use sql_catalog::descriptor::rights::{Grant, Privileges, Rights, Securable, TableRights};
 use sql_catalog::descriptor::roles::{
-    DatabaseRights, DefaultRights, Membership, Role, RoleOptions, Roles,
+    DatabaseRights, DefaultRights, Membership, Role, RoleOptions, Roles, StoredSetting,
 };
 use sql_values::error::SqlResult;
 
@@ -129,6 +129,30 @@ pub(super) struct People {
     /// Since version 12: of the databases but the first, which the three above are about.
     #[prost(message, repeated, tag = "6")]
     elsewhere: Vec<Elsewhere>,
+    /// Since version 17.
+    #[prost(message, repeated, tag = "130")]
+    settings: Vec<Setting>,
+}
+
+/// The default of a setting.
+#[derive(Clone, PartialEq, Message)]
+struct Setting {
+    #[prost(uint32, optional, tag = "1")]
+    database: Option<u32>,
+    #[prost(uint32, optional, tag = "2")]
+    role: Option<u32>,
+    #[prost(string, tag = "3")]
+    name: String,
+    #[prost(string, tag = "4")]
+    value: String,
+}
+
+fn encode_setting(StoredSetting { database, role, name, value }: StoredSetting) -> Setting {
+    Setting { database: database.map(|id| id.0), role, name, value }
+}
+
+fn decode_setting(Setting { database, role, name, value }: Setting) -> StoredSetting {
+    StoredSetting { database: database.map(DatabaseId), role, name, value }
 }
 
 /// What is said of a database.
@@ -242,6 +266,7 @@ pub(super) fn encode_roles(roles: &Roles) -> People {
         database: Some(encode_rights(&roles.database)),
         defaults: roles.defaults.iter().map(default).collect(),
         elsewhere: roles.elsewhere.iter().map(elsewhere).collect(),
+        settings: roles.settings.iter().cloned().map(encode_setting).collect(),
     }
 }
 
@@ -284,6 +309,7 @@ pub(super) fn decode_roles(people: People) -> SqlResult<Roles> {
     };
     Ok(Roles {
         here: DatabaseId::FIRST,
+        settings: people.settings.into_iter().map(decode_setting).collect(),
         elsewhere: people.elsewhere.into_iter().map(elsewhere).collect::<SqlResult<_>>()?,
         roles: people.roles.into_iter().map(role).collect(),
         members: people.members.into_iter().map(member).collect(),

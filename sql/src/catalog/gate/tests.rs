@@ -10,7 +10,9 @@ use crate::catalog::store::{Gates, TxnCatalog};
 use crate::catalog::testing::World;
 
 /// With a lock timeout.
-const IMPATIENT: Patience = Patience { limit: Some(Duration::from_secs(1)), holds: Vec::new() };
+fn impatient() -> Patience {
+    Patience { limit: Some(Duration::from_secs(1)), ..Patience::default() }
+}
 
 /// As if the change's node had died, as far as others can see.
 fn die(gate: &mut ClosedGate) {
@@ -27,7 +29,7 @@ async fn a_long_change_keeps_its_gate_closed() {
         world.there.want(world.table.place());
         world.sleep(Duration::from_secs(1)).await;
         assert!(!world.has_lease(&world.there));
-        world.try_close(&world.there, IMPATIENT).await.err()
+        world.try_close(&world.there, impatient()).await.err()
     });
     changed.unwrap();
     assert_eq!(refused.unwrap().state, SqlState::LOCK_NOT_AVAILABLE);
@@ -82,13 +84,13 @@ async fn gates_of_builds_without_beats_are_kept() {
     let world = World::new().await;
     let mut txn = world.db.begin(TxnOptions::default());
     let until = txn.read_ts().saturating_add(Duration::from_secs(300));
-    let gate = Gate { until: until.raw(), owner: 7, renewable: false };
+    let gate = Gate { until: until.raw(), owner: 7, ..Gate::default() };
     txn.put(keys::gate(world.id()), codec::encode(&gate)).unwrap();
     txn.commit().await.unwrap();
     world.there.want(world.table.place());
     world.sleep(Duration::from_secs(1)).await;
     assert!(!world.has_lease(&world.there));
-    let refused = world.try_close(&world.here, IMPATIENT).await.err();
+    let refused = world.try_close(&world.here, impatient()).await.err();
     assert_eq!(refused.unwrap().state, SqlState::LOCK_NOT_AVAILABLE);
     world.sleep(Duration::from_secs(298)).await;
     let ours = world.close(&world.here).await;
@@ -109,7 +111,7 @@ async fn a_change_waits_for_who_uses_a_lease() {
     let (gate, ()) = futures::join!(world.close(&world.there), async {
         world.sleep(Duration::from_secs(50)).await;
         assert!(!world.has_lease(&world.here));
-        assert!(world.here.extended(&used.table).await > Some(world.here.env().clock.now()));
+        assert!(world.here.extended(&used).await > Some(world.here.env().clock.now()));
         world.sleep(Duration::from_secs(50)).await;
         drop(used);
     });
@@ -127,7 +129,7 @@ async fn leases_that_nobody_uses_are_given_back_at_once() {
     let gate = world.close(&world.here).await;
     assert!(world.time() - begin < Duration::from_secs(1), "{:?}", world.time() - begin);
     // Whoever holds one shuts nobody out: it is not renewed behind a shut gate.
-    assert!(world.there.extended(&world.table).await.is_none());
+    assert!(world.there.jump_queue(world.table.place(), Level::Structure).await.is_none());
     world.change(&gate, Duration::ZERO).await.unwrap();
 }
 
@@ -136,10 +138,10 @@ async fn leases_that_nobody_uses_are_given_back_at_once() {
 async fn a_change_waits_no_longer_than_its_lock_timeout() {
     let world = World::new().await;
     let used = world.used_here().await;
-    let refused = world.try_close(&world.there, IMPATIENT).await.err().unwrap();
+    let refused = world.try_close(&world.there, impatient()).await.err().unwrap();
     assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
     world.sleep(Duration::from_millis(10)).await;
-    assert_eq!(look(&world.here, world.id(), &IMPATIENT).await, Ok(None));
+    assert_eq!(look(&world.here, world.id(), &impatient()).await, Ok(None));
     drop(used);
 }
 
@@ -152,13 +154,21 @@ async fn a_standoff_ends() {
     let (_gate, ()) = futures::join!(world.close(&world.there), async {
         world.sleep(Duration::from_millis(500)).await;
         let begin = world.time();
-        assert_eq!(pass(&world.here, world.id(), holds()).await, Ok(true));
+        assert_eq!(
+            pass(&world.here, world.id(), Level::Structure, holds()).await,
+            Ok(Passage::Waited)
+        );
         let waited = world.time() - begin;
         assert!(waited >= STANDOFF && waited < STANDOFF * 2, "{waited:?}");
-        let refused = world.try_close(&world.here, holds()).await.err().unwrap();
-        assert_eq!(refused.state, SqlState::DEADLOCK_DETECTED);
+        // A change that queues here is in no cycle, however long it waits.
+        let patient = Patience { limit: Some(Duration::from_secs(30)), ..holds() };
+        let refused = world.try_close(&world.here, patient).await.err().unwrap();
+        assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
         // Who holds nothing waits for the end of the change.
-        assert_eq!(pass(&world.here, world.id(), IMPATIENT).await.unwrap_err().state.0, "55P03");
+        assert_eq!(
+            pass(&world.here, world.id(), Level::Structure, impatient()).await.unwrap_err().state.0,
+            "55P03"
+        );
         drop(used);
     });
 }
@@ -194,7 +204,7 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     let mut txn = world.db.begin(TxnOptions::default());
     let mut catalog = TxnCatalog::new(world.there.clone(), DatabaseId::FIRST);
     let table = catalog.table(&mut txn, &world.table.schema, "t3").await.unwrap().unwrap();
-    assert_eq!(table.version, world.table.version + 1);
+    assert_eq!(table.version, Level::Structure.next_version(world.table.version));
 }
 
 /// B7: the fence that a dead owner has left keeps nobody out, also behind the next owner's gate.
@@ -223,4 +233,21 @@ async fn a_fence_of_an_unknown_version_is_not_taken_for_none() {
     let mut txn = world.db.begin(TxnOptions::default());
     txn.put(keys::fence(world.id()), Bytes::from_static(&[0xff])).unwrap();
     is_fenced(&mut txn, world.id()).await.unwrap_err();
+}
+
+/// B8: writers stay out while the owner of a gate that is shut for them waits for readers.
+#[tokio::test(start_paused = true)]
+async fn raising_a_gate_keeps_it_shut_for_writers() {
+    let world = World::new().await;
+    let reader = world.used_here().await;
+    let closing =
+        ClosedGate::close(&world.there, world.id(), Level::Writes, impatient(), Vec::new());
+    let mut gate = closing.await.unwrap();
+    assert!(world.has_lease(&world.here), "new readers are admitted");
+    let refused = gate.raise(Level::Structure, impatient()).await.unwrap_err();
+    assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
+    assert!(world.here.jump_queue(world.table.place(), Level::Writes).await.is_none());
+    drop(reader);
+    gate.raise(Level::Structure, impatient()).await.unwrap();
+    world.change(&gate, Duration::ZERO).await.unwrap();
 }

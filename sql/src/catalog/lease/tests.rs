@@ -6,6 +6,7 @@ use futures::future::FutureExt;
 use txn::db::TxnOptions;
 
 use super::*;
+use crate::catalog::lease_state::MAX_KEPT;
 use crate::catalog::testing::World;
 
 /// A lease was taken, then a change of this very node asks for it back; only then does the answer come. Its row is there,
@@ -13,11 +14,11 @@ use crate::catalog::testing::World;
 #[tokio::test(start_paused = true)]
 async fn a_lease_whose_answer_comes_late_is_waited_for() {
     let world = World::new().await;
-    let taken = world.here.take(world.table.place(), None, false).await.unwrap().unwrap();
+    let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
     let end = taken.end;
     let gate = world.close(&world.here).await;
     assert!(world.here.env().clock.now() >= end);
-    world.here.install(taken);
+    world.here.install(&taken, Level::Structure);
     assert!(!world.has_lease(&world.here));
     world.change(&gate, Duration::ZERO).await.unwrap();
     drop(gate);
@@ -31,13 +32,13 @@ async fn a_row_that_was_written_again_is_not_given_back() {
     let world = World::new().await;
     world.lease(&world.here).await;
     world.sleep(Duration::from_secs(1)).await;
-    let taken = world.here.take(world.table.place(), None, false).await.unwrap().unwrap();
-    world.here.give_back(world.id()).await;
+    let taken = world.here.take(world.table.place(), None).await.unwrap().unwrap();
+    world.here.give_back(world.id(), Level::Structure).await;
     let mut txn = world.db.begin(TxnOptions::default());
     let row = txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap().unwrap();
     assert_eq!(codec::decode::<LeaseRecord>(&row).unwrap().end, taken.end.raw());
-    world.here.install(taken);
-    world.here.give_back(world.id()).await;
+    world.here.install(&taken, Level::Structure);
+    world.here.give_back(world.id(), Level::Structure).await;
     let mut txn = world.db.begin(TxnOptions::default());
     assert_eq!(txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap(), None);
 }
@@ -49,7 +50,7 @@ async fn a_lease_row_never_goes_back() {
     let row = keys::lease(world.id(), world.here.holder);
     let later = world.here.env().clock.now().saturating_add(DURATION * 6).raw();
     let mut txn = world.db.begin(TxnOptions::default());
-    let record = LeaseRecord { version: world.table.version, end: later };
+    let record = LeaseRecord { version: world.table.version, end: later, ..LeaseRecord::default() };
     txn.put(row.clone(), codec::encode(&record)).unwrap();
     txn.commit().await.unwrap();
     world.lease(&world.here).await;
@@ -83,7 +84,7 @@ async fn a_change_waits_for_a_commit_that_ends_in_doubt_meanwhile() {
     let end = used.end;
     let (_gate, ()) = futures::join!(world.close(&world.here), async {
         world.sleep(Duration::from_secs(1)).await;
-        world.here.doubt(&world.table, end);
+        world.here.doubt(&used);
         drop(used);
     });
     assert!(clock.now() >= end);
@@ -97,12 +98,14 @@ async fn a_change_waits_for_a_transaction_that_extended_its_lease() {
     let clock = world.here.env().clock.clone();
     world.sleep(DURATION * 2).await;
     // What does not matter any more is forgotten.
-    world.here.state().forget(clock.now());
-    let end = world.here.extended(&used.table).await.unwrap();
+    world.here.state().held.forget(clock.now());
+    let end = world.here.extended(&used).await.unwrap();
     assert!(end > clock.now());
     let (_gate, ()) = futures::join!(world.close(&world.here), async {
         world.sleep(DURATION * 2).await;
-        assert!(world.here.state().unused(world.id(), clock.now()).is_none());
+        assert!(
+            world.here.state().held.unused(world.id(), Level::Structure, clock.now()).is_none()
+        );
         drop(used);
     });
     assert!(world.time() > DURATION * 4);
@@ -121,12 +124,19 @@ async fn leases_that_ended_are_forgotten() {
         (table.id, table.name) = (TableId(100_000 + number), format!("t{number}"));
         let start = now.saturating_add(Duration::from_millis(number.into()));
         let end = start.saturating_add(Duration::from_millis(500));
-        state.install(Taken { table: Arc::new(table), start, end, is_open: true });
-        assert!(state.leases.len() <= MAX_KEPT && state.names.len() <= MAX_KEPT);
-        assert!(state.uses.len() <= MAX_KEPT + 1);
+        let level = Level::Structure;
+        state.held.install(Taken {
+            table: Arc::new(table),
+            level,
+            start,
+            end,
+            shared: Some(level),
+        });
+        assert!(state.held.cached.len() <= MAX_KEPT && state.held.names.len() <= MAX_KEPT);
+        assert!(state.held.uses.len() <= MAX_KEPT + Level::ALL.len());
     }
-    let key = (world.id(), world.table.version);
-    assert!(state.uses.contains_key(&key), "a transaction may yet extend its lease");
+    let key = epoch_of(&world.table, Level::Structure);
+    assert!(state.held.uses.contains_key(&key), "a transaction may yet extend its lease");
     drop(state);
     drop(used);
 }
@@ -138,10 +148,11 @@ async fn a_lease_is_kept_while_it_is_used() {
     let used = world.used_here().await;
     world.sleep(DURATION * 5).await;
     let now = world.here.env().clock.now();
-    assert!(world.here.end_of(&used.table).is_some_and(|end| now < end));
+    assert!(world.here.end_of(&used).is_some_and(|end| now < end));
     drop(used);
     world.sleep(DURATION * 2).await;
-    assert!(world.here.end_of(&world.table).is_none() && !world.here.state().is_kept);
+    assert!(world.here.state().held.uses.is_empty());
+    assert!(!world.here.state().is_kept);
     world.lease(&world.here).await;
     assert!(world.here.state().is_kept);
 }

@@ -8,6 +8,7 @@ use sql_values::error::SqlResult;
 use txn::db::{Txn, TxnOptions};
 
 use super::{Gates, TxnCatalog, find_name};
+use crate::catalog::level::Level;
 use crate::catalog::{codec, keys};
 
 impl TxnCatalog {
@@ -40,12 +41,13 @@ impl TxnCatalog {
         bytes.map(|bytes| codec::decode_table(&bytes).map(Arc::new)).transpose()
     }
 
-    /// Gives back the lease on a table, if there is one. What was done by its descriptor needs that to be the same at the commit (C1).
+    /// Gives back the lease on a table, if there is one. What was written by its descriptor needs that to be the same at the commit (C1).
     pub(crate) fn do_without_lease(&mut self, txn: &mut Txn, id: TableId) {
-        if let Some(_lease) = self.used.get_mut(&id).and_then(|used| used.lease.take()) {
-            // Up to here the lease vouches for the descriptor, from here on a refresh does.
+        if self.used.get(&id).is_some_and(|used| used.lease.is_some()) {
+            // Up to here the lease vouches for the descriptor, from here on the commit checks it.
             self.leases.relied_on_at(txn.read_ts());
-            txn.rely_on(&keys::descriptor(self.database, id));
+            drop(self.surrender_leases(id));
+            self.forget(id);
         }
     }
 
@@ -57,7 +59,8 @@ impl TxnCatalog {
         gates: &mut Gates,
         id: TableId,
     ) -> SqlResult<Arc<TableDescriptor>> {
-        let is_kept = self.changing.contains(&id);
+        let is_kept =
+            self.created.contains(&id) || self.entered.get(&id) == Some(&Level::Structure);
         let table = self.begin_change(txn, gates, id).await?;
         if !is_kept && let Some(gate) = gates.0.get_mut(&id) {
             self.fenced.insert(id);

@@ -93,7 +93,7 @@ impl Session {
         local: bool,
     ) -> SqlResult<()> {
         let mut settings = self.settings.clone();
-        settings.set_role(key, role.filter(|role| *role != "none"), local);
+        settings.set_role(key, role.filter(|role| *role != "none" || key == "role"), local);
         self.work()?.with_settings(&settings).acting().await?;
         self.settings = settings;
         Ok(())

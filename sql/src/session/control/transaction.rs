@@ -3,17 +3,19 @@
 use sql_exec::sink::ResultSink;
 use sql_parse::{
     Begin, Commit, FinishPrepared, PrepareTransaction, Release, Rollback, RollbackTo, Savepoint,
-    SetConstraints, SetTransaction, TransactionModes,
+    SetConstraints, SetSnapshot, SetTransaction, TransactionModes,
 };
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::{Run, Tag};
 use crate::session::{Session, tell};
 use crate::settings::{level_name, on_or_off};
+use crate::work::snapshot;
 use crate::work::transaction::{OpenTxn, State};
 
 impl Run for Begin {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
+        session.load_defaults().await?;
         if let Some(as_of) = &self.as_of {
             session.look_back(as_of).await?;
         }
@@ -39,6 +41,26 @@ impl Run for SetTransaction {
 
     fn leaves_no_trace(&self) -> bool {
         true
+    }
+}
+
+impl Run for SetSnapshot {
+    async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
+        if !session.in_block() && !session.in_text {
+            let text = "SET TRANSACTION can only be used in transaction blocks";
+            session.notify(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text), sink)?;
+        }
+        let work = session.work()?;
+        let (engine, open) = (work.engine, work.open);
+        if open.statements > 0 || open.txn.has_read() || open.past().is_some() {
+            let text = "SET TRANSACTION SNAPSHOT must be called before any query";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text));
+        }
+        snapshot::import(&engine.db, engine.database, &mut open.txn, &self.0).await?;
+        // Preparing a statement may have loaded descriptors that are newer than the snapshot.
+        open.catalog.give_back();
+        open.catalog.forget_read();
+        Ok("SET".into())
     }
 }
 
@@ -163,14 +185,7 @@ impl Session {
         };
         // Statements before BEGIN in the same text belong to the block, as in PostgreSQL.
         open.explicit = true;
-        if let Some(isolation) = modes.isolation {
-            open.set_isolation(isolation)?;
-        }
-        if let Some(read_only) = modes.read_only {
-            open.set_read_only(read_only)?;
-        }
-        open.deferrable = modes.deferrable.unwrap_or(open.deferrable);
-        Ok(())
+        self.set_modes(false, modes)
     }
 
     pub(super) fn set_modes(&mut self, session: bool, modes: &TransactionModes) -> SqlResult<()> {

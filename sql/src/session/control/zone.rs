@@ -76,7 +76,7 @@ impl Work<'_> {
             let name = format!("DATABASE {}", quote(&database.name));
             names.insert(row::database_prefix(database.id).into(), name);
         }
-        self.open.catalog.load_whole(&mut self.open.txn).await?;
+        self.open.catalog.browse(&mut self.open.txn).await?;
         for table in self.open.catalog.known() {
             names.insert(row::table_span(table.place()).start, format!("TABLE {}", quoted(table)));
             for index in table.maintained() {
