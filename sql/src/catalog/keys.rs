@@ -357,7 +357,7 @@ pub(super) fn used_in(key: &[u8]) -> Option<(TableId, ColumnId)> {
 }
 
 /// What was said about an object, or a column of it.
-pub(super) fn comment(database: DatabaseId, oid: u32, column: u16) -> Bytes {
+pub(crate) fn comment(database: DatabaseId, oid: u32, column: u16) -> Bytes {
     own(database, b'c', &[&oid.to_be_bytes(), &column.to_be_bytes()])
 }
 

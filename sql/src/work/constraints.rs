@@ -616,7 +616,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// True iff a row has these values, NULL being as good as any. As [`Work::ask_held`] if the answer is held, else as [`Work::ask`].
+    /// True iff a row has these values, NULL being as good as any. See [`Work::ask_with`].
     async fn has(
         &mut self,
         columns: &Columns,
