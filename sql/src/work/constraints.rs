@@ -21,7 +21,7 @@ use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialActi
 use sql_catalog::descriptor::trigger::Event;
 use sql_catalog::descriptor::{ColumnId, Deferral, IndexDescriptor, TableDescriptor, TableId};
 use sql_exec::changes::{ChangeLog, Concern, Noted, Side};
-use sql_exec::row::encode_key_datum;
+use sql_exec::row::{encode_key_datum, index_prefix};
 use sql_exec::{OrSql, Row};
 use sql_parse::Name;
 use sql_plan::{Node, node};
@@ -36,6 +36,8 @@ use super::{RunMode, Work, quote, quoted};
 
 /// Keys that a question is about, at most.
 const PORTION: usize = 1_000;
+/// A check of more deferrable keys than this locks none, so that a bulk load does not run out of locks.
+const MAX_LOCKED_KEYS: usize = 100;
 
 /// What a transaction has still to look at, and when.
 #[derive(Clone, Default)]
@@ -581,12 +583,16 @@ impl Work<'_> {
     ) -> SqlResult<()> {
         let ids = index.key.iter().map(|(id, _)| *id).collect();
         let columns = Columns { table: table.clone(), ids };
-        let (types, table) = (columns.types(), own(table));
-        if self.open.is_read_committed() {
-            // With the new keys written as intents, at least one of two writers of a key sees the
-            // other. The counts then need not hold at the commit.
-            self.open.txn.write_through([]).await.or_sql()?;
+        let types = columns.types();
+        if keys.len() <= MAX_LOCKED_KEYS {
+            // The index has no single entry to lock for a key, so this locks their common prefix.
+            // A second writer then waits, instead of failing the first at its commit.
+            let prefix = index_prefix(table.place(), index.id);
+            let name = |key: &&Key| Ok([prefix.clone(), encoded(key, &types)?].concat().into());
+            let names = keys.iter().map(name).collect::<SqlResult<Vec<bytes::Bytes>>>()?;
+            self.open.txn.get_many_for_update(&names).await.or_sql()?;
         }
+        let table = own(table);
         for keys in keys.chunks(PORTION) {
             if keys.len() > 1
                 && let Some((types, values)) = arrays(&types, keys)
@@ -597,13 +603,13 @@ impl Work<'_> {
                     columns.among(),
                     names.join(", ")
                 );
-                if self.ask_held(&text, &types, &values).await?.is_empty() {
+                if self.ask_with(&text, &types, &values, false).await?.is_empty() {
                     continue;
                 }
             }
             let text = format!("select 1 from {table} where {} limit 2", columns.equal(1));
             for key in keys {
-                if self.ask_held(&text, &types, key).await?.len() > 1 {
+                if self.ask_with(&text, &types, key, false).await?.len() > 1 {
                     let name = &index.name;
                     let text = format!("duplicate key value violates unique constraint \"{name}\"");
                     let detail = format!("{} already exists.", self.shown(&columns, key));

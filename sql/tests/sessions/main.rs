@@ -18,6 +18,7 @@ mod parameters;
 mod schema;
 mod scripts;
 mod sequences;
+mod snapshots;
 mod temporary;
 mod told;
 mod transitions;

@@ -1,0 +1,69 @@
+//! Exported snapshots, and what a client is told about a serialization failure.
+
+use sql::session::Session;
+use txn::testing::LocalCluster;
+
+use super::{engine, ok, run, session, state};
+
+const BEGIN: &str = "begin isolation level repeatable read";
+
+/// An exporter with an open transaction, two sessions of another node, and the statement that imports.
+async fn exported() -> ([Session; 3], String) {
+    let cluster = LocalCluster::new();
+    let (mut exporter, there) = (session(&engine(&cluster)), engine(&cluster));
+    ok(&mut exporter, "create table t (a int primary key, n int); create table u as select 1 a")
+        .await;
+    ok(&mut exporter, "insert into t values (1, 1), (2, 1)").await;
+    ok(&mut exporter, BEGIN).await;
+    let name = ok(&mut exporter, "select pg_export_snapshot()").await.remove(0);
+    ([exporter, session(&there), session(&there)], format!("set transaction snapshot '{name}'"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn exporter_and_importer_see_the_same_rows() {
+    let ([mut exporter, mut importer, mut writer], import) = exported().await;
+    ok(&mut writer, "update t set n = 10").await;
+    ok(&mut writer, "create index on t (n); drop table u; create table u as select 2 a").await;
+    ok(&mut importer, &format!("{BEGIN} read only; {import}")).await;
+    for reader in [&mut exporter, &mut importer] {
+        ok(
+            reader,
+            "lock table t in access share mode nowait; select pg_advisory_xact_lock_shared(1)",
+        )
+        .await;
+        assert_eq!(ok(reader, "select count(*) from t where n = 1").await[0], "2");
+        assert_eq!(ok(reader, "select a from u").await[0], "1");
+        assert_eq!(ok(reader, "commit").await, ["COMMIT"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_importer_writes_only_rows_that_have_not_changed() {
+    let ([_exporter, mut importer, mut writer], import) = exported().await;
+    ok(&mut writer, "update t set n = 10 where a = 1").await;
+    ok(&mut importer, &format!("{BEGIN}; {import}; update t set n = n + 1 where a = 2; commit"))
+        .await;
+    ok(&mut importer, &format!("{BEGIN}; {import}")).await;
+    let error = run(&mut importer, "update t set n = n + 1 where a = 1").await.unwrap_err();
+    assert_eq!(error.state.0, "40001");
+    let hint = error.hint.unwrap();
+    assert!(hint.contains("retried") && hint.contains("default_transaction_isolation"), "{hint}");
+    assert_eq!(ok(&mut writer, "select n from t order by a").await[..2], ["10", "2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_imports_are_refused() {
+    let ([mut exporter, mut importer, _], import) = exported().await;
+    for (text, expected) in [
+        (format!("{BEGIN}; select 1; {import}"), "25001"),
+        (format!("begin isolation level read committed; {import}"), "0A000"),
+        (format!("{BEGIN}; set transaction snapshot 'nonsense'"), "22023"),
+        (format!("{BEGIN}; set transaction snapshot 'FFFFFFFF-FFFFFFFF-1'"), "22023"),
+        (format!("{BEGIN}; savepoint s; select pg_export_snapshot()"), "25001"),
+    ] {
+        assert_eq!(state(&mut importer, &text).await, expected, "{text}");
+        ok(&mut importer, "rollback").await;
+    }
+    ok(&mut exporter, "commit").await;
+    assert_eq!(state(&mut importer, &format!("{BEGIN}; {import}")).await, "22023");
+}
