@@ -140,9 +140,14 @@ impl Binder<'_> {
         else {
             return Err(SqlError::internal("a row of no table"));
         };
-        let (row, name) = (whole_row(scope, item), called.name.clone());
+        let (mut row, name) = (whole_row(scope, item), called.name.clone());
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));
-        let sources: Vec<_> = own.map(|entry| entry.source).collect();
+        let mut sources: Vec<_> = own.map(|entry| entry.source).collect();
+        if let (Some(table), Some(current)) = (&called.table, self.current_row(scope, item)) {
+            row = unless_absent(scope, item, current);
+            let visible = table.columns.iter().filter(|column| !column.hidden);
+            sources = visible.map(|column| Some((table.id, column.id))).collect();
+        }
         let stored = called.table.iter().filter(|table| table.view.is_none());
         let has_value =
             stored.flat_map(|table| &table.columns).any(|column| column.not_null && !column.hidden);

@@ -16,7 +16,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast;
 
-use super::scope::Column;
+use super::scope::{Column, Scope};
 use super::{Binder, Environment, table};
 
 impl Binder<'_> {
@@ -70,6 +70,27 @@ impl Binder<'_> {
             }
         }
         columns
+    }
+
+    /// Returns the whole row of a table whose columns have changed since the view was created. The
+    /// scope has the old columns, but a whole-row reference follows the table.
+    pub(crate) fn current_row(&self, scope: &Scope, item: usize) -> Option<Expr> {
+        let table = scope.items.get(item)?.table.as_ref()?;
+        let names = &self.view.as_ref()?.view.as_ref()?.names;
+        let known = names.iter().find(|name| name.table == table.id)?;
+        let visible = || table.columns.iter().enumerate().filter(|(_, column)| !column.hidden);
+        let current = visible().map(|(_, column)| (&column.id, &column.name));
+        if current.eq(known.columns.iter().map(|(id, name)| (id, name))) {
+            return None;
+        }
+        let entry = scope.entries.iter().find(|entry| entry.table == Some(item))?;
+        let Expr::Slot(slot, _) = &entry.expr else { return None };
+        let first = slot.checked_sub(table.position(entry.source?.1)?)?;
+        let values = visible().map(|(at, column)| Expr::Slot(first + at, column.ty)).collect();
+        Some(Expr::Row(
+            values,
+            Some(visible().map(|(_, column)| column.name.as_str().into()).collect()),
+        ))
     }
 
     /// The source of a view's rows where a table is named; 55000 if it has none yet.
