@@ -44,6 +44,9 @@ enum Command {
     /// Say random statements to Meridian and to PostgreSQL, or to tables with and without indexes. Exits with 0 when the answers are
     /// the same.
     Compare(command::compare::Compare),
+    /// Run random migration histories on Meridian and PostgreSQL. Exits with 0 when rows and dumps
+    /// are equal and the dumps restore.
+    Migrations(command::migrations::Migrations),
     /// Has conversations with a simulated node that no client would have. Exits 1 if it takes one badly.
     Fuzz(command::fuzz::Fuzz),
 }
@@ -57,6 +60,7 @@ fn main() -> ExitCode {
         Command::Failover(failover) => command::failover::run(&failover).map(Said::from),
         Command::Shapes(shapes) => command::shapes::run(&shapes).map(Said::from),
         Command::Compare(compare) => command::compare::run(&compare).map(Said::from),
+        Command::Migrations(args) => command::migrations::run(&args).map(Said::from),
         Command::Fuzz(fuzz) => command::fuzz::run(&fuzz).map(Said::from),
     };
     match said {

@@ -5,6 +5,7 @@ pub(crate) mod compare;
 pub(crate) mod crash;
 pub(crate) mod failover;
 pub(crate) mod fuzz;
+pub(crate) mod migrations;
 pub(crate) mod run;
 pub(crate) mod shapes;
 pub(crate) mod sim;

@@ -22,6 +22,7 @@
 
 pub mod expressions;
 mod grammar;
+pub mod migrations;
 mod oracle;
 mod pair;
 mod plans;
