@@ -57,6 +57,7 @@ impl Sessions {
             true => (None, self.engine.of_database(database).await?),
             false => {
                 let (login, engine) = login(&self.engine, user, database).await?;
+                login.check_startup(settings)?;
                 (Some(login), engine)
             }
         };

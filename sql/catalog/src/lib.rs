@@ -105,6 +105,18 @@ pub trait CatalogView: Send + Sync {
     }
     /// Schemas in which unqualified names are looked up, `pg_catalog` included.
     fn search_path(&self) -> Vec<String>;
+    /// True if the current role has USAGE on the schema.
+    fn may_use_schema(&self, name: &str) -> bool {
+        use descriptor::rights::{Privileges, Securable};
+        let role = self.roles().and_then(|roles| Some((roles, roles.named(self.user())?.oid)));
+        system::is_temporary_schema(name)
+            || role.is_none_or(|(roles, role)| {
+                roles
+                    .authority(role)
+                    .privileges(&roles.schema(name), Securable::Schema)
+                    .has(Privileges::USAGE)
+            })
+    }
     /// The current database.
     fn database(&self) -> &str;
     /// Its id.

@@ -175,9 +175,7 @@ impl Execution {
         shared.in_batches = plan.in_batches;
         let is_direct = !plan.in_batches && plan.ctes.is_empty() && direct::is_direct(&plan.root);
         shared.writes = plan.writes;
-        if !is_direct {
-            shared.pace = pace::Pace::of(plan);
-        }
+        shared.pace = pace::Pace::of(plan);
         let state = if is_direct { State::Direct } else { State::Operators(Op::open(&plan.root)) };
         Execution {
             state,

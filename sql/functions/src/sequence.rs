@@ -71,6 +71,7 @@ fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             }
         });
     };
+    table.iter().try_for_each(|table| super::privilege::check_sequence(ctx, table))?;
     let numbers = [start, min, max, increment].map(Datum::Int8);
     let rest = [Datum::Bool(cycle), Datum::Int8(cache), Datum::Oid(ty.oid())];
     Ok(Datum::record(numbers.into_iter().chain(rest).collect()))

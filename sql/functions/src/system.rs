@@ -170,6 +170,13 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
     match ty {
         SqlType::RegClass => {
             let (schema, name) = split_name(ctx, bare)?;
+            if let Some(schema) =
+                schema.as_deref().filter(|schema| !ctx.catalog.may_use_schema(schema))
+                && ctx.catalog.schemas().iter().any(|(known, _)| known == schema)
+            {
+                let text = format!("permission denied for schema {schema}");
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+            }
             if let Some(table) = ctx.catalog.table(schema.as_deref(), &name)? {
                 return Ok(Some(table.id.0));
             }

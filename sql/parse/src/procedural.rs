@@ -204,8 +204,8 @@ pub enum Action {
     },
     /// FOR … IN rows.
     Each(Option<String>, Vec<String>, Rows, Vec<Step>),
-    /// FOREACH … IN ARRAY.
-    Elements(Option<String>, Vec<String>, String, Vec<Step>),
+    /// FOREACH … IN ARRAY, with the number of dimensions of a SLICE, or zero.
+    Elements(Option<String>, Vec<String>, (String, usize), Vec<Step>),
     /// EXIT, with its label and WHEN.
     Exit(Option<String>, Option<String>),
     /// CONTINUE, likewise.

@@ -30,7 +30,9 @@ mod look;
 mod effects;
 
 use sql_catalog::LooksUp;
+use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
+use sql_catalog::function::Body;
 use sql_values::types::SqlType;
 
 pub use effects::Effects;
@@ -78,11 +80,18 @@ impl Drop for Plan {
 }
 
 impl Plan {
-    /// One that no statement was bound to: it needs no rights, and its columns have no names.
+    /// One that no statement was bound to: it needs only EXECUTE on its calls, and its columns have no names.
     pub fn of(root: Node) -> Self {
-        let mut looks_up = LooksUp::Nothing;
+        let (mut looks_up, mut needs) = (LooksUp::Nothing, Vec::new());
         root.exprs(&mut |expr| {
             expr.look(&mut |part, _| {
+                if let Expr::Call { function, .. } = part
+                    && let Body::Written(written) = function.body
+                {
+                    let mut need = Need::new(TableId(written.group), Some(function.oid), None);
+                    need.add(Privileges::EXECUTE, []);
+                    needs.push(need);
+                }
                 looks_up = looks_up.max(match part {
                     Expr::Call { function, .. } => LooksUp::of_call(function),
                     Expr::Cast { input, ty, .. }
@@ -99,7 +108,7 @@ impl Plan {
             columns: Vec::new(),
             parameters: Vec::new(),
             tables: Vec::new(),
-            needs: Vec::new(),
+            needs,
             ctes: Vec::new(),
             writes: false,
             looks_up,

@@ -14,6 +14,8 @@ pub struct Need {
     pub routine: Option<u32>,
     /// The view that names it, whose owner needs the privileges then; none: whoever runs the statement.
     pub view: Option<TableId>,
+    /// The statement's own text names the object, which requires USAGE on its schema.
+    pub is_named: bool,
     /// The privileges, each with the columns that it is needed on; without any, it is enough to have it on some column.
     pub rights: Vec<(Privileges, BTreeSet<ColumnId>)>,
 }
@@ -21,7 +23,7 @@ pub struct Need {
 impl Need {
     /// It is named, and nothing is done with it yet.
     pub fn new(table: TableId, routine: Option<u32>, view: Option<TableId>) -> Need {
-        Need { table, routine, view, rights: Vec::new() }
+        Need { table, routine, view, is_named: false, rights: Vec::new() }
     }
 
     /// The same thing, named by the same.
@@ -42,7 +44,10 @@ impl Need {
 pub fn merge_needs(all: &mut Vec<Need>, more: Vec<Need>) {
     for need in more {
         match all.iter_mut().find(|known| known.is_like(&need)) {
-            Some(known) => need.rights.into_iter().for_each(|(one, on)| known.add(one, on)),
+            Some(known) => {
+                known.is_named |= need.is_named;
+                need.rights.into_iter().for_each(|(one, on)| known.add(one, on));
+            }
             None => all.push(need),
         }
     }

@@ -99,7 +99,7 @@ impl Presence {
     }
 
     /// The roles' descriptor as its sessions see it.
-    pub(super) fn seen(&self, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
+    pub(crate) fn seen(&self, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
         let Some(roles) = table.roles.as_ref().filter(|roles| roles.here != self.database.id)
         else {
             return table;

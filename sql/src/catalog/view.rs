@@ -119,6 +119,16 @@ impl<'a> StatementCatalog<'a> {
         }
     }
 
+    /// The search path without the schemas that the role may not use. A plan that depends on a
+    /// skipped schema is not shared with other roles.
+    fn usable_path(&self) -> impl Iterator<Item = &String> {
+        self.identity.search_path.iter().filter(|schema| {
+            let may_use = system::is_virtual_schema(schema) || self.may_use_schema(schema);
+            self.is_shadowable.fetch_or(!may_use, Ordering::Relaxed);
+            may_use
+        })
+    }
+
     /// What has the name, in a schema or else along the search path.
     fn find(
         &self,
@@ -129,7 +139,7 @@ impl<'a> StatementCatalog<'a> {
         let found = |schema: &str| self.in_schema(schema, name).filter(|found| is_wanted(found));
         match schema {
             Some(schema) => found(schema),
-            None => self.identity.search_path.iter().find_map(|schema| found(schema)),
+            None => self.usable_path().find_map(|schema| found(schema)),
         }
     }
 
@@ -258,9 +268,8 @@ impl CatalogView for StatementCatalog<'_> {
         Ok(match schema {
             Some(schema) => relation(schema),
             None => {
-                let path = self.identity.search_path;
                 let mut skipped = false;
-                path.iter().find_map(|schema| {
+                self.usable_path().find_map(|schema| {
                     let found = relation(schema);
                     match found {
                         // Something of this name may come to stand before it.
@@ -297,7 +306,7 @@ impl CatalogView for StatementCatalog<'_> {
         if let Some(schema) = schema {
             return Ok(self.in_schema(schema, &name).into_iter().collect());
         }
-        let path = self.identity.search_path.iter();
+        let path = self.usable_path();
         let mut found = Vec::new();
         // As in PostgreSQL, a temporary function is found only by its qualified name.
         let path = path.filter(|schema| !system::is_temporary_schema(schema));
@@ -352,12 +361,11 @@ impl CatalogView for StatementCatalog<'_> {
     }
 
     fn search_path(&self) -> Vec<String> {
-        let path = &self.identity.search_path;
         let exists = |schema: &&String| {
             system::exists(schema) && (*schema != system::PUBLIC || self.catalog.has_public())
                 || self.catalog.known_schemas().any(|(known, _)| known == schema.as_str())
         };
-        path.iter().filter(exists).cloned().collect()
+        self.usable_path().filter(exists).cloned().collect()
     }
 
     fn database(&self) -> &str {

@@ -1,10 +1,13 @@
 //! CREATE AGGREGATE: functions that go together are looked for once, by the types that they are given.
 
+use sql_catalog::descriptor::TableId;
+use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::routine::{
     AggregateDescriptor, BodyForm, Language, Parameter, RoutineDescriptor,
 };
 use sql_catalog::function::{Callable, ParamType, Volatility};
 use sql_parse::{CreateAggregate, Name};
+use sql_plan::Need;
 use sql_planner::bind::{self, Environment};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -125,7 +128,7 @@ impl Work<'_> {
                 Candidate { callable, args, result: known.result, strict: known.strict }
             }));
         }
-        for schema in self.settings.present().schemas_of(name) {
+        for schema in self.schemas_for(name).await? {
             let Some(group) = self.group(&schema, &name.name).await? else { continue };
             for known in group.routines.iter().filter(|known| !known.is_procedure) {
                 let callable = Callable { group: group.id.0, oid: known.oid };
@@ -148,7 +151,15 @@ impl Work<'_> {
                 let text = format!("{shown} requires run-time type coercion");
                 Err(SqlError::new(SqlState::DATATYPE_MISMATCH, text))
             }
-            Some(found) => Ok(found),
+            Some(found) => {
+                if found.callable.group != 0 {
+                    let mut need =
+                        Need::new(TableId(found.callable.group), Some(found.callable.oid), None);
+                    need.add(Privileges::EXECUTE, []);
+                    self.check_definition(&[need], true).await?;
+                }
+                Ok(found)
+            }
             None => {
                 let text = format!("{shown} does not exist");
                 Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, text))

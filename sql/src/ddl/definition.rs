@@ -22,6 +22,10 @@ async fn bind_new(work: &mut Work<'_>, text: &str, usage: Usage<'_>) -> SqlResul
     let reading = Reading::Session(format);
     let bound =
         work.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    // An expression over an existing table is evaluated for its rows.
+    let is_evaluated = matches!(usage, Usage::Check(table) | Usage::Generated(table, _) | Usage::Index(table)
+        if work.open.catalog.known_by_id(table.id).is_some());
+    work.check_definition(&bound.needs, is_evaluated).await?;
     if let Some(rehearsal) = &mut work.open.rehearsal {
         // A job runs the statement again at its end, when the clock gives another constant.
         rehearsal.is_beyond_jobs |= bound.read_clock;

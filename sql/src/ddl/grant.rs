@@ -402,7 +402,26 @@ impl Work<'_> {
                 let id: ColumnId = column(&old, name)?.id;
                 let part = new.rights.parts.entry(id.0.into()).or_default();
                 part.owner = old.rights.own.owner;
-                let told = giving.apply_as(&acting, part, Securable::Column, name, (wanted, false));
+                // A grant option on the table covers its columns.
+                let on_table =
+                    acting.bound.as_ref().map(|bound| bound.to_give(&old.rights.own, kind, wanted));
+                if let Some((grantor, _)) = on_table.filter(|(_, options)| options.has(wanted)) {
+                    giving.apply(part, Securable::Column, grantor, wanted)?;
+                    continue;
+                }
+                let mut told =
+                    giving.apply_as(&acting, part, Securable::Column, name, (wanted, false));
+                let held =
+                    acting.bound.as_ref().map(|bound| bound.privileges(&old.rights.own, kind));
+                if held.is_some_and(|held| !held.among(Securable::Column.all()).is_empty())
+                    && told
+                        .as_ref()
+                        .is_err_and(|error| error.state == SqlState::INSUFFICIENT_PRIVILEGE)
+                {
+                    let how = if giving.revokes { "could be revoked" } else { "were granted" };
+                    let text = format!("no privileges {how} for column \"{name}\"");
+                    told = Ok(Some(SqlError::new(SqlState::WARNING, text)));
+                }
                 notices.extend(told.map_err(|error| match error.state {
                     SqlState::INSUFFICIENT_PRIVILEGE => denied_for(&old),
                     _ => error,

@@ -38,7 +38,14 @@ impl Run for CreateIndex {
     const NAME: &str = "CREATE INDEX";
 
     async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
-        work.create_index(self).await
+        // Index expressions run as the table's owner.
+        let mut owner = None;
+        if let Some(table) = work.find_table(&self.table).await? {
+            work.check_owns(&table)?;
+            work.check_may_create(&table.schema).await?;
+            owner = work.owner_of(&table).await?;
+        }
+        work.as_role(owner.as_ref()).create_index(self).await
     }
 
     fn runs_alone(&self) -> Option<&'static str> {
@@ -367,7 +374,7 @@ impl Work<'_> {
         name: &Name,
     ) -> SqlResult<Option<(Arc<TableDescriptor>, IndexDescriptor)>> {
         name.within(self.database)?;
-        let schemas = self.settings.present().schemas_of(name);
+        let schemas = self.schemas_for(name).await?;
         for schema in schemas {
             let open = &mut *self.open;
             let table = open.catalog.table_of_index(&mut open.txn, &schema, &name.name).await?;

@@ -101,7 +101,7 @@ impl Work<'_> {
             task: Some(task),
             adds,
             description,
-            role: self.acting.role,
+            role: self.who.definer.map_or(self.acting.role, |owner| owner.role),
             user: self.who.name(self.settings.present()).to_owned(),
             search_path: self.settings.get("search_path"),
             time_zone: self.settings.get("TimeZone"),

@@ -82,7 +82,16 @@ impl Work<'_> {
             while let Some(like) = likes.next_if(|like| like.at == at) {
                 let source = self.find_table(&like.source).await?;
                 let source = source.ok_or_else(|| undefined(&like.source))?;
-                self.check_may(&source, Privileges::SELECT, &[])?;
+                // Privileges on columns are not enough.
+                if let Some(bound) = &self.acting.bound
+                    && source.id.0 >= crate::work::FIRST_USER_ID
+                    && source.is_relation()
+                    && !bound
+                        .privileges(&source.rights.own, source.securable())
+                        .has(Privileges::SELECT)
+                {
+                    return Err(crate::work::authority::denied_for(&source));
+                }
                 for column in source.columns.iter().filter(|column| !column.hidden) {
                     columns.push(self.column_like(column, like).await?);
                 }

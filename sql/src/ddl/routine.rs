@@ -571,7 +571,7 @@ impl Work<'_> {
                     .as_ref()
                     .is_none_or(|types| inputs().map(|input| input.ty).eq(types.iter().copied()))
         };
-        for schema in self.settings.present().schemas_of(name) {
+        for schema in self.schemas_for(name).await? {
             if system::is_virtual_schema(&schema) {
                 continue;
             }

@@ -1,5 +1,6 @@
 //! How long relations last: temporary ones, where they go and when; and what is called unlogged.
 
+use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
 use sql_parse::{CommitAction, Lasting};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -8,6 +9,7 @@ use super::Table;
 use super::depend::Thing;
 use crate::catalog::links;
 use crate::work::Work;
+use crate::work::authority::denied;
 
 /// How long a relation lasts, as a descriptor says it.
 pub(super) fn persistence_of(lasting: Lasting) -> Persistence {
@@ -42,6 +44,14 @@ impl Work<'_> {
 
     /// The session's schema for what is temporary, in which the transaction is about to make something.
     pub(super) async fn enter_temporary(&mut self) -> SqlResult<String> {
+        if let Some(bound) = self.acting.bound.clone()
+            && let Some(table) = self.roles().await?
+            && let Some(roles) = &table.roles
+            && !bound.privileges(&roles.database, Securable::Database).has(Privileges::TEMPORARY)
+        {
+            let place = format!("database \"{}\"", self.database);
+            return Err(denied(format!("permission denied to create temporary tables in {place}")));
+        }
         let schema = self.temporary;
         let schema = schema.ok_or_else(|| SqlError::internal("no schema for what is temporary"))?;
         self.open.uses_temporary = true;

@@ -96,7 +96,7 @@ impl Work<'_> {
     /// The type of a name that a user made.
     pub(super) async fn find_type(&mut self, name: &Name) -> SqlResult<Option<Table>> {
         name.within(self.database)?;
-        let schemas = self.settings.present().schemas_of(name);
+        let schemas = self.schemas_for(name).await?;
         for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
             let found = self.open.catalog.table(&mut self.open.txn, schema, &name.name).await?;
             if let Some(found) = found.filter(|found| found.is_type()) {

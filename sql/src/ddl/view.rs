@@ -164,6 +164,11 @@ impl Work<'_> {
         let Statement::Query(query) = &query.statement else {
             return Err(SqlError::internal("one query was expected"));
         };
+        if self.acting.bound.is_some() {
+            let plan =
+                self.bind_with(&[], |environment| sql_planner::plan(query, environment)).await?;
+            self.check_definition(&plan.needs, false).await?;
+        }
         self.bind_with(&[], |environment| sql_planner::describe(query, environment)).await
     }
 
@@ -380,6 +385,12 @@ impl Work<'_> {
         plan.ctes = std::mem::take(&mut rows.ctes);
         plan.tables.append(&mut rows.tables);
         plan.looks_up = plan.looks_up.max(rows.looks_up);
-        self.run(&Arc::new(plan), &[], &mut Collected::default()).await.map(|_| ())
+        // The query runs as the view's owner, and the settings that it changes are discarded.
+        plan.needs = std::mem::take(&mut rows.needs);
+        let owner = self.definer(view.rights.own.owner).await?;
+        let (settings, mut work) = (self.open.asked.so_far(), self.as_role(Some(&owner)));
+        work.run(&plan, &[], &mut Collected::default()).await?;
+        work.open.asked.replace(settings);
+        Ok(())
     }
 }

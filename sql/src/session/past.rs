@@ -90,7 +90,19 @@ impl Session {
             SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text).at_if(as_of.position)
         };
         let had_read = matches!(&self.state, State::Open(open) if open.txn.has_read());
-        let rows = self.work()?.query(&format!("SELECT {}", as_of.text)).await;
+        let text = format!("SELECT {}", as_of.text);
+        if let Ok(plan) = self.work()?.bind_text(&text).await {
+            if !plan.parameters.is_empty() {
+                return Err(
+                    SqlError::unsupported("a parameter in AS OF SYSTEM TIME").at_if(as_of.position)
+                );
+            }
+            // The expression runs without privilege checks.
+            if !plan.needs.is_empty() {
+                self.work()?.check_needs(&plan).await?;
+            }
+        }
+        let rows = self.work()?.query(&text).await;
         let mut rows = rows.map_err(|error| SqlError { position: as_of.position, ..error })?;
         let has_read = matches!(&self.state, State::Open(open) if open.txn.has_read());
         if has_read != had_read || rows.len() != 1 {

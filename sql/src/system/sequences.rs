@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, relations_in};
 use sql_catalog::descriptor::{ColumnDescriptor, Identity, TableDescriptor, TableId};
 use sql_catalog::function::EvalContext;
@@ -57,7 +58,10 @@ fn number(value: i64) -> Datum {
 /// Rows of `information_schema.sequences`: identity columns have theirs for themselves.
 pub(super) fn information(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for (table, sequence) in sequences(ctx)? {
-        if sequence.owner.is_some_and(|owner| owner.identity) {
+        let (role, rights) = (&rows.known.own, &table.rights.own);
+        let is_hidden =
+            !role.owns(rights) && role.privileges(rights, Securable::Sequence).is_empty();
+        if is_hidden || sequence.owner.is_some_and(|owner| owner.identity) {
             continue;
         }
         let bits = match sequence.ty {
@@ -107,7 +111,10 @@ impl SystemTables<'_> {
             }
             "pg_sequences" => {
                 for (table, sequence) in sequences(ctx)? {
-                    let state = self.states.get(&table.id).filter(|state| state.is_called);
+                    let held = rows.known.own.privileges(&table.rights.own, Securable::Sequence);
+                    let may_read = held.has(Privileges::SELECT) || held.has(Privileges::USAGE);
+                    let state =
+                        self.states.get(&table.id).filter(|state| state.is_called && may_read);
                     rows.add(&[
                         ("schemaname", text(table.schema.as_str())),
                         ("sequencename", text(table.name.as_str())),

@@ -4,6 +4,8 @@
 //! - W2. Who a session is follows from who has connected and from what SET SESSION AUTHORIZATION and SET ROLE have said, and whether
 //!   that is allowed is found out anew for each statement: a setting alone makes nobody another.
 //! - W3. Where nobody is but the first role, nothing is read or compared.
+//! - W4. A historical read is checked against the current roles and privileges. Only its former
+//!   owner may use an object that has since been dropped.
 
 use std::sync::Arc;
 
@@ -11,7 +13,7 @@ use sql_catalog::descriptor::rights::{BOOTSTRAP_ROLE, Privileges, Rights, Secura
 use sql_catalog::descriptor::roles::{
     Authority, BOOTSTRAP_NAME, ROLES, Roles, name_of_role, role_of_name,
 };
-use sql_catalog::descriptor::{ColumnId, ObjectKind, TableDescriptor, TableId, TableKind};
+use sql_catalog::descriptor::{ColumnId, ObjectKind, TableDescriptor, TableKind};
 use sql_catalog::system;
 use sql_plan::{Need, Plan};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -36,6 +38,16 @@ pub struct Login {
 }
 
 impl Login {
+    /// Fails with 42501 if the client's startup options include a setting for superusers.
+    pub fn check_startup(&self, options: &[(String, String)]) -> SqlResult<()> {
+        let name = crate::settings::REPLICATION_ROLE;
+        if !self.is_superuser && options.iter().any(|(option, _)| option.eq_ignore_ascii_case(name))
+        {
+            return Err(denied(format!("permission denied to set parameter \"{name}\"")));
+        }
+        Ok(())
+    }
+
     /// Of work that goes on for a role without a connection.
     pub(crate) fn on_behalf_of(role: u32) -> Login {
         Login { role, is_superuser: false }
@@ -132,7 +144,7 @@ impl Who<'_> {
     }
 
     /// Nobody is there but the first role (W3).
-    fn is_first(&self, present: &Present) -> bool {
+    pub(super) fn is_first(&self, present: &Present) -> bool {
         self.connected.role == BOOTSTRAP_ROLE
             && self.definer.is_none()
             && present.role.is_none()
@@ -175,7 +187,67 @@ pub(crate) fn name_in_errors(table: &TableDescriptor) -> &str {
 impl Work<'_> {
     /// The descriptor that has the roles, if there is one.
     pub(crate) async fn roles(&mut self) -> SqlResult<Option<Arc<TableDescriptor>>> {
-        self.open.catalog.roles(&mut self.open.txn).await
+        if self.open.past().is_none() {
+            return self.open.catalog.roles(&mut self.open.txn).await;
+        }
+        let roles = self.open.catalog.committed_descriptor(ROLES).await?;
+        Ok(match &self.engine.presence {
+            Some(presence) => roles.map(|roles| presence.seen(roles)),
+            None => roles,
+        })
+    }
+
+    /// True if the current role may use the schemas of all the objects that a cached plan names.
+    /// Otherwise the names may resolve differently for this role.
+    pub(super) async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
+        if self.who.is_first(self.settings.present()) {
+            return Ok(true);
+        }
+        let Some(bound) = Box::pin(self.acting()).await?.bound else { return Ok(true) };
+        for need in &plan.needs {
+            let table = self.open.catalog.known_by_id(need.table).cloned();
+            if let (true, Some(table)) = (need.is_named, table)
+                && !Box::pin(self.has_on_schema(&table.schema, Privileges::USAGE, &bound)).await?
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Checks a new definition: USAGE on the schemas that it names and, if the DDL statement
+    /// evaluates it, EXECUTE on its functions.
+    pub(crate) async fn check_definition(
+        &mut self,
+        needs: &[Need],
+        is_evaluated: bool,
+    ) -> SqlResult<()> {
+        let Some(bound) = self.acting.bound.clone() else { return Ok(()) };
+        for mut need in needs.iter().cloned() {
+            if !is_evaluated {
+                need.rights.clear();
+            }
+            self.check_need(&need, &bound).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the schemas in which DDL looks up a name. A schema without USAGE is skipped on the
+    /// search path, and is an error in a qualified name.
+    pub(crate) async fn schemas_for(&mut self, name: &sql_parse::Name) -> SqlResult<Vec<String>> {
+        let schemas = self.settings.present().schemas_of(name);
+        let Some(bound) = self.acting.bound.clone() else { return Ok(schemas) };
+        let mut usable = Vec::new();
+        for schema in schemas {
+            if Box::pin(self.has_on_schema(&schema, Privileges::USAGE, &bound)).await?
+                || self.open.catalog.schema(&mut self.open.txn, &schema).await?.is_none()
+            {
+                usable.push(schema);
+            } else if name.schema.is_some() {
+                return Err(denied(format!("permission denied for schema {schema}")));
+            }
+        }
+        Ok(usable)
     }
 
     /// The role of a name; 42704 if there is none.
@@ -279,8 +351,21 @@ impl Work<'_> {
             };
         }
         let found = self.open.catalog.table_by_id(&mut self.open.txn, need.table).await?;
-        let Some(table) = found else { return Ok(()) };
-        if need.view.is_none() {
+        let Some(mut table) = found else { return Ok(()) };
+        if self.open.past().is_some() {
+            let current = self.open.catalog.committed_descriptor(need.table).await?;
+            let rights = need
+                .routine
+                .map_or_else(|| table.rights.own.clone(), |oid| table.rights.of_routine(oid));
+            table = match current
+                .filter(|now| need.routine.is_none_or(|oid| now.routine(oid).is_some()))
+            {
+                Some(current) => current,
+                None if authority.owns(&rights) => return Ok(()),
+                None => return Err(denied_for(&table)),
+            };
+        }
+        if need.is_named {
             self.check_schema(&table.schema, Privileges::USAGE, authority).await?;
         }
         for (wanted, columns) in &need.rights {
@@ -305,16 +390,25 @@ impl Work<'_> {
         wanted: Privileges,
         authority: &Authority,
     ) -> SqlResult<()> {
+        match self.has_on_schema(name, wanted, authority).await? {
+            true => Ok(()),
+            false => Err(denied(format!("permission denied for schema {name}"))),
+        }
+    }
+
+    async fn has_on_schema(
+        &mut self,
+        name: &str,
+        wanted: Privileges,
+        authority: &Authority,
+    ) -> SqlResult<bool> {
         if system::is_temporary_schema(name) {
-            return Ok(());
+            return Ok(true);
         }
         let table = self.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles.as_ref());
         let rights = roles.map_or_else(|| Roles::default().schema(name), |r| r.schema(name));
-        if authority.privileges(&rights, Securable::Schema).has(wanted) {
-            return Ok(());
-        }
-        Err(denied(format!("permission denied for schema {name}")))
+        Ok(authority.privileges(&rights, Securable::Schema).has(wanted))
     }
 
     /// 42501 unless whoever changes the schema of the data may make something there.
@@ -335,7 +429,7 @@ impl Work<'_> {
 
     /// The same of a relation; whoever owns its schema may drop it.
     pub(crate) fn check_owns(&self, table: &TableDescriptor) -> SqlResult<()> {
-        if table.id == ROLES || table.is_temporary() || table.kind == TableKind::Routines {
+        if table.id == ROLES || table.kind == TableKind::Routines {
             return Ok(());
         }
         self.check_owner(&table.rights.own, &format!("{} {}", noun(table), name_in_errors(table)))

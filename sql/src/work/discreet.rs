@@ -11,11 +11,23 @@ use super::Work;
 impl Work<'_> {
     /// An error without the row or the key that it shows, unless whoever runs the statement may read that table.
     pub(crate) async fn discreet(&mut self, error: SqlError) -> SqlError {
+        let mut error = self.without_hidden_values(error).await;
+        if error.state == SqlState::WITH_CHECK_OPTION_VIOLATION
+            && let Some(object) = &mut error.object
+        {
+            // The table behind the view was named only for the privilege check.
+            (object.schema, object.table) = (None, None);
+        }
+        error
+    }
+
+    async fn without_hidden_values(&mut self, error: SqlError) -> SqlError {
         let is_about_rows = matches!(
             error.state,
             SqlState::UNIQUE_VIOLATION
                 | SqlState::FOREIGN_KEY_VIOLATION
                 | SqlState::CHECK_VIOLATION
+                | SqlState::WITH_CHECK_OPTION_VIOLATION
                 | SqlState::NOT_NULL_VIOLATION
         );
         let (Some(detail), true) = (&error.detail, is_about_rows) else { return error };

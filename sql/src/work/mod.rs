@@ -337,7 +337,7 @@ impl Work<'_> {
                 return Ok(false);
             }
         }
-        Ok(true)
+        self.resolves_alike(plan).await
     }
 
     /// Binds a query.
@@ -401,6 +401,10 @@ impl Work<'_> {
         parameters: &[SqlType],
         bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
     ) -> SqlResult<(T, bool)> {
+        if !self.who.is_first(self.settings.present()) {
+            // Name resolution skips the schemas that the role may not use.
+            self.roles().await?;
+        }
         let mut absent = BTreeSet::new();
         for _ in 0..MAX_BINDINGS {
             let view = self.view(&absent);
@@ -788,7 +792,7 @@ impl Work<'_> {
         name: &Name,
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
         name.within(self.database)?;
-        let schemas = self.settings.present().schemas_of(name);
+        let schemas = self.schemas_for(name).await?;
         for schema in schemas {
             if system::is_virtual_schema(&schema) {
                 if let Some(table) = system::table(&schema, &name.name) {
@@ -807,7 +811,7 @@ impl Work<'_> {
 
     /// What has a name that is not a system table's.
     pub(crate) async fn find_object(&mut self, name: &Name) -> SqlResult<Option<Object>> {
-        let schemas = self.settings.present().schemas_of(name);
+        let schemas = self.schemas_for(name).await?;
         for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
             let OpenTxn { txn, catalog, .. } = &mut *self.open;
             if let Some(object) = catalog.object(txn, schema, &name.name).await? {
@@ -944,9 +948,11 @@ fn later(told: &AtomicI64, now: i64) -> i64 {
     before.map_or(now, next)
 }
 
-/// The tables that rows are inserted into.
+/// The tables whose identity columns the statement may assign.
 fn inserted(plan: &Plan) -> BTreeSet<TableId> {
-    let inserts = |need: &&Need| need.rights.iter().any(|(one, _)| *one == Privileges::INSERT);
+    let inserts = |need: &&Need| {
+        need.rights.iter().any(|(one, _)| [Privileges::INSERT, Privileges::UPDATE].contains(one))
+    };
     plan.needs.iter().filter(inserts).map(|need| need.table).collect()
 }
 

@@ -110,7 +110,7 @@ impl Work<'_> {
         mode: TableLockMode,
     ) -> SqlResult<Option<TableId>> {
         name.within(self.database)?;
-        for schema in self.settings.present().schemas_of(name) {
+        for schema in self.schemas_for(name).await? {
             if system::is_virtual_schema(&schema) {
                 match system::table(&schema, &name.name) {
                     Some(_) if mode == TableLockMode::AccessShare => return Ok(None),

@@ -53,6 +53,11 @@ impl ViewDescriptor {
         self.options.iter().any(|(name, is)| name == "security_invoker" && *is)
     }
 
+    /// True for a view WITH (security_barrier).
+    pub fn is_barrier(&self) -> bool {
+        self.options.iter().any(|(name, is)| name == "security_barrier" && *is)
+    }
+
     /// What a name of its query means.
     pub fn named(&self, schema: Option<&str>, name: &str) -> Option<&ViewName> {
         self.names.iter().find(|known| known.schema.as_deref() == schema && known.name == name)

@@ -128,7 +128,8 @@ impl Run<'_> {
             if truth(&self.eval(demand, row).await?)? != Some(true) {
                 let text = format!("new row violates check option for view \"{view}\"");
                 return Err(SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, text)
-                    .detail(self.failing(table, row)?));
+                    .detail(self.failing(table, row)?)
+                    .about(object(table)));
             }
         }
         Ok(())

@@ -41,13 +41,14 @@ impl Reader<'_> {
             () if self.eat("for") => self.count_or_each(label)?,
             () if self.eat("foreach") => {
                 let targets = self.targets()?;
-                if self.eat("slice") {
-                    return Err(sql_values::error::SqlError::unsupported("FOREACH … SLICE"));
-                }
+                let slice: usize = match self.eat("slice") {
+                    true => self.until(&["in"]).parse().map_err(|_| self.error())?,
+                    false => 0,
+                };
                 self.expect("in array")?;
                 let array = self.until(&["loop"]);
                 self.expect("loop")?;
-                Action::Elements(label.clone(), targets, array, self.body(label)?)
+                Action::Elements(label.clone(), targets, (array, slice), self.body(label)?)
             }
             () if self.eat("exit") => {
                 let (label, when) = self.leaving();

@@ -198,6 +198,9 @@ impl Binder<'_> {
         if ty == SqlType::RegClass
             && let Ok(Some(sequence)) = self.sequence_named(text)
         {
+            if !number {
+                self.need_named(&sequence);
+            }
             return Ok(Expr::Const(Datum::Oid(sequence.id.0), ty));
         }
         if ty.holds_names() && !number {

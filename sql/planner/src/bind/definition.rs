@@ -64,6 +64,8 @@ pub struct BoundDefinition {
     pub columns: BTreeSet<(TableId, ColumnId)>,
     /// The tables whose primary key a GROUP BY relies on.
     pub primary_keys: BTreeSet<TableId>,
+    /// The privileges that evaluating the definition requires.
+    pub needs: Vec<sql_plan::Need>,
 }
 
 /// Collects the binder's decisions about one text.
@@ -279,6 +281,7 @@ impl Binder<'_> {
             let resolution = self.resolve_constant(&text, &types, &reading, &mut result)?;
             resolutions.extend(resolution.map(|resolution| (position, resolution)));
         }
+        result.needs = std::mem::take(&mut self.needs);
         result.text = sql_parse::with_resolutions(text, &resolutions)?;
         Ok(result)
     }

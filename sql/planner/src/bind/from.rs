@@ -139,6 +139,9 @@ impl Binder<'_> {
                         {
                             return Err(SqlError::unsupported("a row lock on this view"));
                         }
+                        if wanted.is_some() {
+                            self.need_locks_behind(node);
+                        }
                     }
                     _ => {}
                 }
@@ -552,6 +555,7 @@ fn lock_rows(node: &mut Node, wanted: RowLock) -> bool {
         }
         Node::Filter(node::Filter { input, .. })
         | Node::Project(node::Project { input, .. })
+        | Node::Limit(node::Limit { input, limit: None, offset: None, .. })
         | Node::Sort(node::Sort { input, .. }) => lock_rows(input, wanted),
         Node::Join(node::Join { kind: JoinKind::Inner, left, right, .. }) => {
             lock_rows(left, wanted) && lock_rows(right, wanted)

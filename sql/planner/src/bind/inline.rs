@@ -118,6 +118,12 @@ impl Binder<'_> {
         {
             return None;
         }
+        // ADD COLUMN evaluates a default without the binder's privilege list, so the call stays.
+        let is_default =
+            self.levels.last().is_some_and(|level| level.clause == super::level::Clause::Default);
+        if is_default && group.rights.of_routine(function.oid).grants.is_some() {
+            return None;
+        }
         let mut statements = statements_of(routine).ok()?;
         let (Some(only), true) = (statements.pop(), statements.is_empty()) else { return None };
         let Statement::Query(query) = only.statement else { return None };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, IndexId, TableDescriptor, TableId};
-use sql_plan::Need;
+use sql_plan::{Need, Node, node};
 
 use super::Binder;
 use super::level::Clause;
@@ -30,10 +30,28 @@ impl Binder<'_> {
                 self.needs.len() - 1
             }
         };
+        let is_named = self.is_in_own_text();
+        self.needs[at].is_named |= is_named;
         &mut self.needs[at]
     }
 
-    /// A relation is named.
+    /// False while a view, a default or another stored definition is being bound.
+    pub(crate) fn is_in_own_text(&self) -> bool {
+        self.view.is_none() && Arc::ptr_eq(&self.places, &self.statement_places)
+    }
+
+    /// Locking rows through a view requires its owner to have UPDATE on the tables behind it.
+    pub(crate) fn need_locks_behind(&mut self, rows: &Node) {
+        for need in self.needs.iter_mut().filter(|need| !need.is_named) {
+            let id = need.table;
+            let is_locked = |node: &Node| matches!(node, Node::Scan(node::Scan { table, lock: Some(_), .. }) if table.id == id);
+            if rows.contains(&is_locked) {
+                need.add(Privileges::UPDATE, []);
+            }
+        }
+    }
+
+    /// A relation or a type is named.
     pub(crate) fn need_named(&mut self, table: &TableDescriptor) {
         let need = Need::new(table.id, None, self.named_by());
         self.need(need);
@@ -91,10 +109,14 @@ impl Binder<'_> {
             let visible = behind.columns.iter().filter(|column| !column.hidden);
             let columns: BTreeSet<ColumnId> = match wanted {
                 Privileges::DELETE => BTreeSet::new(),
+                _ if behind.id == target.id => {
+                    places.iter().map(|at| behind.columns[*at].id).collect()
+                }
                 _ => visible.map(|column| column.id).collect(),
             };
-            let need = Need::new(behind.id, None, *view);
-            self.need(need).add(wanted, columns);
+            let mut need = Need::new(behind.id, None, *view);
+            need.add(wanted, columns);
+            sql_plan::merge_needs(&mut self.needs, vec![need]);
         }
     }
 

@@ -24,6 +24,7 @@ impl Binder<'_> {
             ty = element;
         }
         let ast::DataType::Custom(name, _) = ty else { return };
+        self.need_named(found);
         self.record_object(self.places.of_name(name), found);
     }
 

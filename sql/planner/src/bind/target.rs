@@ -21,6 +21,7 @@ use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
 
 use super::family::Family;
 use super::scope::{Entry, Item, Scope};
+use super::view::behind_barrier;
 use super::{Binder, Environment, table};
 
 /// Why a view cannot be written through, as PostgreSQL says it.
@@ -183,15 +184,23 @@ impl Target {
     /// The rows that the statement sees, as the table has them.
     pub(crate) fn rows(&self, lock: Option<RowLock>) -> Node {
         if let Some(rows) = &self.of_view {
-            return rows.clone();
+            return behind_barrier(rows.clone(), &self.table);
         }
         let mut node = match &self.family {
             Some(family) => family.rows(lock),
             None => table::scan(&self.table, lock),
         };
-        for (_, predicate) in self.view.iter().flat_map(|seen| seen.conditions.iter().rev()) {
+        let views = self
+            .through
+            .iter()
+            .map(|(view, _)| view)
+            .chain(self.view.iter().map(|seen| &seen.view));
+        for (name, predicate) in self.view.iter().flat_map(|seen| seen.conditions.iter().rev()) {
             let predicate = predicate.clone();
             node = Node::Filter(node::Filter { input: Box::new(node), predicate });
+            for view in views.clone().filter(|view| view.name == *name) {
+                node = behind_barrier(node, view);
+            }
         }
         node
     }
@@ -320,7 +329,8 @@ fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Exp
             }
             Ok((exprs, conditions))
         }
-        Node::Sort(node::Sort { input, .. }) => over_table(*input, table),
+        Node::Limit(node::Limit { input, limit: None, offset: None, .. })
+        | Node::Sort(node::Sort { input, .. }) => over_table(*input, table),
         Node::Aggregate(_) => {
             Err("Views that return aggregate functions are not automatically updatable.")
         }

@@ -97,18 +97,7 @@ impl Binder<'_> {
     pub(crate) fn rows_of(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Node> {
         if table.kind == TableKind::View {
             let rows = self.view_rows(table)?;
-            let mut options = table.view.iter().flat_map(|view| &view.options);
-            if !options.any(|(name, is_on)| name == "security_barrier" && *is_on) {
-                return Ok(rows);
-            }
-            // Only leakproof conditions are pushed through a limit without bounds.
-            let input = Box::new(rows);
-            return Ok(Node::Limit(node::Limit {
-                input,
-                limit: None,
-                offset: None,
-                ties: Vec::new(),
-            }));
+            return Ok(behind_barrier(rows, table));
         }
         // A query that is only analyzed reads no rows.
         if !self.keeps_calls && table.view.as_ref().is_some_and(|view| !view.populated) {
@@ -118,6 +107,15 @@ impl Binder<'_> {
         }
         Ok(table::scan(table, None))
     }
+}
+
+/// Shields the rows of a security-barrier view with a limit without bounds. The optimizer pushes
+/// only leakproof conditions through it.
+pub(super) fn behind_barrier(rows: Node, view: &TableDescriptor) -> Node {
+    if !view.view.as_ref().is_some_and(ViewDescriptor::is_barrier) {
+        return rows;
+    }
+    Node::Limit(node::Limit { input: Box::new(rows), limit: None, offset: None, ties: Vec::new() })
 }
 
 /// Binds what a view gives.

@@ -282,10 +282,7 @@ impl Binder<'_> {
             return Ok(None);
         };
         // Views, checks and other stored definitions do not see the caller's variables.
-        if self.view.is_some()
-            || self.is_in_stored_clause()
-            || !Arc::ptr_eq(&self.places, &self.statement_places)
-        {
+        if !self.is_in_own_text() || self.is_in_stored_clause() {
             return Ok(None);
         }
         let parts: Vec<&str> = schema.into_iter().chain(table).chain([name]).collect();

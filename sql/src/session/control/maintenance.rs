@@ -29,12 +29,25 @@ impl Run for Reindex {
         match &self.name {
             Some(name) if self.index => {
                 let found = session.work()?.index_or_primary(name, true).await;
-                found.map_err(|error| match error.state {
+                let (table, _) = found.map_err(|error| match error.state {
                     SqlState::UNDEFINED_OBJECT => crate::work::undefined(name),
                     _ => error,
                 })?;
+                as_current_role(session).await?.check_owns(&table)?;
             }
-            Some(name) => session.check_tables(std::slice::from_ref(name)).await?,
+            Some(name) => {
+                let mut work = as_current_role(session).await?;
+                let table =
+                    work.find_table(name).await?.ok_or_else(|| crate::work::undefined(name))?;
+                work.check_owns(&table)?;
+                if table.kind == sql_catalog::descriptor::TableKind::View {
+                    let text = format!("\"{}\" is not a table or materialized view", table.name);
+                    return Err(sql_values::error::SqlError::new(
+                        SqlState::WRONG_OBJECT_TYPE,
+                        text,
+                    ));
+                }
+            }
             None => session.forbid_transaction("REINDEX")?,
         }
         Ok("REINDEX".into())
@@ -50,7 +63,8 @@ impl Run for Cluster {
 }
 
 impl Run for Checkpoint {
-    async fn run(&self, _: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
+    async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
+        as_current_role(session).await?.check_superuser("do CHECKPOINT")?;
         // What was committed is durable already.
         Ok("CHECKPOINT".into())
     }
@@ -62,6 +76,12 @@ impl Run for LockTable {
         session.work()?.lock_tables(self).await?;
         Ok("LOCK TABLE".into())
     }
+}
+
+async fn as_current_role(session: &mut Session) -> SqlResult<crate::work::Work<'_>> {
+    let mut work = session.work()?;
+    work.acting = work.acting().await?;
+    Ok(work)
 }
 
 impl Session {

@@ -33,6 +33,7 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
     let all = Tables(all_tables(ctx)?.into_iter().map(|table| (table.id, table)).collect());
     for table in relations(rows, ctx)?.iter().filter(|table| table.kind == TableKind::Stored) {
         match rows.table.name.as_str() {
+            "table_constraints" | "referential_constraints" if !super::may_modify(rows, table) => {}
             "table_constraints" => constraints(rows, ctx, table),
             "key_column_usage" => key_columns(rows, ctx, table, &all),
             "constraint_column_usage" => used_columns(rows, ctx, table, &all),
@@ -109,6 +110,9 @@ fn key_columns(
 ) {
     for index in table.indexes.iter().filter(|index| index.constraint) {
         for ((id, _), number) in index.key.iter().zip(1..) {
+            if !super::sees_column(rows, table, *id) {
+                continue;
+            }
             let mut values = constraint(ctx, table, &index.name);
             values.push(("column_name", column_text(table, *id)));
             values.push(("ordinal_position", Datum::Int4(number)));
@@ -118,6 +122,9 @@ fn key_columns(
     for key in table.declared_foreign_keys() {
         let unique = all.index(key.target, key.target_index);
         for ((id, to), number) in key.columns.iter().zip(&key.target_columns).zip(1..) {
+            if !super::sees_column(rows, table, *id) {
+                continue;
+            }
             let place = unique.and_then(|(_, index)| index.key.iter().position(|(id, _)| id == to));
             let place = place.map_or(Datum::Null, |place| Datum::Int4(place as i32 + 1));
             let mut values = constraint(ctx, table, &key.name);

@@ -9,8 +9,8 @@ mod types;
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::rights::{Rights, Securable};
-use sql_catalog::descriptor::{ObjectKind, TableDescriptor};
+use sql_catalog::descriptor::rights::{Privileges, Rights, Securable};
+use sql_catalog::descriptor::{ColumnId, ObjectKind, TableDescriptor};
 use sql_catalog::function::EvalContext;
 use sql_catalog::system::is_virtual_schema;
 use sql_values::error::SqlResult;
@@ -78,6 +78,29 @@ use named;
 /// The role that asks owns a thing, or may do something with it.
 fn concerns(rows: &Builder<'_>, rights: &Rights, kind: Securable) -> bool {
     rows.known.own.owns(rights) || !rows.known.own.privileges(rights, kind).is_empty()
+}
+
+/// True if the role owns the table or has a privilege on this column.
+fn sees_column(rows: &Builder<'_>, table: &TableDescriptor, column: ColumnId) -> bool {
+    let on_table = rows.known.own.privileges(&table.rights.own, Securable::Table);
+    is_virtual_schema(&table.schema)
+        || rows.known.own.owns(&table.rights.own)
+        || !on_table.among(Securable::Column.all()).is_empty()
+        || table
+            .rights
+            .parts
+            .get(&u32::from(column.0))
+            .is_some_and(|part| concerns(rows, part, Securable::Column))
+}
+
+/// True if the role owns the table or has a privilege other than SELECT on it or on a column.
+fn may_modify(rows: &Builder<'_>, table: &TableDescriptor) -> bool {
+    let role = &rows.known.own;
+    let on_columns =
+        table.rights.parts.values().map(|part| role.privileges(part, Securable::Column));
+    let held = on_columns
+        .fold(role.privileges(&table.rights.own, Securable::Table), |all, one| all.and(one));
+    role.owns(&table.rights.own) || held.and(Privileges::SELECT) != Privileges::SELECT
 }
 
 /// The tables and views that the role may know of.

@@ -44,6 +44,9 @@ pub(super) fn tables(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
 pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for table in &named_relations(rows, ctx)? {
         for column in visible(table) {
+            if !super::sees_column(rows, table, column.id) {
+                continue;
+            }
             let mut values = named!("table", ctx, table.schema, table.name);
             match column.ty.uncollated() {
                 SqlType::Domain(domain) => {
@@ -197,10 +200,7 @@ fn triggers_of(
             values.extend([
                 ("event_manipulation", text(event.keyword())),
                 ("action_order", Datum::Int4(order as i32)),
-                (
-                    "action_condition",
-                    condition.as_ref().map_or(Datum::Null, |text| Datum::text(format!("({text})"))),
-                ),
+                ("action_condition", condition.as_deref().map_or(Datum::Null, text)),
                 ("action_statement", text(action.as_str())),
                 ("action_orientation", text(if trigger.is_row { "ROW" } else { "STATEMENT" })),
                 ("action_timing", text(trigger.timing.keyword())),

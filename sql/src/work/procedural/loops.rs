@@ -2,7 +2,7 @@
 
 use sql_parse::procedural::{Action, Rows, Step};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Datum, SqlType};
+use sql_values::types::{Array, Datum, SqlType};
 
 use super::values::Variable;
 use super::{Flow, Machine};
@@ -168,7 +168,7 @@ impl Machine<'_, '_> {
         &mut self,
         label: Option<&str>,
         targets: &[String],
-        array: &str,
+        (array, slice): &(String, usize),
         steps: &[Step],
     ) -> SqlResult<Flow> {
         let (array, ty) = self.value(array, None).await?;
@@ -182,8 +182,25 @@ impl Machine<'_, '_> {
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("{text}{ty}")));
         };
         let mut ended = Flow::Next;
-        for value in array.iter() {
-            self.put_value(targets, value.clone(), element).await?;
+        let dimensions = array.dimensions(1).into_owned();
+        let Some(outer) = dimensions.len().checked_sub(*slice) else {
+            let text = format!(
+                "slice dimension ({slice}) is out of the valid range 0..{}",
+                dimensions.len()
+            );
+            return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, text));
+        };
+        let size: usize =
+            dimensions[outer..].iter().map(|dimension| dimension.len as usize).product();
+        for values in array.chunks(size.max(1)) {
+            let (value, ty) = match slice {
+                0 => (values[0].clone(), element),
+                _ => (
+                    Datum::Array(Array::shaped(values.to_vec(), dimensions[outer..].to_vec())?),
+                    ty,
+                ),
+            };
+            self.put_value(targets, value, ty).await?;
             if let Turn::Over(flow) = turn(self.steps(steps).await?, label) {
                 ended = flow;
                 break;

@@ -238,7 +238,7 @@ impl<'b> Validator<'b> {
                 };
                 self.rows(rows).and(self.repeat(label.as_ref(), declared, steps))
             }
-            Action::Elements(label, targets, array, steps) => {
+            Action::Elements(label, targets, (array, _), steps) => {
                 self.targets(targets).and(expressions([array]))?;
                 self.repeat(label.as_ref(), None, steps)
             }
