@@ -129,7 +129,9 @@ impl<'l> Wait<'l> {
             let left = (self.since + limit).saturating_sub(clock.monotonic());
             if left.is_zero() {
                 let text = "canceling statement due to lock timeout";
-                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text));
+                let detail =
+                    format!("Another transaction holds relation {}.", self.patience.waiter.table);
+                return Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, text).detail(detail));
             }
             pause = pause.min(left);
         }

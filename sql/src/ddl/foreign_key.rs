@@ -251,7 +251,7 @@ impl Work<'_> {
         if !is_partitioned {
             return Ok(());
         }
-        Box::pin(self.fit_below(target_id, &mut Vec::new())).await
+        Box::pin(self.fit_write_rules_below(target_id)).await
     }
 
     /// The table that a foreign key refers to comes to know of it.

@@ -509,7 +509,10 @@ impl Work<'_> {
         match action {
             AlterAction::AddColumn { .. }
             | AlterAction::AddConstraint(_)
-            | AlterAction::AdoptIndex { .. } => self.fit_below(old.id, notices).await,
+            | AlterAction::AdoptIndex { .. } => match super::level::adds_foreign_key(action) {
+                true => self.fit_write_rules_below(old.id).await,
+                false => self.fit_below(old.id, notices).await,
+            },
             _ => Ok(()),
         }
     }

@@ -20,6 +20,6 @@ pub(super) fn of(change: &Change) -> Level {
     }
 }
 
-fn adds_foreign_key(action: &AlterAction) -> bool {
+pub(super) fn adds_foreign_key(action: &AlterAction) -> bool {
     matches!(action, AlterAction::AddConstraint(added) if matches!(added.kind, ConstraintKind::ForeignKey { .. }))
 }

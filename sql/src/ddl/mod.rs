@@ -69,7 +69,6 @@ use sql_parse::Change;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, TextFormat, cut_bytes};
 
-use crate::catalog::store::TxnCatalog;
 use crate::work::{Work, quote, quoted};
 
 /// Columns of a table.
@@ -199,8 +198,7 @@ impl Work<'_> {
     }
 
     async fn is_named(&mut self, schema: &str, name: &str) -> SqlResult<bool> {
-        let found = TxnCatalog::object(&self.open.catalog, &mut self.open.txn, schema, name);
-        Ok(found.await?.is_some())
+        self.open.catalog.is_taken(&mut self.open.txn, schema, name).await
     }
 
     /// 42P07 if a table or index has this name.

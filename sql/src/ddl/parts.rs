@@ -82,6 +82,22 @@ impl Work<'_> {
         Ok(())
     }
 
+    /// Gives partitions only the foreign keys and triggers of the table above. An index that was
+    /// created with ONLY stays incomplete: a restore adds and attaches its parts itself.
+    pub(super) async fn fit_write_rules_below(&mut self, id: TableId) -> SqlResult<()> {
+        self.open.alone = false;
+        let above = self.begin_change(id).await?;
+        if !above.is_partitioned() {
+            return Ok(());
+        }
+        for child in &above.family.children {
+            self.fit_foreign_keys(&above, child.table).await?;
+            self.fit_triggers(&above, child.table).await?;
+            Box::pin(self.fit_write_rules_below(child.table)).await?;
+        }
+        Ok(())
+    }
+
     async fn fit_checks(
         &mut self,
         above: &Table,
@@ -276,7 +292,7 @@ impl Work<'_> {
             let (oid, columns) = (key.oid, key.target_columns.clone());
             target.references.push(ReferenceDescriptor { oid, table: id, columns });
             self.put_table(&old, target)?;
-            self.fit_below(key.target, &mut Vec::new()).await?;
+            self.fit_write_rules_below(key.target).await?;
         }
         Ok(())
     }

@@ -113,6 +113,9 @@ impl Session {
         };
         if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
             self.begin_statement(None).await?;
+        } else if let State::Open(open) = &mut self.state {
+            // SET ROLE and LOCK TABLE check current privileges too.
+            open.catalog.begin_statement();
         }
         let mut attempt = 0;
         loop {
@@ -147,7 +150,9 @@ impl Session {
     /// The error of a schema change that has waited for its own bound, not for the client's.
     fn given_way(&self, error: SqlError) -> SqlError {
         let client = self.settings.present().lock_timeout;
-        let own = client.is_none_or(|client| client > CHANGE_LOCK_TIMEOUT);
+        // The client's bound counts across attempts.
+        let waited = Duration::from_micros(self.engine.now().abs_diff(self.statement_time));
+        let own = client.is_none_or(|client| client > CHANGE_LOCK_TIMEOUT.max(waited));
         if !self.changing || !own || error != from_txn(TxnError::LockTimeout) {
             return error;
         }

@@ -287,7 +287,8 @@ impl Work<'_> {
     async fn look_at(&mut self, noted: Arc<Noted>) -> SqlResult<()> {
         let Concern { side, oid, table } = noted.concern;
         // What has been dropped since demands nothing.
-        let Some(table) = self.open.catalog.table_by_id(&mut self.open.txn, table).await? else {
+        let Some(table) = self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?
+        else {
             return Ok(());
         };
         if side == Side::Unique {

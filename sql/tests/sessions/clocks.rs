@@ -122,8 +122,16 @@ async fn commit_pushed(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> u
 async fn commit_late(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> usize {
     ok(&mut session(&engine(cluster)), "insert into u values (1)").await;
     let mut writer = behind(cluster);
-    // Within a job's first portion, and beyond the rows that its statement counts.
-    ok(&mut writer, "begin; select from u; insert into t values (901, -1)").await;
+    // The writer gets no lease because it arrives while a change waits for a reader.
+    let (mut reader, mut changer) = (session(&engine(cluster)), session(&engine(cluster)));
+    ok(&mut reader, "begin; select from t limit 1").await;
+    let change = state(&mut changer, "set lock_timeout = '2s'; alter table t add never int");
+    futures::join!(change, async {
+        pause(500).await;
+        // Within a job's first portion, and beyond the rows that its statement counts.
+        ok(&mut writer, "begin; select from u; insert into t values (901, -1)").await;
+    });
+    ok(&mut reader, "commit").await;
     pause(10).await;
     cluster.meet(Meeting { request: "commit".into(), fate: Way::Late(3_000), times: 1 });
     let (committed, ()) = futures::join!(run(&mut writer, "commit"), async {

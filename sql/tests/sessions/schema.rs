@@ -248,6 +248,17 @@ async fn lock_timeout_and_statement_timeout_end_the_waits() {
     assert_eq!(ok(&mut two, "select b from t").await, ["SELECT 0"]);
 }
 
+/// A `lock_timeout` above the change's own bound for row locks is not mistaken for that bound.
+#[tokio::test(start_paused = true)]
+async fn a_change_is_not_retried_after_a_long_lock_timeout() {
+    let here = engine(&LocalCluster::new());
+    let (mut changer, mut reader) = (session(&here), session(&here));
+    ok(&mut changer, "create table t (a int primary key)").await;
+    ok(&mut changer, "set lock_timeout = '5s'; set statement_timeout = '6s'").await;
+    ok(&mut reader, "begin; select * from t").await;
+    assert_eq!(super::state(&mut changer, "alter table t add b int").await, "55P03");
+}
+
 /// Locks a row beside everything that sessions do.
 pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) -> Txn {
     let oid = ok(session, "select 't'::regclass::oid").await[0].parse().expect("an oid");

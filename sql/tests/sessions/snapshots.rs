@@ -24,6 +24,8 @@ async fn exporter_and_importer_see_the_same_rows() {
     let ([mut exporter, mut importer, mut writer], import) = exported().await;
     ok(&mut writer, "update t set n = 10").await;
     ok(&mut writer, "create index on t (n); drop table u; create table u as select 2 a").await;
+    // The importer's node now has a cached plan for the new table.
+    assert_eq!(ok(&mut writer, "select a from u").await[0], "2");
     ok(&mut importer, &format!("{BEGIN} read only; {import}")).await;
     for reader in [&mut exporter, &mut importer] {
         ok(

@@ -93,6 +93,22 @@ impl TxnCatalog {
         find_name(txn, self.database, schema, name).await
     }
 
+    /// Whether a name that the statement wants for a new object is taken. READ COMMITTED locks a free
+    /// name, so that a second creator waits instead of failing at its commit.
+    pub(crate) async fn is_taken(
+        &self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+    ) -> SqlResult<bool> {
+        if txn.isolation() == Isolation::ReadCommitted
+            && self.peek_name(txn, schema, name).await?.is_none()
+        {
+            txn.get_for_update(keys::name(self.database, schema, name)).await.or_sql()?;
+        }
+        Ok(self.object(txn, schema, name).await?.is_some())
+    }
+
     async fn peek_name(
         &self,
         txn: &mut Txn,
@@ -148,6 +164,16 @@ impl TxnCatalog {
         Ok(self.known_by_id(id).cloned())
     }
 
+    /// The table that defines a constraint which a write must obey. The written table may be newer
+    /// than the snapshot, so the commit depends on the result even if it lacks the constraint.
+    pub(crate) async fn table_of_constraint(&mut self, txn: &mut Txn, id: TableId) -> Found {
+        let table = self.table_for_writes(txn, id).await?;
+        if self.used.get(&id).is_none_or(|used| used.lease.is_none()) {
+            txn.rely_on(&keys::descriptor(self.database, id));
+        }
+        Ok(table)
+    }
+
     /// Whether no other transaction can change the descriptor that this one reads.
     fn is_exclusive(&self, id: TableId) -> bool {
         self.is_past || self.changing.contains(&id) || self.gated.contains(&id)
@@ -201,9 +227,19 @@ impl TxnCatalog {
         let mut seen = Some(lease.table.clone());
         if txn.read_ts() < lease.start {
             let earlier = decoded(txn.peek(key).await)?;
-            if earlier.as_ref().is_none_or(|table| Level::Structure.agrees(table, &lease.table)) {
+            let is_usable = match &earlier {
+                Some(table) => Level::Structure.agrees(table, &lease.table),
+                // A cached plan may lead here although the name means another table in the snapshot.
+                None => {
+                    self.peek_name(txn, &lease.table.schema, &lease.table.name).await?.is_none()
+                }
+            };
+            if is_usable {
                 seen = earlier;
-            } else if !txn.try_catch_up().await.or_sql()? || txn.read_ts() < lease.start {
+            } else if keeps_snapshot
+                || !txn.try_catch_up().await.or_sql()?
+                || txn.read_ts() < lease.start
+            {
                 return Ok(false);
             }
         }
