@@ -286,6 +286,18 @@ fn run_script(path: &Path) -> Vec<String> {
     })
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_notice_has_the_call_stack_as_its_context() {
+    let script = "create function say() returns void language plpgsql as \
+        $$ begin raise notice 'hello'; end $$; do $$ begin perform say(); end $$";
+    let output = Runner::new().run(script).await.map_err(|(_, error)| error).unwrap();
+    let context = output.notices[0].object.as_ref().and_then(|object| object.context.as_deref());
+    let expected = "PL/pgSQL function say() line 1 at RAISE\n\
+        SQL statement \"SELECT say()\"\n\
+        PL/pgSQL function inline_code_block line 1 at PERFORM";
+    assert_eq!(context, Some(expected));
+}
+
 #[test]
 fn scripts_give_what_they_say() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logic");

@@ -223,7 +223,17 @@ impl Execution {
         ctx: &ExecContext<'_>,
         max: usize,
     ) -> SqlResult<Vec<Row>> {
-        while !matches!(self.state, State::Ended) && (plan.writes || self.ready.len() < max) {
+        let modifies = plan.writes
+            && plan
+                .ctes
+                .iter()
+                .chain([&plan.root])
+                .any(|node| node.contains(&Node::is_modification));
+        // Once a function has written to the query's tables, the query cannot pause: the snapshot
+        // that hides those writes ends with this call.
+        while !matches!(self.state, State::Ended)
+            && (modifies || self.shared.pending.has_written_through() || self.ready.len() < max)
+        {
             let rows = self.advance(plan, txn, ctx).await?;
             if plan.writes {
                 rows.iter().try_for_each(|row| self.held.grow_row(row))?;
@@ -231,6 +241,9 @@ impl Execution {
             self.ready.extend(rows);
         }
         let rows: Vec<Row> = self.ready.drain(..max.min(self.ready.len())).collect();
+        if self.ready.is_empty() {
+            self.held.clear();
+        }
         self.given += rows.len() as u64;
         Ok(rows)
     }

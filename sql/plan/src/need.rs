@@ -16,6 +16,8 @@ pub struct Need {
     pub view: Option<TableId>,
     /// The statement's own text names the object, which requires USAGE on its schema.
     pub is_named: bool,
+    /// Applies only if the statement reads a column of this view, through which it writes.
+    pub if_reads: Option<TableId>,
     /// The privileges, each with the columns that it is needed on; without any, it is enough to have it on some column.
     pub rights: Vec<(Privileges, BTreeSet<ColumnId>)>,
 }
@@ -23,12 +25,13 @@ pub struct Need {
 impl Need {
     /// It is named, and nothing is done with it yet.
     pub fn new(table: TableId, routine: Option<u32>, view: Option<TableId>) -> Need {
-        Need { table, routine, view, is_named: false, rights: Vec::new() }
+        Need { table, routine, view, is_named: false, if_reads: None, rights: Vec::new() }
     }
 
     /// The same thing, named by the same.
     pub fn is_like(&self, other: &Need) -> bool {
         (self.table, self.routine, self.view) == (other.table, other.routine, other.view)
+            && self.if_reads == other.if_reads
     }
 
     /// Needs a privilege on these columns too.

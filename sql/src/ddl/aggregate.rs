@@ -130,7 +130,11 @@ impl Work<'_> {
         }
         for schema in self.schemas_for(name).await? {
             let Some(group) = self.group(&schema, &name.name).await? else { continue };
-            for known in group.routines.iter().filter(|known| !known.is_procedure) {
+            for known in group
+                .routines
+                .iter()
+                .filter(|known| !known.is_procedure && !known.is_set && known.aggregate.is_none())
+            {
                 let callable = Callable { group: group.id.0, oid: known.oid };
                 let args = known.inputs().map(|input| input.ty).collect();
                 let (result, strict) = (known.result, known.strict);

@@ -295,6 +295,7 @@ impl Work<'_> {
                 self.rename_constraint(&old, from, to).await
             }
             AlterAction::Rename(name) => {
+                self.check_may_create(&old.schema).await?;
                 self.check_free(&old.schema, name).await?;
                 table.name = name.clone();
                 if column(&old, &old.name).is_err() {

@@ -103,6 +103,15 @@ pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = Constra
 
 /// 42804 unless a table has what one below another must have (H1).
 pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> SqlResult<()> {
+    if let Some(trigger) =
+        child.triggers.iter().find(|trigger| trigger.is_row && trigger.has_tables())
+    {
+        let what = if parent.is_partitioned() { "a partition" } else { "an inheritance child" };
+        let (name, table) = (&trigger.name, &child.name);
+        let text = format!("trigger \"{name}\" prevents table \"{table}\" from becoming {what}");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+            .detail("ROW triggers with transition tables are not supported on child tables."));
+    }
     for above in visible(parent) {
         let own = visible(child).find(|own| own.name == above.name);
         let name = &above.name;

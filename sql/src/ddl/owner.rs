@@ -25,6 +25,19 @@ impl Run for ReassignOwned {
         for from in &self.from {
             let role = work.role_of(from).await?;
             work.check_may_become(role, from).await?;
+            if work
+                .acting
+                .bound
+                .as_ref()
+                .is_some_and(|bound| !bound.has_role(role) || !bound.has_role(to))
+            {
+                return Err(denied("permission denied to reassign objects"));
+            }
+            let roles = work.roles().await?;
+            let has_schema = |roles: &Roles| roles.schemas.iter().any(|(_, own)| own.owner == role);
+            if roles.is_some_and(|table| table.roles.as_ref().is_some_and(has_schema)) {
+                work.check_may_create_schemas().await?;
+            }
             for (table, part) in work.things_of(role).await? {
                 let old = work.follow_change(table).await?;
                 let mut new = (*old).clone();

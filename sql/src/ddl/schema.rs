@@ -181,7 +181,7 @@ impl Work<'_> {
     }
 
     /// 42501 unless whoever runs the statement may make schemas.
-    async fn check_may_create_schemas(&mut self) -> SqlResult<()> {
+    pub(super) async fn check_may_create_schemas(&mut self) -> SqlResult<()> {
         let Some(bound) = self.acting.bound.clone() else { return Ok(()) };
         let table = self.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles.as_ref());

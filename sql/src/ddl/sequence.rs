@@ -112,6 +112,7 @@ impl Work<'_> {
                 None => error,
             });
         }
+        self.check_owns(&table)?;
         if table.schema != schema {
             let text = "sequence must be in same schema as table it is linked to";
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));

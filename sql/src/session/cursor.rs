@@ -48,6 +48,11 @@ impl Session {
             let text = format!("there is no parameter ${}", mode.params.len() + 1);
             return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, text));
         }
+        if let Some(Statement::Query(query)) = prepared.statement() {
+            let mut work = self.work()?;
+            let plan = work.plan_of(&prepared, query).await?;
+            work.check_needs(&plan).await?;
+        }
         let mut portal = Portal::new(Arc::new(prepared), mode.params.to_vec());
         portal.scroll = match declare.scroll {
             Some(false) => Scroll::Never,

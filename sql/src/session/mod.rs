@@ -479,7 +479,7 @@ impl Session {
         open.begin_end();
         let commits = self.interrupt.commits();
         let prepared = match open.constraints.are_waiting() {
-            true => Box::pin(self.settle_waiting()).await,
+            true => Box::pin(self.settle_waiting()).await.and_then(|()| self.settle_asked(sink)),
             false => Ok(()),
         };
         let prepared = match prepared {

@@ -526,6 +526,10 @@ impl Session {
         let Some(Statement::Query(query)) = prepared.statement() else {
             return Err(SqlError::internal("a portal without a query"));
         };
+        if portal.run.as_ref().is_some_and(|(plan, _)| plan.writes) {
+            // Its functions may write, which cursors opened since its last fetch must not see.
+            self.read_ahead().await?;
+        }
         if portal.run.is_none() {
             let plan = self.plan_for(&prepared, query, &mut portal.params).await?;
             portal.table = table_of(&plan);

@@ -325,6 +325,15 @@ impl Work<'_> {
         }
         let bound = self.acting().await?.bound;
         for need in &plan.needs {
+            let is_read = |view| {
+                plan.needs.iter().any(|other| {
+                    other.table == view
+                        && other.rights.iter().any(|(one, _)| *one == Privileges::SELECT)
+                })
+            };
+            if !need.if_reads.is_none_or(is_read) {
+                continue;
+            }
             let authority = match need.view {
                 None => bound.clone(),
                 Some(view) => {

@@ -487,7 +487,7 @@ impl Work<'_> {
         let bound = match &mode {
             _ if is_ours => self.acting().await?.bound,
             // Whoever has begun may go on.
-            RunMode::Fetch(execution, _) if execution.is_begun() => None,
+            RunMode::Fetch(execution, _) if execution.is_begun() => self.acting().await?.bound,
             _ => self.check_needs(plan).await?,
         };
         self.check_writable(plan, verb(plan))?;

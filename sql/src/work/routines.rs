@@ -471,6 +471,16 @@ impl Work<'_> {
         if from == to || value.is_null() && !matches!(to, SqlType::Domain(_)) {
             return Ok(value);
         }
+        if let (Datum::Record(values), SqlType::Record, SqlType::Composite(row)) =
+            (&value, from, to)
+            && values.len() == row.fields.len()
+        {
+            let mut fields = values.to_vec();
+            for (value, field) in fields.iter_mut().zip(row.fields.iter()) {
+                *value = Box::pin(self.cast(value.clone(), value.natural_type(), field.ty)).await?;
+            }
+            return Ok(row.row(fields));
+        }
         let bind = |environment: &Environment<'_>| {
             bind::bind_cast(Expr::Const(value.clone(), from), to, environment)
         };

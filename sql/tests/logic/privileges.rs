@@ -11,6 +11,7 @@
 //! | `grant` | gives `matrix_user` a privilege; the first column has none |
 //! | `revoke` | undoes any `grant` |
 //! | `path` | runs as `matrix_user`, in a transaction that is rolled back |
+//! | `skip` | a path, with `@` replaced, on which Meridian is known to differ |
 //!
 //! `NAME.answers` has a line for each object and path, with an outcome for each privilege: `ok`,
 //! the rows, `-` for 42501, or `!` and another SQLSTATE. To record it again, set `RECORD` to the
@@ -43,7 +44,8 @@ fn generate(matrix: &str) -> (Vec<Step>, Vec<String>) {
         let of_object = |keyword: &str| -> Vec<String> {
             axis(keyword).iter().map(|sql| sql.replace('@', object)).collect()
         };
-        let paths = of_object("path: ");
+        let mut paths = of_object("path: ");
+        paths.retain(|path| !axis("skip: ").contains(&path.as_str()));
         for grant in [String::new()].into_iter().chain(of_object("grant: ")) {
             steps.push(plain(&grant));
             for (path, line) in paths.iter().zip(titles.len()..) {

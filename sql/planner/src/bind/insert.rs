@@ -29,7 +29,16 @@ impl Binder<'_> {
         let table = &target;
         let targets = self.target_columns(&target, &insert.columns)?;
         let implicit = insert.columns.is_empty();
-        let written: Vec<usize> = match insert.source {
+        let written: Vec<usize> = match insert.source.as_deref().map(|query| &*query.body) {
+            // Without a column list, a short row leaves the last columns to their defaults.
+            Some(SetExpr::Values(values))
+                if implicit
+                    && !values.rows.is_empty()
+                    && insert.source.as_deref().is_some_and(is_plain) =>
+            {
+                let width = self.spread(&values.rows[0].content)?.len();
+                targets.iter().take(width).map(|target| target.column).collect()
+            }
             Some(_) => targets.iter().map(|target| target.column).collect(),
             None => Vec::new(),
         };

@@ -93,7 +93,7 @@ impl Binder<'_> {
             return;
         }
         let view = self.named_by();
-        let is_it = |need: &&mut Need| (need.table, need.routine, need.view) == (table, None, view);
+        let is_it = |need: &&mut Need| need.is_like(&Need::new(table, None, view));
         if let Some(need) = self.needs.iter_mut().find(is_it) {
             need.add(Privileges::SELECT, [column]);
         }

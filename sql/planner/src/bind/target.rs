@@ -416,7 +416,23 @@ impl Binder<'_> {
             let rows = if write == Write::Insert { None } else { Some(self.view_rows(&table)?) };
             return Ok(Target { of_view: rows, ..Target::of(table) });
         }
-        let target = self.through(&table)?.map_err(|reason| refused(&table, write, reason))?;
+        let outer_needs = std::mem::take(&mut self.needs);
+        let target = self.through(&table);
+        let mut needs = std::mem::replace(&mut self.needs, outer_needs);
+        let target = target?.map_err(|reason| refused(&table, write, reason))?;
+        // Writing through a view requires no SELECT behind it, unless a subquery reads there.
+        let has_subquery = target.view.iter().any(|seen| {
+            seen.columns.iter().any(Expr::has_subquery)
+                || seen.conditions.iter().any(|(_, condition)| condition.has_subquery())
+        });
+        for need in needs.iter_mut().filter(|need| !has_subquery && need.routine.is_none()) {
+            need.if_reads = target
+                .through
+                .iter()
+                .any(|(behind, _)| behind.id == need.table)
+                .then_some(table.id);
+        }
+        sql_plan::merge_needs(&mut self.needs, needs);
         let can_write = target.all_columns().iter().any(|(_, place)| place.is_some());
         if write != Write::Delete && !can_write {
             let reason = "Views that have no updatable columns are not automatically updatable.";

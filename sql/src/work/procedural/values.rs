@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_exec::Row;
 use sql_parse::procedural::{BoundCursor, Declared, DeclaredKind, PathItem, target_path};
 use sql_values::error::{SqlError, SqlResult, SqlState};
-use sql_values::types::{Array, CompositeType, Datum, SqlType};
+use sql_values::types::{Array, CompositeType, Datum, Record, SqlType};
 
 use super::{FOUND, Machine};
 use crate::work::engine::Shape;
@@ -62,15 +62,27 @@ pub(super) struct Place {
     path: Vec<PathItem>,
 }
 
-/// Gives an anonymous record a row type, so that statements can select its fields.
-pub(super) fn as_row(value: Datum, ty: SqlType) -> SqlResult<(Datum, SqlType)> {
-    let (Datum::Record(fields), SqlType::Record) = (&value, ty) else { return Ok((value, ty)) };
+/// Row types are interned for the life of the node, and the type inferred for an anonymous record
+/// depends on which fields are NULL. A wider record with NULLs therefore stays anonymous.
+const MAX_INFERRED_FIELDS: usize = 8;
+
+/// Infers the columns of an anonymous record from its values.
+fn columns_of(fields: &Record) -> Vec<(String, SqlType)> {
     let column = |(at, field): (usize, &Datum)| {
         let ty = Some(field.natural_type()).filter(|ty| *ty != SqlType::Unknown);
         (fields.name(at).to_string(), ty.unwrap_or(SqlType::Text))
     };
-    let columns: Vec<_> = fields.iter().enumerate().map(column).collect();
-    Ok((value, SqlType::Composite(CompositeType::of_columns(&columns)?)))
+    fields.iter().enumerate().map(column).collect()
+}
+
+/// Gives an anonymous record a row type, so that statements can select its fields.
+pub(super) fn as_row(value: Datum, ty: SqlType) -> SqlResult<(Datum, SqlType)> {
+    let (Datum::Record(fields), SqlType::Record) = (&value, ty) else { return Ok((value, ty)) };
+    if fields.len() > MAX_INFERRED_FIELDS && fields.iter().any(Datum::is_null) {
+        return Ok((value, ty));
+    }
+    let row = CompositeType::of_columns(&columns_of(fields))?;
+    Ok((value, SqlType::Composite(row)))
 }
 
 impl Machine<'_, '_> {
@@ -217,8 +229,8 @@ impl Machine<'_, '_> {
     pub(super) async fn assign(&mut self, target: &str, value: &str) -> SqlResult<()> {
         let place = self.place_of(target)?;
         let ty = self.type_within(&place)?;
-        let takes_any_row = place.path.is_empty()
-            && (self.variables[place.variable].is_record || matches!(ty, SqlType::Composite(_)));
+        let takes_any_row = matches!(ty, SqlType::Composite(_))
+            || place.path.is_empty() && self.variables[place.variable].is_record;
         if takes_any_row {
             let (value, ty) = self.value(value, None).await?;
             return self.put_value(&[target.to_owned()], value, ty).await;
@@ -234,10 +246,10 @@ impl Machine<'_, '_> {
         value: Datum,
         ty: SqlType,
     ) -> SqlResult<()> {
-        let (value, ty) = as_row(value, ty)?;
         let place = self.place_of(&targets[0])?;
         let to = self.type_within(&place)?;
         if place.path.is_empty() && self.variables[place.variable].is_record {
+            let (value, ty) = as_row(value, ty)?;
             // A NULL keeps the fields that the record has.
             let ty = if value.is_null() && !matches!(ty, SqlType::Composite(_)) { to } else { ty };
             return self.store(place, value, ty).await;
@@ -249,6 +261,9 @@ impl Machine<'_, '_> {
                 let columns: Vec<_> =
                     row.fields.iter().map(|field| (field.name.to_string(), field.ty)).collect();
                 self.put(targets, &columns, Some(values.to_vec())).await
+            }
+            (Datum::Record(values), _) if takes_fields => {
+                self.put(targets, &columns_of(values), Some(values.to_vec())).await
             }
             (Datum::Null, _) if targets.len() > 1 => self.put(targets, &[], None).await,
             _ => {

@@ -219,6 +219,11 @@ impl Printer<'_, '_> {
                 let parts: Vec<String> = idents.iter().map(name::fold).collect();
                 self.column(&parts, expr)
             }
+            E::QualifiedWildcard(table, _) if !self.is_bare => {
+                let table = name::object(table, &self.binder.places)?;
+                let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
+                Ok(Piece::new(format!("{name}.*"), self.binder.expr(expr)?.ty(), Shape::Column))
+            }
             E::Value(_) | E::TypedString(_) | E::Interval(_) => self.literal(expr),
             E::BinaryOp { left, op: op @ BinaryOperator::And, right } => {
                 self.joined_by("AND", left, op, right)
