@@ -251,7 +251,10 @@ impl Work<'_> {
         if !is_partitioned {
             return Ok(());
         }
-        Box::pin(self.fit_write_rules_below(target_id)).await
+        // REFERENCES on a partitioned table covers its partitions.
+        let mut work = self.as_role(None);
+        work.acting.bound = None;
+        Box::pin(work.fit_write_rules_below(target_id)).await
     }
 
     /// The table that a foreign key refers to comes to know of it.

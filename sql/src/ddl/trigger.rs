@@ -342,7 +342,11 @@ impl Work<'_> {
         if let Some(oid) = known {
             self.drop_parts(table.id, oid).await?;
         }
-        if table.is_partitioned() { self.fit_write_rules_below(table.id).await } else { Ok(()) }
+        if table.is_partitioned() && create.is_row {
+            self.fit_write_rules_below(table.id).await
+        } else {
+            Ok(())
+        }
     }
 
     /// The trigger that a new one takes the place of; 42710 if it may not.
