@@ -2,24 +2,25 @@
 //!
 //! - F1. `apply` is one fjall batch, written to the journal's buffer and never fsynced: the Raft log makes a
 //!   command durable, and replays what the journal loses.
-//! - F2. `sync` is one fsync of the journal. It blocks: it is awaited on a thread where that is allowed.
+//! - F2. `sync` is one fsync of the journal. It blocks its caller, but not `apply`
+//!   (`fjall_journal`).
 //! - F3. A torn journal never keeps a store from opening: its tail is cut first (`fjall_repair`). Damage anywhere
 //!   else is reported, and the node rebuilds the store from its peers.
 //! - F4. One keyspace, so that the order of batches is the order of durability. A flush writes a memtable that
 //!   ends at a batch, since batches and rotations exclude each other by the journal's lock, and takes
-//!   all sealed memtables at once, one flush at a time: tables hold a prefix of the batches even when the journal
-//!   that holds the same ones was not synced.
+//!   all sealed memtables at once, one flush at a time: tables hold a prefix of the batches.
 //! - F5. While a batch is applied, whoever looks is shown the state before it. fjall publishes a batch by one number, but so it does with a
 //!   flush or a compaction, which may end in the batch's midst.
+//! - F6. Memtables and journals are bounded (`fjall_pressure`).
 //!
 //! Hazards, read in fjall 3.1.13:
 //!
 //! - A journal is fsynced (`SyncAll`) before it is sealed, and the directory after the next one is made. So a
 //!   sealed journal has no legal torn tail, and the newest journal is the only one that does; but for what a full disk leaves
 //!   (`fjall_repair`).
-//! - A flush of a memtable does not seal the journal unless the journal has passed 64 MB, so tables may be
-//!   ahead of what the journal has on disk. At recovery a batch at or below the tables' highest sequence is
-//!   skipped, and new sequences begin above both: a cut journal and newer tables agree.
+//! - A flush first syncs the journal, or seals it once it exceeds 64 MB. Both block `apply`.
+//!   Recovery skips a batch at or below the tables' highest sequence number, and new numbers
+//!   start above both, so a truncated journal and newer tables agree.
 //! - The journal is buffered in the process: a killed process loses the last few KiB of batches, not only a
 //!   lost power supply.
 //! - Closing fsyncs. A test that wants a crash copies the directory while the store is open.
@@ -29,6 +30,7 @@
 //! - Blocks are checked when they are read from a file, not when they come from the cache.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -40,6 +42,8 @@ use futures::future::BoxFuture;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::fjall_hot::{HotKeys, Part};
+use super::fjall_journal::JournalSync;
+use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
 use super::fjall_reclaim::{self, Ages};
 use super::fjall_repair::repair;
 use super::fjall_rows::RowCache;
@@ -65,6 +69,10 @@ pub struct FjallOptions {
     pub row_cache_bytes: u64,
     /// Bytes of journals at which fjall flushes to be rid of the oldest.
     pub journal_bytes: u64,
+    /// Size at which a memtable is sealed; at most 64 MiB.
+    pub memtable_bytes: u64,
+    /// Table files that fjall keeps open.
+    pub open_files: usize,
     /// Threads that flush and compact. One: of several, fjall's first leaves compactions to the others, and while those
     /// are busy it takes each waiting one from the queue and puts it back, without a pause, which costs a whole core.
     pub worker_threads: usize,
@@ -76,6 +84,8 @@ impl Default for FjallOptions {
             cache_bytes: 192 << 20,
             row_cache_bytes: 64 << 20,
             journal_bytes: 512 << 20,
+            memtable_bytes: MEMTABLE_BYTES,
+            open_files: 900,
             worker_threads: 1,
         }
     }
@@ -88,6 +98,8 @@ pub struct FjallEngine {
     space: Keyspace,
     hot: Arc<HotKeys>,
     ages: Ages,
+    pressure: Pressure,
+    journal: JournalSync,
     /// Held by whoever applies a batch.
     applying: Mutex<()>,
     rows: Arc<RowCache>,
@@ -116,13 +128,16 @@ impl FjallEngine {
         let db = Database::builder(&path)
             .cache_size(options.cache_bytes)
             .max_journaling_size(options.journal_bytes)
+            .max_cached_files(Some(options.open_files))
             .worker_threads(options.worker_threads)
             .open()?;
         let space = db.keyspace(KEYSPACE, KeyspaceCreateOptions::default)?;
         let (hot, ages) = (Arc::default(), Ages::default());
         let (applying, shown) = (Mutex::default(), Mutex::default());
         let rows = Arc::new(RowCache::new(options.row_cache_bytes));
-        Ok(Self { path, db, space, hot, ages, applying, rows, shown })
+        let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
+        let journal = JournalSync::default();
+        Ok(Self { path, db, space, hot, ages, pressure, journal, applying, rows, shown })
     }
 
     fn shown(&self) -> MutexGuard<'_, Shown> {
@@ -150,6 +165,17 @@ impl FjallEngine {
         }
     }
 
+    /// Makes all applied batches durable. `fsync` runs without any of fjall's locks.
+    fn sync_with(&self, fsync: impl FnOnce(&File) -> io::Result<()>) -> Result<(), EngineError> {
+        self.let_go();
+        let write_out =
+            || self.db.persist(PersistMode::Buffer).map_err(|error| self.explain(error));
+        write_out()?;
+        self.journal.sync(&self.path, fsync)?;
+        // Fails if fjall has meanwhile seen an I/O error on its own descriptor.
+        write_out()
+    }
+
     /// What a failed write means. A poisoned database has forgotten why: something failed in the background.
     fn explain(&self, error: fjall::Error) -> EngineError {
         if !matches!(error, fjall::Error::Poisoned) {
@@ -171,7 +197,7 @@ impl FjallEngine {
     )]
     fn probe(&self) -> io::Result<()> {
         let path = self.path.join(PROBE);
-        let written = std::fs::File::create(&path).and_then(|mut file| {
+        let written = File::create(&path).and_then(|mut file| {
             file.write_all(&vec![1; PROBE_BYTES])?;
             file.sync_all()
         });
@@ -193,13 +219,14 @@ impl Engine for FjallEngine {
                 EngineOp::Delete(key) => writes.remove(&self.space, &key[..]),
             }
         }
+        self.pressure.throttle(&self.space, &ops);
         let _applying = self.applying.lock().unwrap_or_else(PoisonError::into_inner);
         let before = self.present();
         let batches = before.batches + 1;
         self.rows.write(batches, &ops);
         writes.commit().map_err(|error| self.explain(error))?;
         *self.shown() = Shown { batches, snapshot: None };
-        Ok(())
+        self.pressure.seal_if_full(&self.db, &self.space).map_err(|error| self.explain(error))
     }
 
     fn snapshot(&self) -> Arc<dyn EngineSnapshot> {
@@ -207,10 +234,7 @@ impl Engine for FjallEngine {
     }
 
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>> {
-        Box::pin(async {
-            self.let_go();
-            self.db.persist(PersistMode::SyncData).map_err(|error| self.explain(error))
-        })
+        Box::pin(async { self.sync_with(File::sync_data) })
     }
 
     fn space(&self) -> Option<DiskSpace> {
@@ -358,5 +382,76 @@ impl From<fjall::Error> for EngineError {
             // Checksums, headers, tags, compression: the bytes are not those that were written.
             other => EngineError::Corrupt(format!("{other:?}")),
         }
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "fjall's worker is a real thread")]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use fjall::AbstractTree;
+
+    use super::*;
+
+    fn put(engine: &FjallEngine, key: u64, bytes: usize) -> Result<(), EngineError> {
+        let mut batch = EngineBatch::default();
+        batch.put(key.to_be_bytes().to_vec().into(), vec![7; bytes].into());
+        engine.apply(batch)
+    }
+
+    #[test]
+    fn a_busy_worker_neither_deadlocks_nor_lets_the_memtable_grow() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = FjallEngine::open(dir.path()).unwrap();
+        let tree = &engine.space.tree;
+        // The worker blocks in its next flush, as it would in a long compaction.
+        let busy = tree.get_flush_lock();
+        put(&engine, 0, 1).unwrap();
+        engine.space.rotate_memtable().unwrap();
+        // A full memtable, then more batches than the worker's queue has slots.
+        for key in 0..1_200 {
+            put(&engine, key, if key < 64 { 1 << 20 } else { 8 }).unwrap();
+        }
+        let size = tree.active_memtable().size();
+        drop(busy);
+        assert!(size <= MEMTABLE_BYTES, "the memtable has {size} bytes");
+        let is_flushed = |_| {
+            std::thread::sleep(Duration::from_millis(10));
+            tree.sealed_memtable_count() == 0
+        };
+        assert!((0..6_000).any(is_flushed));
+    }
+
+    #[test]
+    fn journals_beyond_the_hard_limit_stop_the_engine() {
+        let dir = tempfile::tempdir().unwrap();
+        let options = FjallOptions { memtable_bytes: 1 << 10, ..FjallOptions::default() };
+        let engine = FjallEngine::open_with(dir.path(), &options).unwrap();
+        put(&engine, 0, 2 << 10).unwrap();
+        let journal = File::options().write(true).open(dir.path().join("0.jnl")).unwrap();
+        journal.set_len(5 * options.journal_bytes).unwrap();
+        let error = put(&engine, 1, 2 << 10).unwrap_err().to_string();
+        assert!(error.contains("journals have grown to 2560 MiB"), "{error}");
+    }
+
+    #[test]
+    fn a_batch_is_applied_while_the_journal_is_synced() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = &FjallEngine::open(dir.path()).unwrap();
+        put(engine, 0, 100).unwrap();
+        std::thread::scope(|threads| {
+            let slow_fsync = |_: &File| {
+                let journal = std::fs::read(dir.path().join("0.jnl"))?;
+                assert!(journal[..4096].windows(100).any(|bytes| bytes == [7; 100]));
+                let (done, applied) = mpsc::channel();
+                threads.spawn(move || done.send(put(engine, 1, 1)));
+                applied.recv_timeout(Duration::from_secs(60)).expect("apply is blocked").unwrap();
+                Err(io::Error::other("the disk failed"))
+            };
+            let error = engine.sync_with(slow_fsync).unwrap_err();
+            assert!(error.to_string().contains("the disk failed"), "{error}");
+        });
     }
 }

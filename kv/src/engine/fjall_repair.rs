@@ -90,7 +90,7 @@ pub(super) fn repair(dir: &Path) -> Result<(), EngineError> {
 }
 
 /// The journals of the store, oldest first.
-fn journals(dir: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
+pub(super) fn journals(dir: &Path) -> Result<Vec<(u64, PathBuf)>, EngineError> {
     let mut found = Vec::new();
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),

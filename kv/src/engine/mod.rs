@@ -14,6 +14,8 @@
 mod batch;
 pub mod fjall;
 mod fjall_hot;
+mod fjall_journal;
+mod fjall_pressure;
 mod fjall_reclaim;
 mod fjall_repair;
 mod fjall_rows;
@@ -113,7 +115,7 @@ pub trait Engine: Send + Sync {
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }
-    /// Applies a batch atomically and makes it visible. Called from one task only, in order. May stall when
+    /// Applies a batch atomically and makes it visible. Each key has one writing task. May stall when
     /// the engine is behind with compactions, so nothing that keeps a lease or a vote alive waits for it.
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError>;
     /// A view of all batches applied so far.
