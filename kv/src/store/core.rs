@@ -223,13 +223,13 @@ impl Replica {
         Ok(())
     }
 
-    /// The last index of the log that may go now, if that is worth a command. A log that is in the way counts as old.
+    /// The last index of the log that may go now, if that is worth a command. `is_due`: the log counts as old.
     fn may_truncate(
         &mut self,
         config: &StoreConfig,
         state: &Published,
         tick: u64,
-        is_in_the_way: bool,
+        is_due: bool,
     ) -> Option<u64> {
         let bounds = Bounds::of(config);
         let looks = (tick - self.truncated_in) / TRUNCATION_TICKS;
@@ -238,7 +238,7 @@ impl Replica {
             applied: state.applied_index,
             bytes: self.group.log_bytes(),
             range_bytes: state.size.total(),
-            looks: if is_in_the_way { bounds.looks } else { looks },
+            looks: if is_due { bounds.looks } else { looks },
         };
         let mut followers = Vec::new();
         for (id, mut follower) in self.group.followers() {
@@ -584,7 +584,9 @@ impl Core {
             self.look(range, now, looks_at_logs);
         }
         for range in idle {
-            self.lie_down(range);
+            if !self.truncate_before_sleep(range, now) {
+                self.lie_down(range);
+            }
         }
         if self.ticks.is_multiple_of(closing::CLOSING_TICKS) {
             self.close_quiet(now);
@@ -619,11 +621,11 @@ impl Core {
             self.leave_joint(range, now, &state);
         }
         if looks_at_log {
-            self.keep_log_short(range, now, &state);
+            self.keep_log_short(range, now, &state, self.log.is_in_the_way(range));
         }
     }
 
-    fn keep_log_short(&mut self, range: RangeId, now: Timestamp, state: &Published) {
+    fn keep_log_short(&mut self, range: RangeId, now: Timestamp, state: &Published, is_due: bool) {
         let holder = self.holder;
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         if still_waiting(&mut replica.truncation_in_flight) {
@@ -632,8 +634,7 @@ impl Core {
         let Some(lease) = state.lease.as_ref().filter(|lease| lease.is_held_by(holder)) else {
             return;
         };
-        let is_in_the_way = self.log.is_in_the_way(range);
-        let index = replica.may_truncate(&self.config, state, self.ticks, is_in_the_way);
+        let index = replica.may_truncate(&self.config, state, self.ticks, is_due);
         let Some(index) = index else { return };
         let command = Command {
             lease_sequence: lease.sequence,

@@ -8,6 +8,8 @@
 //! - T3. One of which the leader does not know yet what it has keeps everything for so many looks; then it counts as gone.
 //! - T4. One that is gone keeps nothing once the log is beyond its bounds. It gets a snapshot when it is back.
 //! - T5. A log that is within its bounds is left alone, until what it has is old: then what nobody needs goes.
+//! - T6. A sleeping range never checks its log. Before it sleeps, its leader truncates the entries
+//!   that no replica needs, unless they are too few to be worth a command.
 
 use crate::raft::{Follower, FollowerState};
 use crate::store::StoreConfig;
@@ -17,6 +19,17 @@ const PATIENCE: u64 = 4;
 /// Ten minutes of a second each.
 const LOOKS: u64 = 600;
 const PROBING_LOOKS: u64 = 10;
+
+/// Entries that a sleeping range may keep. A purge copies fewer than this without delay.
+const SLEEPING_ENTRIES: u64 = 32;
+/// The same in bytes.
+const SLEEPING_BYTES: u64 = 64 << 10;
+
+/// Whether a log of this length is truncated before its range sleeps (T6).
+pub(crate) fn is_due_before_sleep(entries: u64, bytes: u64) -> bool {
+    // A truncation leaves its own entry behind, and `bytes` drops only after the next engine sync.
+    entries >= SLEEPING_ENTRIES || entries > 1 && bytes >= SLEEPING_BYTES
+}
 
 /// Bounds of a log.
 #[derive(Clone, Copy, Debug)]

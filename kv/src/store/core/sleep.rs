@@ -21,6 +21,7 @@ use crate::clock::Timestamp;
 use crate::ids::RangeId;
 use crate::range::descriptor::Replica as Member;
 use crate::store::shared::Place;
+use crate::store::truncation;
 
 /// Ticks between two times that support is asked for. The answers are there when leases are looked at.
 const SUPPORT_TICKS: u64 = 5;
@@ -78,6 +79,22 @@ impl Core {
                 replica.group.send_heartbeats();
             }
         }
+    }
+
+    /// Proposes the truncation that T6 of `store::truncation` requires. Returns whether the range
+    /// must stay awake for it.
+    pub(super) fn truncate_before_sleep(&mut self, range: RangeId, now: Timestamp) -> bool {
+        let Some(replica) = self.replicas.get(&range) else { return false };
+        let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else {
+            return false;
+        };
+        let truncated = replica.group.truncated_index().max(replica.truncate_to);
+        let entries = state.applied_index.saturating_sub(truncated);
+        if !truncation::is_due_before_sleep(entries, replica.group.log_bytes()) {
+            return false;
+        }
+        self.keep_log_short(range, now, &state, true);
+        self.replicas.get(&range).is_some_and(|replica| replica.group.pending_len() > 0)
     }
 
     /// A leader sleeps of which [`Replica::may_sleep`] says so.
