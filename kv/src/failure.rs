@@ -16,6 +16,10 @@ pub enum FailureKind {
     Clock,
     /// The cluster has removed the node.
     Removed,
+    /// The store is an old copy or a clone.
+    Outdated,
+    /// A range's leader lacks entries that this store knows to be committed.
+    Diverged,
     /// A broken invariant of our own.
     Bug,
 }
@@ -40,7 +44,7 @@ impl Failure {
     pub fn sqlstate(&self) -> &'static str {
         match self.kind {
             FailureKind::DiskFull => "53100",
-            FailureKind::Damaged => "XX001",
+            FailureKind::Damaged | FailureKind::Outdated | FailureKind::Diverged => "XX001",
             FailureKind::Disk => "58030",
             FailureKind::Clock => "57P02",
             FailureKind::Removed => "57P01",
@@ -60,6 +64,15 @@ impl Failure {
             FailureKind::Disk => "Check the disk and start the node again.",
             FailureKind::Clock => "Synchronize the clock (NTP, chrony) and start the node again.",
             FailureKind::Removed => "Start it with an empty store, and it joins as a new node.",
+            FailureKind::Outdated => {
+                "Do not start a node from a copy or snapshot of its store. Use the current store. \
+                 If that is lost, start with an empty store, which joins as a new node, and \
+                 decommission the old node."
+            }
+            FailureKind::Diverged => {
+                "Another node was probably started from an old copy of its store. Keep this store: \
+                 it may hold acknowledged writes that the others lack."
+            }
             FailureKind::Bug => "Start the node again, and report this.",
         }
     }

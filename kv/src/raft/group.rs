@@ -8,9 +8,10 @@ use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Message, MessageType
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
 
 use crate::env::Rng;
+use crate::failure::Failure;
 use crate::ids::{RangeId, ReplicaId};
 use crate::log::{GroupWrite, LogError};
-use crate::raft::{GroupStorage, conf, wire};
+use crate::raft::{GroupStorage, conf, contradiction, wire};
 use crate::rpc::RaftMessage;
 
 /// Ticks without a leader before a replica campaigns, at least; at most twice as many.
@@ -243,6 +244,11 @@ impl<W> Group<W> {
             self.node.transfer_leader(replica.0);
             self.fix_election_timeout();
         }
+    }
+
+    /// Why the store must stop instead of receiving `message`, if it must.
+    pub(crate) fn contradiction(&self, message: &RaftMessage) -> Option<Failure> {
+        contradiction::find(&self.node.raft, message)
     }
 
     /// A message from another replica. Nonsense is ignored.

@@ -33,6 +33,7 @@
 //! one follows: a follower takes them for others, and panics at best. It stays off; [`wire::join_appends`] does it.
 
 mod conf;
+mod contradiction;
 mod group;
 mod peers;
 mod recent;

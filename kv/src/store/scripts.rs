@@ -667,7 +667,7 @@ impl World {
 }
 
 impl World {
-    /// A replica hears a heartbeat of another's.
+    /// A replica hears a heartbeat or append of another's.
     fn drain(&mut self, id: NodeId) {
         self.nodes[&id].handle.shared().draining.store(true, Ordering::SeqCst);
     }
@@ -700,6 +700,10 @@ fn said(what: &str, term: u64, log_term: u64) -> RaftMessage {
     match what {
         "heartbeat" => {
             RaftMessage { kind: MessageType::MsgHeartbeat as i32, term, ..RaftMessage::default() }
+        }
+        "append" => {
+            let kind = MessageType::MsgAppend as i32;
+            RaftMessage { kind, term, log_term, ..RaftMessage::default() }
         }
         _ => RaftMessage {
             kind: MessageType::MsgRequestVote as i32,
@@ -828,12 +832,15 @@ impl goldenscript::Runner for World {
             // The node's log is not written, until its disk answers again.
             "stall" | "unstall" => self.stall(node(args.next_pos())?, line.name == "stall")?,
             // A node hears a heartbeat of another's replica, or is asked for its vote by one that was told to take over.
-            "heartbeat" | "told-to-lead" => {
+            "heartbeat" | "append" | "told-to-lead" => {
                 let from = node(args.take_key("from"))?;
                 let replica: u64 = args.take_key("replica").ok_or("which replica?")?.parse()?;
                 let term = args.take_key("term").map_or(Ok(6), str::parse)?;
                 let log_term = args.take_key("log").map_or(Ok(term), str::parse)?;
-                self.hears(range, from, (node(here)?, replica), said(&line.name, term, log_term))?;
+                let mut message = said(&line.name, term, log_term);
+                message.index = args.take_key("index").map_or(Ok(message.index), str::parse)?;
+                message.commit = args.take_key("commit").map_or(Ok(0), str::parse)?;
+                self.hears(range, from, (node(here)?, replica), message)?;
             }
             // The node is about to end, and takes no leases.
             "drain" => self.drain(node(args.next_pos())?),

@@ -79,6 +79,10 @@ impl Core {
             return Ok(());
         }
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
+        if let Some(failure) = replica.group.contradiction(&message) {
+            self.shared.fail(failure);
+            return Ok(());
+        }
         replica.group.receive(message);
         self.active.insert(range);
         self.consider_pledges(range, &heard);
