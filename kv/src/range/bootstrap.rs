@@ -34,10 +34,10 @@ const FIRST_ALLOCATED_ID: u64 = 100;
 const IDENT: &[u8] = b"ident";
 /// Format of stores: what keys and values look like, from the engine's up to SQL's (`docs/storage-format.md`). The first byte
 /// of the identity, which the builds of every format read.
-pub const STORE_FORMAT: u8 = 9;
+pub const STORE_FORMAT: u8 = 10;
 /// Stores of these formats are stores of the present format in which some things have not happened yet. Opening one makes it
 /// one of the present format.
-const FORMER_FORMATS: RangeInclusive<u8> = 2..=8;
+const FORMER_FORMATS: RangeInclusive<u8> = 2..=9;
 
 /// What a store knows of itself.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

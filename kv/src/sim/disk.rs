@@ -83,7 +83,7 @@ pub struct SyncLatency {
     pub range: Range<Duration>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct File {
     bytes: Vec<u8>,
     /// Everything before this length is durable.
@@ -106,6 +106,9 @@ struct State {
     syncs: u64,
 }
 
+/// A point-in-time copy of all files of a disk.
+pub struct DiskImage(BTreeMap<String, File>);
+
 /// The disk. Held by the simulator; node incarnations open their stores on it.
 #[derive(Default)]
 pub struct SimDisk {
@@ -119,6 +122,16 @@ impl SimDisk {
     /// An empty disk whose syncs take no time and which never fails.
     pub fn new() -> Arc<Self> {
         Arc::default()
+    }
+
+    /// Copies all files, as a volume snapshot does.
+    pub fn image(&self) -> DiskImage {
+        DiskImage(self.lock().files.clone())
+    }
+
+    /// Replaces all files by an image, and returns the previous ones. No store may be open.
+    pub fn restore(&self, image: DiskImage) -> DiskImage {
+        DiskImage(std::mem::replace(&mut self.lock().files, image.0))
     }
 
     /// From now on syncs take this long, or no time.

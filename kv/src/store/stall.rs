@@ -1,7 +1,7 @@
 //! A disk that does not answer: no error, no end.
 //!
 //! The rest of such a node is well. It hears and is heard, so its peers do not take it for gone: without this, whoever
-//! waits for it waits for ever. Three works of a store may block, each of them one at a time: the log's writes, the
+//! waits for it waits for ever. Three works of a store may block: the log's writes, the
 //! engine's writes, the engine's syncs. The last is also the probe of a store that has nothing to do.
 //!
 //! - D1. After [`SUSPECTED_AFTER`] the store takes no proposal, and what has waited for it hears that the outcome is unknown.
@@ -13,7 +13,6 @@
 //! HAZARD: a process that was stopped (SIGSTOP) finds all its works old. So they are not measured by the clock: the watch
 //! counts its own looks, of which a stopped process makes none.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::env::Env;
@@ -33,7 +32,7 @@ pub const ENDED_AFTER: Duration = LOOK.saturating_mul(ENDED_LOOKS);
 
 /// What the watch remembers of each work: its number, and in how many looks it was the same.
 #[derive(Default)]
-struct Looks([(u64, u32); 3]);
+struct Looks([(Option<u64>, u32); 3]);
 
 impl Looks {
     /// Another look. The work that has been under way for most looks, if any was before.
@@ -41,8 +40,8 @@ impl Looks {
         let mut oldest = ("", 0);
         for (work, name) in Work::ALL {
             let (number, looks) = &mut self.0[work as usize];
-            let now = disk.works[work as usize].load(Ordering::Relaxed);
-            let same = now == *number && now % 2 == 1;
+            let now = disk.busy_period(work);
+            let same = now == *number && now.is_some();
             (*number, *looks) = (now, if same { *looks + 1 } else { 0 });
             if *looks > oldest.1 {
                 oldest = (name, *looks);
@@ -97,6 +96,16 @@ mod tests {
         // The next one is another.
         let _next = disk.begin(Work::Apply);
         assert_eq!(looks.look(&disk), ("", 0));
+    }
+
+    #[test]
+    fn a_second_writer_does_not_hide_a_stall() {
+        let (disk, mut looks) = (Disk::default(), Looks::default());
+        let _stalled = disk.begin(Work::Apply);
+        for count in 0..3 {
+            let _second = disk.begin(Work::Apply);
+            assert_eq!(looks.look(&disk).1, count);
+        }
     }
 
     #[test]

@@ -4,6 +4,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
+/// More than the operations of one kind that can run at once.
+const ROUND: u64 = 1 << 8;
+
 /// What a store asks of its disk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work {
@@ -26,8 +29,8 @@ impl Work {
 /// The works under way, and whether one has been for too long.
 #[derive(Default)]
 pub(crate) struct Disk {
-    /// Of each kind, a number that grows at each beginning and at each end: odd while it is under way.
-    pub(crate) works: [AtomicU64; 3],
+    /// Per kind: [`ROUND`] times the number of completed busy periods, plus the running operations.
+    works: [AtomicU64; 3],
     suspected: AtomicBool,
     suspicion: Notify,
 }
@@ -37,7 +40,9 @@ pub(crate) struct Busy<'a>(&'a AtomicU64);
 
 impl Drop for Busy<'_> {
     fn drop(&mut self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        if self.0.fetch_sub(1, Ordering::Relaxed) % ROUND == 1 {
+            self.0.fetch_add(ROUND, Ordering::Relaxed);
+        }
     }
 }
 
@@ -47,6 +52,12 @@ impl Disk {
         let number = &self.works[work as usize];
         number.fetch_add(1, Ordering::Relaxed);
         Busy(number)
+    }
+
+    /// The number of the current busy period, or `None` if no operation of this kind is running.
+    pub(crate) fn busy_period(&self, work: Work) -> Option<u64> {
+        let state = self.works[work as usize].load(Ordering::Relaxed);
+        (!state.is_multiple_of(ROUND)).then_some(state / ROUND)
     }
 
     /// True from D1 of `store::stall` on, until the disk is back.
