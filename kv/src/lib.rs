@@ -3,7 +3,8 @@
 //! It knows nothing of versions, transactions or SQL: it replicates write batches. The modules in reading order, which
 //! is the order of use: each uses those above it alone.
 //!
-//! - The ground: [`ids`], [`keys`], `torn` (files whose end a power loss has torn), time in [`clock`], and the
+//! - The ground: [`ids`], [`keys`], `sync` (locks and atomics),
+//!   `torn` (files whose end a power loss has torn), time in [`clock`], and the
 //!   deliberate bugs that any of what follows may have ([`mutant`]).
 //! - The disk: the [`engine`] holds what ranges have applied, the Raft [`log`] what they are going to; [`failure`] says
 //!   what it means that either fails.
@@ -23,6 +24,7 @@
 pub mod ids;
 pub mod keys;
 pub mod mutant;
+mod sync;
 mod torn;
 
 pub mod clock;

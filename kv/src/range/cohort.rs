@@ -7,11 +7,12 @@
 //! - I1. Whoever closes a timestamp and then asks who has left, knows: all others have it closed, also if they are leaving just now.
 //! - I2. Nobody gains by joining: a tracker that is behind the cohort stays out.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::MutexGuard;
+use std::sync::atomic::Ordering;
 
 use crate::clock::Timestamp;
 use crate::ids::RangeId;
+use crate::sync::{AtomicU64, Mutex};
 
 /// Moved on by one thread, which is the one that lets trackers join. Any thread may read it, or make one leave.
 #[derive(Debug, Default)]

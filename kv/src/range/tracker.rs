@@ -21,14 +21,15 @@
 //! Two buckets suffice: what is in the older one holds closing up, and the younger one takes its place when it is empty. So
 //! closing is late by two evaluations at most, and a slot costs two additions.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, MutexGuard};
 
 use tokio::sync::Notify;
 
 use super::cohort::Cohort;
 use crate::clock::Timestamp;
 use crate::ids::RangeId;
+use crate::sync::{AtomicBool, AtomicU64, Mutex};
 
 /// Who evaluates on a range of this store.
 #[derive(Debug, Default)]
@@ -255,6 +256,9 @@ impl Drop for Slot {
         }
     }
 }
+
+#[cfg(test)]
+mod threads;
 
 #[cfg(test)]
 mod tests {

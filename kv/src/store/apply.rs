@@ -186,9 +186,13 @@ impl Applier {
             next = if is_full { None } else { self.tasks.try_recv().ok() };
         }
         if !tasks.is_empty() {
-            let done = self.apply(tasks)?;
+            let mut done = self.apply(tasks)?;
             self.env.preemption().await;
-            done.into_iter().for_each(|done| self.announce(done));
+            for task in done.iter_mut().filter(|task| !task.events.is_empty()) {
+                self.deliver_events(task);
+                self.env.preemption().await;
+            }
+            self.publish(done);
         }
         match next {
             Some(order) => self.work(order),
@@ -200,7 +204,9 @@ impl Applier {
     pub(super) fn work(&mut self, work: Work) -> Result<(), EngineError> {
         match work {
             Work::Apply(task) => {
-                self.apply(vec![task])?.into_iter().for_each(|done| self.announce(done));
+                let done = self.apply(vec![task])?;
+                done.iter().for_each(|task| self.deliver_events(task));
+                self.publish(done);
                 Ok(())
             }
             Work::Install(staged) => self.install(*staged),
@@ -443,16 +449,13 @@ impl Applier {
         Ok(done)
     }
 
-    /// Tells those who listen and those who wait. The engine has it.
-    fn announce(&mut self, done: Done) {
-        // A right side stands for election, a joint configuration is left, the leadership follows the lease, a leader takes one: at once.
-        let is_awaited = !done.reports.is_empty() || !done.events.is_empty() || done.begins_term;
+    /// Delivers the events of an applied task to the observer.
+    fn deliver_events(&self, done: &Done) {
         if let Some(state) = self.states.get(&done.range)
             && self.env.mutation(Mutant::ServedBeforeTold)
         {
             self.shared.publish(state, |_, _| {});
         }
-        // The observer hears before anything is served under a change.
         for event in &done.events {
             match event {
                 RangeEvent::LeaseAcquired { lease, .. } => {
@@ -470,19 +473,41 @@ impl Applier {
             }
             self.observer.on_event(event);
         }
-        // The left side last: until it is seen as it is now, the right side's keys are its own.
-        for id in &done.created {
-            self.shared.publish(&self.states[id], |notices, state| {
-                notices.created.insert(*id, (done.range, state.clone()));
-            });
+    }
+
+    /// Publishes each range of a pass once, then answers the proposers.
+    ///
+    /// `self.states` holds the result of the whole pass, so the caller must first deliver the
+    /// events of every task in it (I2 of `kv::store`).
+    fn publish(&self, pass: Vec<Done>) {
+        let mut by_range: BTreeMap<RangeId, Vec<&Done>> = BTreeMap::new();
+        for done in &pass {
+            by_range.entry(done.range).or_default().push(done);
+            // The right sides of splits go first, so that every key has a published range.
+            for id in &done.created {
+                self.shared.publish(&self.states[id], |notices, state| {
+                    notices.created.insert(*id, (done.range, state.clone()));
+                });
+            }
         }
-        match self.states.get(&done.range) {
-            Some(state) => self.shared.publish(state, |notices, state| {
-                notices.applied(done.range, state, done.bytes, done.truncate);
-            }),
-            // Its neighbour has taken it in the same batch.
-            None => self.skip(done.bytes),
+        for (range, tasks) in by_range {
+            match self.states.get(&range) {
+                Some(state) => self.shared.publish(state, |notices, state| {
+                    for done in tasks {
+                        notices.applied(range, state, done.bytes, done.truncate);
+                    }
+                }),
+                // The range was merged into its neighbour in this pass.
+                None => tasks.iter().for_each(|done| self.skip(done.bytes)),
+            }
         }
+        pass.into_iter().for_each(|done| self.complete(done));
+    }
+
+    /// Answers the proposers of a published task and wakes the loops that depend on it.
+    fn complete(&self, done: Done) {
+        // The core must react at once to a split, a membership change, a lease or a new term.
+        let is_awaited = !done.reports.is_empty() || !done.events.is_empty() || done.begins_term;
         taken::tell_ended(&self.shared, done.ended);
         let begins = |event: &RangeEvent| matches!(event, RangeEvent::LeaseAcquired { .. });
         let state = self.states.get(&done.range);

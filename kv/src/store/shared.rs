@@ -14,7 +14,7 @@ mod views;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -31,6 +31,7 @@ use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::state::RangeState;
 use crate::seam::RangeObserver;
 use crate::store::credit::Credits;
+use crate::sync::Mutex;
 
 pub(crate) use closings::{Changes, Closings, Place, Quiet};
 pub(crate) use demand::{Demand, Favourite};

@@ -1,5 +1,7 @@
 //! Bounds on what a range replicates, at the places that keep them.
 
+mod publication;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

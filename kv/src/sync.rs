@@ -1,0 +1,16 @@
+//! Locks and atomics for state that threads share.
+//!
+//! These are the standard library's types. In this crate's unit tests, each operation is also a
+//! point at which shuttle can switch threads. The simulator has one thread and cannot do that.
+
+#[cfg(not(test))]
+pub(crate) use std::sync::{
+    Mutex,
+    atomic::{AtomicBool, AtomicU64},
+};
+
+#[cfg(test)]
+pub(crate) use scheduled::{AtomicBool, AtomicU64, Mutex, explore};
+
+#[cfg(test)]
+mod scheduled;
