@@ -11,7 +11,8 @@ use tracing::level_filters::LevelFilter;
 #[derive(Debug, Parser)]
 #[command(version, about)]
 pub(crate) struct Args {
-    /// What is logged to stderr: off, error, warn, info, debug or trace. [default: info for a node, otherwise warn]
+    /// Log level for stderr: off, error, warn, info, debug or trace. [default: info for a node,
+    /// otherwise warn]
     #[arg(long, global = true, value_name = "LEVEL")]
     log: Option<LevelFilter>,
     #[command(subcommand)]
@@ -35,28 +36,28 @@ impl Args {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Start a cluster within this process, and a shell on it.
+    /// Start a cluster inside this process and open a SQL shell on it.
     Demo(Demo),
-    /// Start a node: of a new cluster, or of one that exists.
+    /// Start a node of a new or an existing cluster.
     Start(Start),
-    /// Start a cluster of this node alone.
+    /// Start a single-node cluster.
     StartSingleNode(StartSingleNode),
-    /// Create the cluster that the started nodes wait for. Once.
+    /// Initialise a new cluster. Run this once, after starting its nodes with --join.
     Init(Init),
-    /// See the nodes of a cluster, and say which of them leave.
+    /// List, drain and decommission nodes.
     Node(Node),
-    /// Open a shell, or run statements.
+    /// Open a SQL shell, or run statements.
     Sql(Sql),
-    /// See what lies in the store of a node that does not run.
+    /// Inspect the store of a stopped node.
     Debug(Debug),
 }
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Debug {
-    /// Where the store lives.
+    /// The store directory.
     #[arg(long, global = true, value_name = "DIR", default_value = ".")]
     pub store: PathBuf,
-    /// So many lines at most.
+    /// Print at most this many lines.
     #[arg(long, global = true, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
     #[command(subcommand)]
@@ -65,17 +66,17 @@ pub(crate) struct Debug {
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub(crate) enum DebugCommand {
-    /// Show the ranges: bounds, members, lease, how far log and engine have come.
+    /// Show each range's bounds, replicas, lease, and log and applied positions.
     Ranges,
-    /// Show the entries of a range's log.
+    /// Show the entries of a range's Raft log.
     RaftLog {
-        /// The range's number.
+        /// The range ID.
         #[arg(value_name = "RANGE")]
         range: u64,
     },
-    /// Show what is stored under keys: versions, intents, records, locks.
+    /// Show stored versions, intents, transaction records and locks.
     Keys {
-        /// The range's number; without it, those of all ranges.
+        /// The range ID. [default: all ranges]
         #[arg(value_name = "RANGE")]
         range: Option<u64>,
     },
@@ -83,10 +84,10 @@ pub(crate) enum DebugCommand {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Node {
-    /// The rpc address of any node of the cluster.
+    /// The RPC address of any node in the cluster.
     #[arg(long, global = true, value_name = "ADDR", default_value = "127.0.0.1:26357")]
     pub rpc_addr: String,
-    /// No encryption, no authentication. There is nothing else yet, so it has to be said.
+    /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long, global = true)]
     pub insecure: bool,
     #[command(subcommand)]
@@ -95,19 +96,35 @@ pub(crate) struct Node {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Show all nodes, and how they are.
+    /// Show the status of all nodes.
     Status,
-    /// Move everything off a node, and remove it from the cluster for good. Returns when that is done.
-    Decommission(NodeNumber),
-    /// Keep a node that is being decommissioned.
+    /// Move all replicas off a node, then remove it from the cluster permanently.
+    Decommission {
+        #[command(flatten)]
+        number: NodeNumber,
+        /// How long to wait for a new node if no existing node can take the replicas.
+        #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
+        wait: Duration,
+    },
+    /// Cancel the decommissioning of a node.
     Recommission(NodeNumber),
-    /// Have others serve what a node serves, before it is stopped. It serves again when it is started again.
-    Drain(NodeNumber),
+    /// Prepare a node to be stopped: wait until its ranges can do without it, then move its leases
+    /// away. The node takes leases again after a restart.
+    Drain {
+        #[command(flatten)]
+        number: NodeNumber,
+        /// Fail if the node is not safe to stop after this long.
+        #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
+        wait: Duration,
+        /// Move the leases without waiting, for example to stop the whole cluster.
+        #[arg(long)]
+        force: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, ClapArgs)]
 pub(crate) struct NodeNumber {
-    /// The node's number, as `meridian node status` shows it.
+    /// The node ID, as shown by `meridian node status`.
     #[arg(value_name = "ID", value_parser = parse_node)]
     pub node: u64,
 }
@@ -118,28 +135,31 @@ pub(crate) struct Statements {
     /// Run these statements and exit. May be repeated.
     #[arg(short = 'e', long = "execute", value_name = "SQL")]
     pub execute: Vec<String>,
-    /// Run the statements of a file (after those of -e) and exit; - is stdin.
+    /// Run the statements in a file, after those of -e, and exit. Use - for stdin.
     #[arg(short = 'f', long = "file", value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
 
-/// How a node keeps its ranges. To be said to all nodes alike.
+/// Range settings. Use the same values on all nodes.
 #[derive(Clone, Copy, Debug, ClapArgs)]
 pub(crate) struct Upkeep {
-    /// A range that has more than this is split.
+    /// Split ranges that grow beyond this size, such as 128MiB or 1GB.
     #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = parse_range_size)]
     pub range_size_max: u64,
-    /// A range that gets more requests a second than this is split, if they are for several keys; 0: never. It costs
-    /// transactions over both sides a second phase, and helps once the sides are served by different nodes.
+    /// Split ranges that receive more requests per second than this, spread over several keys; 0
+    /// disables this. A split helps once different nodes serve the halves, but transactions that
+    /// span both need a second commit phase.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     pub range_requests_max: u64,
-    /// How long old versions of rows are kept: s, min, h or d. A transaction that runs for longer keeps what it may read.
+    /// How long to keep old row versions, such as 30s, 5m, 4h or 2d. Versions that a running
+    /// transaction may read are kept longer.
     #[arg(long, value_name = "TIME", default_value = "4h", value_parser = parse_age)]
     pub gc_age: Duration,
-    /// Replicas of a range, an odd number. With fewer nodes there are as many as that allows.
+    /// Replicas per range: 1, 3, 5, 7 or 9. A smaller cluster uses the largest odd number that
+    /// fits.
     #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = parse_replicas)]
     pub replicas: usize,
-    /// When a node has been silent for so long, its replicas are made anew elsewhere.
+    /// Rebuild a node's replicas on other nodes after it has been unreachable for this long.
     #[arg(long, value_name = "TIME", default_value = "5min", value_parser = parse_age)]
     pub dead_after: Duration,
 }
@@ -160,13 +180,13 @@ impl From<Upkeep> for node::real::process::Upkeep {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Demo {
-    /// Nodes of the cluster.
+    /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: u64,
-    /// Where the stores live. Without it they live in a temporary directory, and end with the demo.
+    /// The directory for the stores. [default: a temporary directory, deleted on exit]
     #[arg(long, value_name = "DIR")]
     pub store: Option<PathBuf>,
-    /// Where clients connect. If it is taken, another port is.
+    /// The address for SQL clients. If the port is in use, a free one is chosen.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26257")]
     pub sql_addr: String,
     #[command(flatten)]
@@ -177,79 +197,82 @@ pub(crate) struct Demo {
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Start {
-    /// Where the store lives; created if it is not there.
+    /// The store directory. It is created if it does not exist.
     #[arg(long, value_name = "DIR")]
     pub store: PathBuf,
-    /// Where clients connect.
+    /// The address for SQL clients.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26257")]
     pub sql_addr: String,
-    /// Where this node listens for the others.
+    /// The address for other nodes and for the `init` and `node` commands.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26357")]
     pub rpc_addr: String,
-    /// Where the others are told to connect, if that is not the address that it listens on (0.0.0.0, say).
+    /// The RPC address that other nodes should use, if it differs from --rpc-addr (for example,
+    /// when that is 0.0.0.0).
     #[arg(long, value_name = "ADDR")]
     pub advertise_addr: Option<String>,
-    /// Where GET /health and /health?ready=1 are answered. Without it, nowhere.
+    /// The address for the HTTP checks /health, /health?ready=1 and /health?replicated=1. [default:
+    /// disabled]
     #[arg(long, value_name = "ADDR")]
     pub http_addr: Option<String>,
-    /// The rpc address of one or more nodes of a cluster: this one joins it, at any time. Of a cluster that is yet to be created
-    /// by `meridian init`: those of all nodes that found it. Without it the node begins a cluster of its own, which others can
-    /// join.
+    /// RPC addresses to join. For an existing cluster, list one or more of its nodes. For a new
+    /// cluster, list all initial nodes and run `meridian init`. Without this flag, an empty store
+    /// starts its own cluster, which other nodes can join.
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',')]
     pub join: Vec<String>,
-    /// Where the node is, from the widest tier to the narrowest: region=eu,zone=a. A range's replicas are spread over as many
-    /// places as there are, and rules name them (ALTER TABLE ... CONFIGURE ZONE).
+    /// The node's location, widest tier first, such as region=eu,zone=a. Replicas are spread across
+    /// locations, and ALTER TABLE ... CONFIGURE ZONE can refer to them.
     #[arg(long, value_name = "TIER=PLACE,...", default_value = "")]
     pub locality: Locality,
-    /// What the statements of the node may hold in memory together, with a unit: 512MiB, 2GiB. A statement's own bound is
-    /// the setting work_mem.
+    /// The memory limit for all statements on this node together, such as 512MiB or 2GB. The
+    /// work_mem setting limits each statement.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     pub sql_memory: usize,
     #[command(flatten)]
     pub upkeep: Upkeep,
-    /// No encryption, no authentication. There is nothing else yet, so it has to be said.
+    /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long)]
     pub insecure: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct StartSingleNode {
-    /// Where the store lives; created if it is not there.
+    /// The store directory. It is created if it does not exist.
     #[arg(long, value_name = "DIR")]
     pub store: PathBuf,
-    /// Where clients connect.
+    /// The address for SQL clients.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26257")]
     pub sql_addr: String,
-    /// Where other nodes would connect.
+    /// The address for other nodes and for the `node` command.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:0")]
     pub rpc_addr: String,
-    /// Where GET /health and /health?ready=1 are answered. Without it, nowhere.
+    /// The address for the HTTP checks /health, /health?ready=1 and /health?replicated=1. [default:
+    /// disabled]
     #[arg(long, value_name = "ADDR")]
     pub http_addr: Option<String>,
-    /// What the statements of the node may hold in memory together, with a unit: 512MiB, 2GiB. A statement's own bound is
-    /// the setting work_mem.
+    /// The memory limit for all statements on this node together, such as 512MiB or 2GB. The
+    /// work_mem setting limits each statement.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = parse_size)]
     pub sql_memory: usize,
     #[command(flatten)]
     pub upkeep: Upkeep,
-    /// No encryption, no authentication. There is nothing else yet, so it has to be said.
+    /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long)]
     pub insecure: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Init {
-    /// The rpc address of any of the nodes.
+    /// The RPC address of any of the waiting nodes.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:26357")]
     pub rpc_addr: String,
-    /// No encryption, no authentication. There is nothing else yet, so it has to be said.
+    /// Run without encryption or authentication. Required, because no secure mode exists yet.
     #[arg(long)]
     pub insecure: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub(crate) struct Sql {
-    /// The server.
+    /// The server's connection URL.
     #[arg(long, default_value = "postgresql://root@127.0.0.1:26257/defaultdb?sslmode=disable")]
     pub url: String,
     #[command(flatten)]
@@ -274,52 +297,73 @@ fn parse_range_size(text: &str) -> Result<u64, String> {
     parse_bytes(text, RANGE_SIZE_MIN).map(|bytes| bytes as u64)
 }
 
-/// A number, and the unit behind it.
-fn number_and_unit(text: &str) -> Result<(u64, &str), String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let number = text[..digits].parse().map_err(|_| "not a number".to_owned())?;
-    Ok((number, text[digits..].trim()))
+/// Splits off a leading number and its unit, and returns their product and the remaining text.
+/// `factor` gives the value of a lower-case unit.
+fn quantity(text: &str, factor: fn(&str) -> Result<u64, String>) -> Result<(u64, &str), String> {
+    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+    let (number, rest) = text.split_at(digits);
+    let number: f64 = number.parse().map_err(|_| "expected a number with a unit".to_owned())?;
+    let (unit, rest) = rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));
+    let amount = (number * factor(&unit.trim().to_ascii_lowercase())? as f64).round();
+    if amount < u64::MAX as f64 { Ok((amount as u64, rest)) } else { Err("too large".into()) }
 }
 
 /// The number of a node, with or without the letter that messages put before it.
 fn parse_node(text: &str) -> Result<u64, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse();
-    number.ok().filter(|number| *number > 0).ok_or_else(|| "not the number of a node".to_owned())
+    number
+        .ok()
+        .filter(|number| *number > 0)
+        .ok_or_else(|| "expected a node ID, such as 3 or n3".to_owned())
 }
 
 /// How many replicas a range has.
 fn parse_replicas(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(number @ (1 | 3 | 5 | 7 | 9)) => Ok(number),
-        _ => Err("an odd number up to 9: a range works while more than half of them do".to_owned()),
+        _ => Err("expected 1, 3, 5, 7 or 9: a range needs a majority of its replicas".to_owned()),
     }
 }
 
+/// As in PostgreSQL's settings, units are powers of 1,024: `2GB` equals `2GiB`.
 fn parse_bytes(text: &str, min: usize) -> Result<usize, String> {
-    let (number, unit) = number_and_unit(text)?;
-    let shift = match unit {
-        "B" => 0,
-        "KiB" => 10,
-        "MiB" => 20,
-        "GiB" => 30,
-        unit => return Err(format!("no unit of memory: \"{unit}\" (B, KiB, MiB or GiB)")),
-    };
-    let bytes = number.checked_mul(1 << shift).and_then(|bytes| usize::try_from(bytes).ok());
-    let bytes = bytes.ok_or("too large")?;
+    let (bytes, rest) = quantity(text, |unit| match unit {
+        "b" => Ok(1),
+        "k" | "kb" | "kib" => Ok(1 << 10),
+        "m" | "mb" | "mib" => Ok(1 << 20),
+        "g" | "gb" | "gib" => Ok(1 << 30),
+        "t" | "tb" | "tib" => Ok(1 << 40),
+        _ => Err("expected one of the units B, kB, MB, GB, TB, KiB, MiB, GiB or TiB".into()),
+    })?;
+    if !rest.is_empty() {
+        return Err(format!("unexpected \"{rest}\" after the unit"));
+    }
+    let bytes = usize::try_from(bytes).map_err(|_| "too large")?;
     if bytes < min { Err(format!("at least {min} bytes")) } else { Ok(bytes) }
 }
 
-/// A length of time.
+/// A duration of one or more parts: `5m`, `1.5h`, `1h30m`.
+fn parse_duration(mut text: &str) -> Result<Duration, String> {
+    let mut total = 0_u64;
+    loop {
+        let (millis, rest) = quantity(text, |unit| match unit {
+            "ms" => Ok(1),
+            "s" => Ok(1_000),
+            "m" | "min" => Ok(60_000),
+            "h" => Ok(3_600_000),
+            "d" => Ok(86_400_000),
+            _ => Err("expected one of the units ms, s, m, min, h or d".into()),
+        })?;
+        (total, text) = (total.checked_add(millis).ok_or("too large")?, rest);
+        if text.is_empty() {
+            return Ok(Duration::from_millis(total));
+        }
+    }
+}
+
+/// A duration of at least [`AGE_MIN`].
 fn parse_age(text: &str) -> Result<Duration, String> {
-    let (number, unit) = number_and_unit(text)?;
-    let seconds = match unit {
-        "s" => 1,
-        "min" => 60,
-        "h" => 3_600,
-        "d" => 86_400,
-        unit => return Err(format!("no unit of time: \"{unit}\" (s, min, h or d)")),
-    };
-    let age = Duration::from_secs(number.checked_mul(seconds).ok_or("too large")?);
+    let age = parse_duration(text)?;
     if age < AGE_MIN { Err(format!("at least {} seconds", AGE_MIN.as_secs())) } else { Ok(age) }
 }
 
@@ -331,7 +375,20 @@ mod tests {
     fn sizes_have_units() {
         assert_eq!(parse_size("16MiB"), Ok(16 << 20));
         assert_eq!(parse_size("2 GiB"), Ok(2 << 30));
-        for bad in ["", "1", "MiB", "1MiB", "-1GiB", "99999999999999999999GiB", "16 mb"] {
+        for same in ["2GB", "2g", "2048 mb", "2.0GiB", "2147483648B"] {
+            assert_eq!(parse_size(same), Ok(2 << 30), "{same}");
+        }
+        for bad in [
+            "",
+            "1",
+            "MiB",
+            "1MiB",
+            "-1GiB",
+            "99999999999999999999GiB",
+            "16 mbit",
+            "1GB2",
+            "1..5GB",
+        ] {
             assert!(parse_size(bad).is_err(), "{bad}");
         }
         assert_eq!(parse_range_size("64KiB"), Ok(64 << 10));
@@ -348,7 +405,9 @@ mod tests {
 
     #[test]
     fn times_have_units() {
-        assert_eq!(parse_age("90min"), parse_age("5400s"));
+        for same in ["90min", "90m", "5400s", "1h30m", "1.5h", "5400000ms"] {
+            assert_eq!(parse_age(same), Ok(Duration::from_secs(5_400)), "{same}");
+        }
         assert_eq!(parse_age("2d"), Ok(Duration::from_secs(48 * 3_600)));
         for bad in ["", "5", "h", "1s", "1 week", "99999999999999999999s", "9999999999999999999d"] {
             assert!(parse_age(bad).is_err(), "{bad}");

@@ -60,6 +60,11 @@ pub trait TaskScope: Send + Sync {
     /// Starts `task`. The name appears in traces.
     fn spawn(&self, name: &'static str, task: BoxFuture<'static, ()>);
 
+    /// Starts a `task` that statements must not delay. It must not block or compute for long.
+    fn spawn_urgent(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        self.spawn(name, task);
+    }
+
     /// Starts a long-lived `task` that may block its thread on the disk: in the real world it gets a thread of
     /// its own.
     fn spawn_blocking_loop(&self, name: &'static str, task: BoxFuture<'static, ()>) {

@@ -43,6 +43,7 @@ use crate::rpc::{
     SplitRequest,
 };
 use crate::seam::{Protocol, RangeService, Routing, SendError, Terms};
+use crate::shown::{list, with_addresses};
 use crate::store::{SharedRef, StoreHandle};
 
 /// Pause before asking again when nobody could answer; doubles up to the maximum.
@@ -191,6 +192,10 @@ impl<P: Protocol> Router<P> {
 
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
         self.0.state.lock().expect("no panic while the cache is held")
+    }
+
+    pub(crate) fn env(&self) -> &Env {
+        &self.0.env
     }
 
     fn deadline(&self) -> Duration {
@@ -397,7 +402,8 @@ impl<P: Protocol> Router<P> {
             if !Box::pin(self.ask_directory(key, deadline, |found| found.lookup(key).is_some()))
                 .await
             {
-                self.pause(&mut pause, deadline).await?;
+                let paused = self.pause(&mut pause, deadline).await;
+                paused.map_err(|_| self.unavailable(&self.meta()))?;
             }
         }
     }
@@ -446,6 +452,22 @@ impl<P: Protocol> Router<P> {
             is_well && !nodes.contains(&node.id())
         };
         known.iter().filter(is_there).map(NodeDescriptor::id).take(OTHERS_MAX).collect()
+    }
+
+    /// The error for a range that no replica served before the deadline.
+    fn unavailable(&self, range: &RangeDescriptor) -> SendError {
+        let (known, mut nodes) = (self.0.shared.nodes(), self.own_first(range));
+        nodes.sort_unstable();
+        let replicas = list(&nodes);
+        nodes.retain(|node| self.state().out_of_reach.contains_key(node));
+        let cause = match nodes.is_empty() {
+            true => "its nodes are reachable, but none served the request".to_owned(),
+            false => format!("cannot reach {}", with_addresses(&known, nodes)),
+        };
+        let id = range.id();
+        SendError::RangeUnavailable(format!(
+            "range {id} (replicas on {replicas}) is unavailable: {cause}"
+        ))
     }
 
     /// Waits a little before another round, or says that there is no time for one.
@@ -562,7 +584,7 @@ impl<P: Protocol> Router<P> {
             if std::mem::take(&mut may_have_moved) && self.look_again(range, deadline).await {
                 return Err(SendError::Moved);
             }
-            self.pause(&mut pause, deadline).await?;
+            self.pause(&mut pause, deadline).await.map_err(|_| self.unavailable(range))?;
         }
     }
 

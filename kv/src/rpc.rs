@@ -3,10 +3,13 @@
 //! raft-rs's own protobuf 2 messages never cross the network, because their decoder recurses without a bound
 //! on hostile input: [`RaftMessage`] carries the same content, and `crate::raft::wire` converts.
 
+mod health;
+
 use ::raft::eraftpb::MessageType;
 use bytes::Bytes;
 use protobuf::ProtobufEnum;
 
+pub use self::health::{Obstacles, ProgressAnswer, ProgressRequest, ReplicaProgress};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
 use crate::range::members::Place;
@@ -181,7 +184,7 @@ pub struct RpcRequest {
     /// What is asked for. A request without a body comes from a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41"
     )]
     pub body: Option<RequestBody>,
 }
@@ -246,6 +249,12 @@ pub enum RequestBody {
     /// To any node: ask another one, which the sender cannot reach.
     #[prost(message, tag = "33")]
     Relay(Relay),
+    /// To the gateway of a SQL session: cancel its statement. The node answers this, not kv.
+    #[prost(message, tag = "40")]
+    Cancel(CancelRequest),
+    /// To any node: how far have its replicas applied their logs?
+    #[prost(message, tag = "41")]
+    Progress(ProgressRequest),
 }
 
 impl RpcRequest {
@@ -253,6 +262,23 @@ impl RpcRequest {
     pub fn is_bulk(&self) -> bool {
         matches!(self.body, Some(RequestBody::Snapshot(_)))
     }
+
+    /// True if the request must not queue behind statements. It is answered from memory.
+    pub fn is_urgent(&self) -> bool {
+        use RequestBody::{Cancel, Closed, Progress, Support};
+        matches!(self.body, Some(Support(_) | Closed(_) | Cancel(_) | Progress(_)))
+    }
+}
+
+/// A client's cancel request, forwarded by the node that received it.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct CancelRequest {
+    /// The session's process id.
+    #[prost(uint32, tag = "1")]
+    pub pid: u32,
+    /// The session's secret key.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: Bytes,
 }
 
 /// A request that is to be passed on: see `router::detour`.
@@ -489,7 +515,7 @@ pub struct NodesRequest {
     #[prost(bool, tag = "3")]
     pub with_reports: bool,
     /// What is said or wanted; nothing if it only asks.
-    #[prost(oneof = "NodeWish", tags = "4, 5, 6, 7")]
+    #[prost(oneof = "NodeWish", tags = "4, 5, 6, 7, 8, 9")]
     pub wish: Option<NodeWish>,
 }
 
@@ -508,6 +534,12 @@ pub enum NodeWish {
     /// By an operator: this node is to give its leases to others, and take none until it is started again.
     #[prost(uint64, tag = "7")]
     Drain(u64),
+    /// By an operator: what prevents stopping this node?
+    #[prost(uint64, tag = "8")]
+    CheckStop(u64),
+    /// By an operator: what prevents moving the replicas off this node?
+    #[prost(uint64, tag = "9")]
+    CheckRemoval(u64),
 }
 
 /// What a node says of itself.
@@ -595,13 +627,19 @@ pub struct NodesAnswer {
     /// Another number than before, and nothing is remembered of earlier reports.
     #[prost(fixed64, tag = "4")]
     pub census: u64,
+    /// With reports: the nodes whose report is overdue and that did not answer a probe.
+    #[prost(uint64, repeated, tag = "5")]
+    pub suspects: Vec<u64>,
+    /// The result of [`NodeWish::CheckStop`] or [`NodeWish::CheckRemoval`].
+    #[prost(message, optional, tag = "6")]
+    pub obstacles: Option<Obstacles>,
 }
 
 /// The answer to an [`RpcRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RpcResponse {
     /// What came of it. No body comes from a later version, and then nobody knows.
-    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33")]
+    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33, 41")]
     pub body: Option<ResponseBody>,
 }
 
@@ -641,6 +679,9 @@ pub enum ResponseBody {
     /// The encoded [`RpcResponse`] of the node to which a request was passed on.
     #[prost(bytes = "bytes", tag = "33")]
     Relayed(Bytes),
+    /// How far the node's replicas have applied their logs.
+    #[prost(message, tag = "41")]
+    Progress(ProgressAnswer),
 }
 
 /// A range as its lease holder has it.

@@ -477,6 +477,9 @@ pub enum SendError {
     /// Certainly not executed, and the deadline has passed.
     #[error("no replica could serve the range in time")]
     Unavailable,
+    /// As [`SendError::Unavailable`], naming the range and its unreachable nodes.
+    #[error("{0}")]
+    RangeUnavailable(String),
     /// Certainly not executed; the request itself is wrong.
     #[error("invalid request: {0}")]
     Invalid(String),

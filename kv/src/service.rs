@@ -5,11 +5,13 @@
 
 mod checks;
 mod figures;
+mod health;
 mod merges;
 mod nodes;
 mod placement;
 mod splits;
 
+pub use health::{HealthMonitor, HealthReport};
 use nodes::Census;
 
 use std::collections::BTreeSet;
@@ -212,7 +214,10 @@ impl<P: Protocol> Service<P> {
             }
             Some(RequestBody::Nodes(request)) => self.nodes(request).await.map(ResponseBody::Nodes),
             Some(RequestBody::Relay(relay)) => self.router.relay(relay).await,
-            None => Err(invalid("a request of an unknown kind")),
+            Some(RequestBody::Progress(request)) => {
+                Ok(ResponseBody::Progress(health::progress(&self.store, &request)))
+            }
+            Some(RequestBody::Cancel(_)) | None => Err(invalid("a request of an unknown kind")),
         }
     }
 

@@ -1,10 +1,15 @@
 //! What people are shown of a cluster's nodes, by SHOW CLUSTER and `meridian node status` alike.
 
+use std::fmt::Display;
 use std::time::Duration;
 
+use crate::ids::NodeId;
 use crate::placement::Locality;
-use crate::range::nodes::{NodeDescriptor, Room, Standing};
+use crate::range::nodes::{NodeDescriptor, Nodes, Room, Standing};
 use crate::rpc::{NodeReport, NodesAnswer};
+
+/// Items that a message lists before it abbreviates.
+const LISTED_MAX: usize = 9;
 
 /// How a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +18,8 @@ pub enum Condition {
     Live,
     /// It is heard, and serves nothing until it is started again.
     Draining,
+    /// It has just stopped answering.
+    Suspect,
     /// Nothing was heard of it for so long.
     Silent(Duration),
     /// It was removed.
@@ -60,6 +67,7 @@ impl NodeInfo {
         let condition = match self.condition {
             Condition::Live => "live".to_owned(),
             Condition::Draining => "draining".to_owned(),
+            Condition::Suspect => "suspect".to_owned(),
             Condition::Silent(silence) => format!("silent for {} s", silence.as_secs()),
             Condition::Gone => return "decommissioned".to_owned(),
         };
@@ -72,7 +80,7 @@ impl NodeInfo {
 impl NodesAnswer {
     /// The nodes as they are at `now_ms` of the Unix epoch.
     pub fn infos(self, now_ms: u64) -> Vec<NodeInfo> {
-        let NodesAnswer { nodes, reports, .. } = self;
+        let NodesAnswer { nodes, reports, suspects, .. } = self;
         let info = |node: NodeDescriptor| {
             let report = reports.iter().find(|report| report.node_id == node.node_id);
             let NodeReport { replicas, leases, bytes, is_draining, .. } =
@@ -80,6 +88,7 @@ impl NodesAnswer {
             let condition = match (node.standing(), node.silence(now_ms)) {
                 (Standing::Removed, _) => Condition::Gone,
                 (_, Some(silence)) => Condition::Silent(silence),
+                _ if suspects.contains(&node.node_id) => Condition::Suspect,
                 _ if is_draining => Condition::Draining,
                 _ => Condition::Live,
             };
@@ -101,4 +110,22 @@ impl NodesAnswer {
         };
         nodes.into_iter().map(info).collect()
     }
+}
+
+/// A list for a message, abbreviated if it is long.
+pub(crate) fn list<T: Display>(items: impl IntoIterator<Item = T>) -> String {
+    let mut items = items.into_iter().fuse();
+    let first: Vec<_> = items.by_ref().take(LISTED_MAX).map(|item| item.to_string()).collect();
+    match items.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
+/// A list of nodes for a message, each with its address if that is known.
+pub(crate) fn with_addresses(known: &Nodes, nodes: impl IntoIterator<Item = NodeId>) -> String {
+    list(nodes.into_iter().map(|id| match known.get(id) {
+        Some(node) if !node.address.is_empty() => format!("{id} at {}", node.address),
+        _ => id.to_string(),
+    }))
 }

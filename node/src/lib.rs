@@ -11,9 +11,9 @@ pub mod scope;
 
 pub mod inbound;
 pub mod liveness;
-pub mod node;
-
 pub mod pg;
+
+pub mod node;
 pub mod sessions;
 
 pub mod real;

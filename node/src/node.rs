@@ -13,7 +13,7 @@ use kv::log::RaftLog;
 use kv::placement::{Policy, Terms};
 use kv::range::bootstrap::{META_RANGE, initial_ranges};
 use kv::range::descriptor::RangeDescriptor;
-use kv::rpc::{NodeReport, RaftMessage, RpcRequest, RpcResponse};
+use kv::rpc::{NodeReport, RaftMessage, RequestBody, ResponseBody, RpcRequest, RpcResponse};
 use kv::seam::{RangeService, SplitKeyPolicy};
 use kv::store::{OpenError, Store, StoreConfig, StoreHandle};
 use txn::api::Batches;
@@ -23,6 +23,7 @@ use txn::rules::Listener;
 use txn::server::Server;
 
 use crate::inbound::Inbound;
+use crate::pg::CancelTable;
 
 /// The router of transactions' batches.
 pub type Router = kv::router::Router<Batches>;
@@ -75,11 +76,13 @@ pub struct Node {
     router: Router,
     db: Db,
     inbound: Arc<dyn Inbound>,
+    cancels: CancelTable,
 }
 
 struct Wiring {
     store: StoreHandle,
     service: Arc<Service>,
+    cancels: CancelTable,
 }
 
 impl Inbound for Wiring {
@@ -88,6 +91,11 @@ impl Inbound for Wiring {
     }
 
     fn serve(&self, from: NodeId, request: RpcRequest) -> BoxFuture<'static, RpcResponse> {
+        if let Some(RequestBody::Cancel(cancel)) = &request.body {
+            self.cancels.request(cancel.pid, &cancel.key);
+            let body = Some(ResponseBody::Payload(Bytes::new()));
+            return Box::pin(std::future::ready(RpcResponse { body }));
+        }
         self.service.serve(from, request)
     }
 
@@ -158,13 +166,20 @@ impl Node {
             let placement = Service::clone(&service).placement_loop(env.clone(), policy);
             env.tasks.spawn("placement", Box::pin(placement));
         }
-        let inbound = Arc::new(Wiring { store: handle.clone(), service });
-        Ok(Node { env, store: handle, router, db, inbound })
+        let cancels = CancelTable::new(env.rng.clone()).of_node(env.node_id);
+        let inbound = Arc::new(Wiring { store: handle.clone(), service, cancels: cancels.clone() });
+        let cancels = cancels.forwarding(env.transport.clone());
+        Ok(Node { env, store: handle, router, db, inbound, cancels })
     }
 
     /// Where the node takes messages.
     pub fn inbound(&self) -> Arc<dyn Inbound> {
         self.inbound.clone()
+    }
+
+    /// The node's SQL connections, for cancel requests.
+    pub fn cancels(&self) -> &CancelTable {
+        &self.cancels
     }
 
     /// The gateway: transactions that begin on this node.

@@ -11,9 +11,10 @@ pub use sql::memory::DEFAULT_NODE_BYTES;
 use sql::memory::Memory;
 use sql::plan::OutputColumn;
 use sql::session::{
-    CopyFormat, Notification, Remote, ResultSink, Session, SqlEngine, TxnStatus, Value, login,
+    CopyFormat, Keepalive, Notification, Remote, ResultSink, Session, SqlEngine, TxnStatus, Value,
+    login,
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::node::Node;
 use crate::pg::codec::frontend::{Bind, Format};
@@ -62,15 +63,17 @@ impl Sessions {
         };
         let session = Session::new(engine, user, database, settings)?;
         let session = session.with_number(*number);
-        Ok(NodeSession(match login {
+        let session = match login {
             Some(login) => session.of_role(login),
             None => session,
-        }))
+        };
+        let keepalive = watch::Sender::new(session.keepalive());
+        Ok(NodeSession(session, keepalive))
     }
 }
 
 /// A client's session.
-pub struct NodeSession(Session);
+pub struct NodeSession(Session, watch::Sender<Keepalive>);
 
 fn step(step: sql::session::Step) -> Step {
     match step {
@@ -136,6 +139,12 @@ impl PgSession for NodeSession {
 
     fn rest(&mut self) {
         self.0.note_rest();
+        let now = self.0.keepalive();
+        self.1.send_if_modified(|before| std::mem::replace(before, now) != now);
+    }
+
+    fn keepalive(&self) -> Option<watch::Receiver<Keepalive>> {
+        Some(self.1.subscribe())
     }
 
     fn hear_itself(&mut self) -> BoxFuture<'_, ()> {

@@ -3,9 +3,10 @@
 use std::io::Write;
 use std::net::SocketAddr;
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use node::real::setup::{Change, NodeInfo, change_node, node_infos};
+use anyhow::bail;
+use node::real::setup::{Change, NodeInfo, change_node, check_removal, check_stop, node_infos};
 use tokio::runtime::Runtime;
 
 use super::{insist_on_insecure, resolve};
@@ -13,8 +14,8 @@ use crate::args::{Node, NodeCommand};
 
 /// Between two looks at what a node still has.
 const POLL: Duration = Duration::from_millis(500);
-/// When nothing has moved for so long, somebody should know why.
-const STUCK: Duration = Duration::from_secs(30);
+/// How often a decommission that makes no progress asks for the reason.
+const STUCK: Duration = Duration::from_secs(5);
 
 /// Asks the cluster, or tells it.
 pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
@@ -26,24 +27,88 @@ pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
                 let table = table(&node_infos(address).await?);
                 std::io::stdout().write_all(table.as_bytes())?;
             }
-            NodeCommand::Decommission(number) => decommission(address, number.node).await?,
+            NodeCommand::Decommission { number, wait } => {
+                decommission(address, number.node, wait).await?
+            }
             NodeCommand::Recommission(number) => {
                 change_node(address, number.node, Change::Stay).await?;
                 eprintln!("n{} stays", number.node);
             }
-            NodeCommand::Drain(number) => {
+            NodeCommand::Drain { number, force: true, .. } => {
                 change_node(address, number.node, Change::Drain).await?;
-                eprintln!("others serve what n{} has served: it may be stopped", number.node);
+                eprintln!("n{} is draining; stopping it may make ranges unavailable", number.node);
             }
+            NodeCommand::Drain { number, wait, .. } => drain(address, number.node, wait).await?,
         }
         Ok(ExitCode::SUCCESS)
     })
 }
 
+/// Prints what a command is waiting for, whenever that changes.
+#[derive(Default)]
+struct Reasons(Vec<String>);
+
+impl Reasons {
+    fn show(&mut self, reasons: Vec<String>) {
+        for reason in reasons.iter().filter(|reason| !self.0.contains(reason)) {
+            eprintln!("waiting: {reason}");
+        }
+        self.0 = reasons;
+    }
+}
+
+/// Moves a node's leases away once its ranges can do without it. Only a restart ends a drain, so
+/// the check comes first. It is repeated afterwards, because another drain may have run meanwhile.
+async fn drain(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result<()> {
+    let (begun, mut reasons) = (Instant::now(), Reasons::default());
+    let warnings = loop {
+        let mut obstacles = check_stop(address, node).await?;
+        if obstacles.waiting.is_empty() || obstacles.is_draining {
+            change_node(address, node, Change::Drain).await?;
+            obstacles = check_stop(address, node).await?;
+        }
+        if obstacles.waiting.is_empty() {
+            break obstacles.warnings;
+        }
+        if begun.elapsed() >= wait {
+            bail!(
+                "n{node} is not safe to stop: {}. Try again later, or use --force",
+                obstacles.waiting.join("; ")
+            );
+        }
+        reasons.show(obstacles.waiting);
+        tokio::time::sleep(POLL).await;
+    };
+    warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    eprintln!("others serve what n{node} has served: it may be stopped");
+    Ok(())
+}
+
+/// Returns once every replica of `node` has a node to move to, and fails after `wait`.
+async fn await_targets(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result<()> {
+    let (begun, mut reasons) = (Instant::now(), Reasons::default());
+    loop {
+        let blocking = check_removal(address, node).await?.blocking;
+        if blocking.is_empty() {
+            return Ok(());
+        }
+        if begun.elapsed() >= wait {
+            bail!(
+                "cannot decommission n{node}: {}. Add a node, or lower the number of replicas",
+                blocking.join("; ")
+            );
+        }
+        reasons.show(blocking);
+        tokio::time::sleep(POLL).await;
+    }
+}
+
 /// Tells a node to leave, waits until it has nothing, and removes it. Whoever interrupts this can say it again.
-async fn decommission(address: SocketAddr, node: u64) -> anyhow::Result<()> {
+async fn decommission(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result<()> {
+    await_targets(address, node, wait).await?;
     change_node(address, node, Change::Leave).await?;
-    let (mut left, mut waited) = (None, Duration::ZERO);
+    let mut reasons = Reasons::default();
+    let (mut left, mut since) = (None, Instant::now());
     loop {
         // A majority may be gone for a moment.
         let nodes = node_infos(address).await.unwrap_or_default();
@@ -51,20 +116,19 @@ async fn decommission(address: SocketAddr, node: u64) -> anyhow::Result<()> {
         match now {
             Some(0) => break,
             Some(replicas) if now != left => {
-                (left, waited) = (now, Duration::ZERO);
+                (left, since) = (now, Instant::now());
                 eprintln!("n{node} has {replicas} replicas");
             }
             _ => {}
         }
-        if waited == STUCK {
-            eprintln!(
-                "nothing has moved for {} s: is there another node for every replica? Start one, or \
-                 keep this one: meridian node recommission {node}",
-                STUCK.as_secs()
-            );
+        if since.elapsed() >= STUCK {
+            reasons.show(match check_removal(address, node).await {
+                Ok(obstacles) => [obstacles.blocking, obstacles.waiting].concat(),
+                Err(error) => vec![error.to_string()],
+            });
+            since = Instant::now();
         }
         tokio::time::sleep(POLL).await;
-        waited += POLL;
     }
     change_node(address, node, Change::Remove).await?;
     eprintln!("n{node} has left the cluster: its process ends, and its store can be deleted");

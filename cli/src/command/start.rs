@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
+use node::real::files::FileBudget;
 use node::real::http::{Health, Readiness};
 use node::real::process::{Locality, Process, ProcessOptions};
 use node::sessions::Sessions;
@@ -23,7 +24,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         let mut join = BTreeSet::new();
         for address in &start.join {
-            join.insert(resolve(address.trim()).await?);
+            join.insert(resolve(address.trim()).await.context("invalid --join")?);
         }
         let advertised = match &start.advertise_addr {
             Some(address) => Some(resolve(address).await?),
@@ -37,6 +38,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             // Without anybody to join it begins a cluster.
             join: (!join.is_empty()).then_some(join),
             locality: start.locality,
+            files: FileBudget::acquire(1)?,
             upkeep: start.upkeep.into(),
         };
         serve(options, start.http_addr.as_deref(), start.sql_memory).await
@@ -54,6 +56,7 @@ pub(crate) fn run_alone(runtime: &Runtime, start: StartSingleNode) -> anyhow::Re
             advertised: None,
             join: None,
             locality: Locality::default(),
+            files: FileBudget::acquire(1)?,
             upkeep: start.upkeep.into(),
         };
         serve(options, start.http_addr.as_deref(), start.sql_memory).await
@@ -68,7 +71,8 @@ async fn serve(
     let store = options.store.clone();
     let health = match http {
         Some(address) => {
-            let listen = Health::listen(resolve(address).await?).await;
+            let listen =
+                Health::listen(resolve(address).await?, options.files.side_connections).await;
             Some(listen.with_context(|| format!("cannot listen on {address}"))?)
         }
         None => None,

@@ -447,7 +447,7 @@ pub(super) async fn load(node: &Node, rows: &[(Key, i64)]) -> Result<(), TxnErro
         match txn.commit().await {
             Ok(_) => return Ok(()),
             // The same values again do no harm before the first client begins.
-            Err(TxnError::Unavailable | TxnError::Ambiguous) => {}
+            Err(TxnError::Unavailable | TxnError::RangeUnavailable(_) | TxnError::Ambiguous) => {}
             Err(error) if error.is_retry() => {}
             Err(error) => return Err(error),
         }

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use super::figures::{Known, Tally};
-use super::{Service, invalid};
+use super::{Service, health, invalid};
 use crate::env::Env;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
@@ -27,13 +27,15 @@ use crate::range::descriptor::{Replica, ReplicaKind};
 use crate::range::directory::Directory;
 use crate::range::nodes::{NODES_MAX, NodeDescriptor, Nodes, Standing};
 use crate::rpc::{
-    NodeReport, NodeStanding, NodeWish, NodesAnswer, NodesRequest, Refusal, RefusalReason,
-    RequestBody, ResponseBody,
+    NodeReport, NodeStanding, NodeWish, NodesAnswer, NodesRequest, ProgressRequest, Refusal,
+    RefusalReason, RequestBody, ResponseBody,
 };
 use crate::seam::{Protocol, SendError};
 
 /// How often a node says that it is there.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// A status request probes the nodes whose last report is older than this.
+const OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
 /// Whoever has said so within this time is there: nothing is placed on others, nor counted upon them.
 const THERE_FOR: Duration = Duration::from_secs(3);
 /// Who has not said so for this part of the time after which it is dead is silent.
@@ -107,8 +109,22 @@ impl Census {
 impl<P: Protocol> Service<P> {
     /// Answers what is asked about nodes, or said of them.
     pub(super) async fn nodes(&self, request: NodesRequest) -> Result<NodesAnswer, Refusal> {
-        if let Some(NodeWish::Drain(node)) = request.wish {
-            return self.drain(NodeId(node)).await;
+        match request.wish {
+            Some(NodeWish::Drain(node) | NodeWish::CheckStop(node))
+                if NodeId(node) != self.store.node() =>
+            {
+                return self.forward(NodeId(node), request).await;
+            }
+            Some(NodeWish::Drain(_)) => {
+                self.store.drain(DRAIN_PATIENCE).await;
+                return Ok(NodesAnswer::default());
+            }
+            Some(NodeWish::CheckStop(_)) => {
+                let obstacles =
+                    Some(Box::pin(health::check_stop(self.router.env(), &self.store)).await);
+                return Ok(NodesAnswer { obstacles, ..NodesAnswer::default() });
+            }
+            _ => {}
         }
         if self.store.held_range(META_RANGE).is_none() {
             if !request.pass_on {
@@ -130,12 +146,33 @@ impl<P: Protocol> Service<P> {
                 self.stand(change).await?;
                 0
             }
-            Some(NodeWish::Drain(_)) | None => 0,
+            Some(NodeWish::CheckRemoval(node)) => {
+                let check = health::check_removal(self.router.env(), &self.store, NodeId(node));
+                let obstacles = Some(Box::pin(check).await);
+                return Ok(NodesAnswer { obstacles, ..NodesAnswer::default() });
+            }
+            Some(NodeWish::Drain(_) | NodeWish::CheckStop(_)) | None => 0,
         };
+        let suspects = if request.with_reports { self.suspects().await } else { Vec::new() };
         let nodes = self.store.nodes();
         let reports = if request.with_reports { self.reports(&nodes) } else { Vec::new() };
         let nodes = nodes.since(request.known_revision).cloned().collect();
-        Ok(NodesAnswer { nodes, reports, joined_as, census })
+        Ok(NodesAnswer { nodes, reports, joined_as, census, suspects, obstacles: None })
+    }
+
+    /// The nodes whose report is overdue and that do not answer a probe. The probe lets a new
+    /// lease holder, which has no reports yet, tell live nodes from dead ones.
+    async fn suspects(&self) -> Vec<u64> {
+        let (now, nodes) = (self.store.clock().monotonic(), self.store.nodes());
+        let mut overdue = health::peers(&self.store);
+        overdue.retain(|id| {
+            let last = self.census.heard().reports.get(id).map(|(at, _)| *at);
+            nodes.get(*id).is_some_and(|node| node.silent_since_ms == 0)
+                && last.is_none_or(|at| now.saturating_sub(at) > OVERDUE_AFTER)
+        });
+        let answers =
+            health::ask(self.router.env(), &overdue, |_| ProgressRequest::default()).await;
+        overdue.iter().filter(|id| !answers.contains_key(id)).map(|id| id.0).collect()
     }
 
     /// What is known of each node that is not gone. A replica counts when it votes, or is to follow: until then its node could be lost with
@@ -306,15 +343,9 @@ impl<P: Protocol> Service<P> {
         .await
     }
 
-    /// A node gives its leases away, be it this one or another.
-    async fn drain(&self, node: NodeId) -> Result<NodesAnswer, Refusal> {
-        if node == self.store.node() {
-            self.store.drain(DRAIN_PATIENCE).await;
-            return Ok(NodesAnswer::default());
-        }
-        let wish = Some(NodeWish::Drain(node.0));
-        let request = RequestBody::Nodes(NodesRequest { wish, ..NodesRequest::default() });
-        match self.router.ask_node(node, request).await {
+    /// Passes a request on to the node that it concerns.
+    async fn forward(&self, node: NodeId, request: NodesRequest) -> Result<NodesAnswer, Refusal> {
+        match self.router.ask_node(node, RequestBody::Nodes(request)).await {
             Ok(ResponseBody::Nodes(answer)) => Ok(answer),
             Ok(_) | Err(_) => Err(invalid(&format!("{node} does not answer"))),
         }

@@ -198,7 +198,11 @@ impl<P: Protocol> Service<P> {
             };
             let moved = loop {
                 match self.router.move_replicas(start.clone(), places.clone()).await {
-                    Err(SendError::Unavailable | SendError::Unknown) if goes_on() => {
+                    Err(
+                        SendError::Unavailable
+                        | SendError::RangeUnavailable(_)
+                        | SendError::Unknown,
+                    ) if goes_on() => {
                         env.clock.sleep(INTERVAL).await;
                     }
                     moved => break moved,

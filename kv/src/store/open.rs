@@ -253,11 +253,11 @@ impl Store {
         let follow = follow_loop(self.env.clone(), self.handle, self.config.clone());
         self.env.tasks.spawn("follow", Box::pin(follow));
         let close = closing_loop(self.env.clone(), shared.clone(), self.holder.incarnation);
-        self.env.tasks.spawn("closed", Box::pin(close));
+        self.env.tasks.spawn_urgent("closed", Box::pin(close));
         let duration = self.config.support_duration;
         let incarnation = self.holder.incarnation;
         let support = support_loop(self.env.clone(), shared.clone(), incarnation, duration);
-        self.env.tasks.spawn("support", Box::pin(support));
+        self.env.tasks.spawn_urgent("support", Box::pin(support));
         let watch = watch_loop(self.env.clone(), shared.clone());
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let room = room_loop(self.env.clone(), self.engine.clone(), shared.clone());

@@ -105,7 +105,7 @@ pub(crate) async fn support_loop(
     while shared.failure.get().is_none() {
         shared.support_due.notified().await;
         for question in ask(&env, &shared, incarnation, duration) {
-            env.tasks.spawn("support", question);
+            env.tasks.spawn_urgent("support", question);
         }
     }
 }

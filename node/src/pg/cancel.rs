@@ -2,14 +2,18 @@
 //!
 //! A cancel request comes on a connection of its own and names another one by a number and a secret. Nothing is ever
 //! answered to it, so that nobody can find out which numbers are in use.
+//! Behind a load balancer it may reach any node, which forwards it to the session's node.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use kv::env::Rng;
+use bytes::Bytes;
+use kv::env::{Rng, Transport};
 use kv::ids::NodeId;
+use kv::range::nodes::NODES_MAX;
+use kv::rpc::{CancelRequest, RequestBody, RpcRequest};
 use sql::interrupt::{Interrupt, Reason};
 use sql::session::{Addresses, Remote};
 use tokio::sync::Notify;
@@ -96,6 +100,7 @@ impl Signal {
 pub struct CancelTable {
     rng: Arc<dyn Rng>,
     state: Arc<Mutex<State>>,
+    transport: Option<Arc<dyn Transport>>,
 }
 
 #[derive(Default)]
@@ -144,7 +149,7 @@ impl Remote for Reach {
 impl CancelTable {
     /// An empty table, whose secrets come from `rng`.
     pub fn new(rng: Arc<dyn Rng>) -> Self {
-        CancelTable { rng, state: Arc::default() }
+        CancelTable { rng, state: Arc::default(), transport: None }
     }
 
     /// The same with the numbers of a node. Before the first connection.
@@ -156,6 +161,24 @@ impl CancelTable {
             state.last_pid = state.before;
         }
         self
+    }
+
+    /// Forwards cancel requests for other nodes' sessions over `transport`.
+    #[must_use]
+    pub fn forwarding(self, transport: Arc<dyn Transport>) -> Self {
+        CancelTable { transport: Some(transport), ..self }
+    }
+
+    /// Delivers a client's cancel request to the node that issued `pid`, and waits until it has
+    /// arrived: clients send their next statement as soon as the cancel connection closes.
+    pub async fn route(&self, pid: u32, key: &[u8]) {
+        let Some(transport) = &self.transport else { return self.request(pid, key) };
+        let request = CancelRequest { pid, key: Bytes::copy_from_slice(key) };
+        let request = RpcRequest { body: Some(RequestBody::Cancel(request)) };
+        // Several node ids share each block of numbers. Calls to unknown nodes fail at once.
+        let owners = (u64::from(pid / NUMBERS)..=NODES_MAX as u64).step_by(NODES as usize);
+        let calls = owners.map(|node| transport.call(NodeId(node), request.clone()));
+        futures::future::join_all(calls).await;
     }
 
     /// Enters a connection; it is removed when the registration is dropped.

@@ -9,9 +9,9 @@ use kv::mutant::Mutant;
 use sql::error::{SqlError, SqlResult};
 use sql::interrupt::Interrupt;
 use sql::plan::OutputColumn;
-use sql::session::{Notification, Remote, ResultSink, TxnStatus};
+use sql::session::{Keepalive, Notification, Remote, ResultSink, TxnStatus};
 use sql::types::SqlType;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use super::codec::frontend::{Bind, Format};
 
@@ -84,6 +84,10 @@ pub trait PgSession: Send + 'static {
     }
     /// For how long the client may be silent now, after ReadyForQuery; then the connection ends with 25P03.
     fn idle_limit(&self) -> Option<Duration>;
+    /// The session's TCP keepalive settings, updated by [`PgSession::rest`].
+    fn keepalive(&self) -> Option<watch::Receiver<Keepalive>> {
+        None
+    }
     /// What tells the connection that there may be a notification, or that the session has to end; none if it does not listen.
     fn told(&self) -> Option<Arc<Notify>> {
         None

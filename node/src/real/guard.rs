@@ -1,10 +1,11 @@
-//! Connections that end with the scope.
+//! HTTP connections that are limited in number, and end when idle or when the scope stops.
 //!
 //! tonic spawns a task of its own for every accepted connection, which outlives the listener. This wraps the
 //! socket so that reading and writing fail as soon as the scope has stopped, and the task ends.
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -13,12 +14,18 @@ use futures::Stream;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, Sleep};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::scope::ScopeHandle;
 
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// A connection that sends nothing for this long is closed. Longer than any request takes.
+const IDLE_MAX: Duration = Duration::from_secs(90);
+/// Connections that a node accepts while it waits for its cluster.
+const WAITING_CONNECTIONS_MAX: usize = 128;
 
 /// The next connection of a listener.
 pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
@@ -42,10 +49,41 @@ pub(super) fn incoming(
     listener: TcpListener,
     scope: ScopeHandle,
 ) -> impl Stream<Item = io::Result<Guarded>> {
-    futures::stream::unfold((listener, scope), |(listener, scope)| async move {
-        let io = accept(&listener).await;
-        Some((Ok(Guarded::new(io, Bytes::new(), scope.clone())), (listener, scope)))
+    let listener = GuardedListener::new(listener, scope, WAITING_CONNECTIONS_MAX);
+    futures::stream::unfold(listener, |listener| async move {
+        Some((Ok(listener.next().await), listener))
     })
+}
+
+/// A listener that keeps a limited number of connections open. Further clients wait.
+pub(super) struct GuardedListener {
+    listener: TcpListener,
+    scope: ScopeHandle,
+    permits: Arc<Semaphore>,
+}
+
+impl GuardedListener {
+    pub(super) fn new(listener: TcpListener, scope: ScopeHandle, connections: usize) -> Self {
+        GuardedListener { listener, scope, permits: Arc::new(Semaphore::new(connections)) }
+    }
+
+    async fn next(&self) -> Guarded {
+        let permit = self.permits.clone().acquire_owned().await.expect("it is never closed");
+        Guarded::new(accept(&self.listener).await, Bytes::new(), self.scope.clone(), permit)
+    }
+}
+
+impl axum::serve::Listener for GuardedListener {
+    type Io = Guarded;
+    type Addr = ();
+
+    async fn accept(&mut self) -> (Guarded, ()) {
+        (self.next().await, ())
+    }
+
+    fn local_addr(&self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// A socket that breaks when the scope stops.
@@ -55,18 +93,28 @@ pub(super) struct Guarded {
     first: Bytes,
     stopped: BoxFuture<'static, ()>,
     is_stopped: bool,
+    idle: Pin<Box<Sleep>>,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Guarded {
     /// Of the connection `first` was read already.
-    pub(super) fn new(io: TcpStream, first: Bytes, scope: ScopeHandle) -> Self {
+    pub(super) fn new(
+        io: TcpStream,
+        first: Bytes,
+        scope: ScopeHandle,
+        permit: OwnedSemaphorePermit,
+    ) -> Self {
         let stopped = Box::pin(async move { scope.aborted().await });
-        Guarded { io, first, stopped, is_stopped: false }
+        let idle = Box::pin(tokio::time::sleep(IDLE_MAX));
+        Guarded { io, first, stopped, is_stopped: false, idle, _permit: permit }
     }
 
     /// Also registers for the wake-up. HTTP/2 always has a read pending, so a stop is noticed at once.
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        self.is_stopped = self.is_stopped || self.stopped.as_mut().poll(cx).is_ready();
+        self.is_stopped = self.is_stopped
+            || self.stopped.as_mut().poll(cx).is_ready()
+            || self.idle.as_mut().poll(cx).is_ready();
         if self.is_stopped { Err(io::ErrorKind::ConnectionAborted.into()) } else { Ok(()) }
     }
 }
@@ -84,7 +132,9 @@ impl AsyncRead for Guarded {
             self.first.advance(length);
             return Poll::Ready(Ok(()));
         }
-        Pin::new(&mut self.io).poll_read(cx, buf)
+        let read = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
+        self.idle.as_mut().reset(Instant::now() + IDLE_MAX);
+        Poll::Ready(read)
     }
 }
 

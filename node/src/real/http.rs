@@ -2,6 +2,8 @@
 //!
 //! - `GET /health`: 200 as long as the process answers.
 //! - `GET /health?ready=1`: 200 while clients may be sent to this node, otherwise 503 and the reason.
+//! - `GET /health?replicated=1`: the same, but also 503 while a range on this node is
+//!   under-replicated. For rolling restarts; a load balancer would drop every surviving node.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,15 +13,21 @@ use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::routing::get;
+use kv::env::TaskScope;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+
+use super::RealScope;
+use super::guard::GuardedListener;
 
 /// Whether clients may be sent here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
     /// Yes.
     Ready,
+    /// Yes, but some ranges are under-replicated, as described.
+    Degraded(String),
     /// No, and why not.
     NotReady(String),
 }
@@ -28,23 +36,26 @@ pub enum Readiness {
 pub struct Health {
     readiness: watch::Sender<Readiness>,
     address: SocketAddr,
-    server: JoinHandle<()>,
+    _scope: RealScope,
 }
 
 impl Health {
     /// Answers from now on, for a node that is not ready. On the current runtime: the process has a health before it has
     /// a node, so the task is not of a node's scope.
-    pub async fn listen(address: SocketAddr) -> io::Result<Health> {
+    pub async fn listen(address: SocketAddr, connections: usize) -> io::Result<Health> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         let (readiness, state) = watch::channel(Readiness::NotReady("starting".into()));
         let router = Router::new().route("/health", get(health)).with_state(Arc::new(state));
-        let server = tokio::task::spawn(async move {
+        let scope = RealScope::new(Handle::current());
+        let listener = GuardedListener::new(listener, scope.handle(), connections);
+        let server = async move {
             if let Err(error) = axum::serve(listener, router).await {
                 tracing::error!(%error, "the HTTP port is closed");
             }
-        });
-        Ok(Health { readiness, address, server })
+        };
+        scope.handle().spawn("http", Box::pin(server));
+        Ok(Health { readiness, address, _scope: scope })
     }
 
     /// Where it listens.
@@ -58,20 +69,17 @@ impl Health {
     }
 }
 
-impl Drop for Health {
-    fn drop(&mut self) {
-        self.server.abort();
-    }
-}
-
 async fn health(
     State(readiness): State<Arc<watch::Receiver<Readiness>>>,
     RawQuery(query): RawQuery,
 ) -> (StatusCode, String) {
-    let asks_for_readiness =
-        query.is_some_and(|query| query.split('&').any(|part| part == "ready=1"));
+    let query = query.unwrap_or_default();
+    let asks = |what| query.split('&').any(|part| part == what);
     match &*readiness.borrow() {
-        Readiness::NotReady(why) if asks_for_readiness => {
+        Readiness::Degraded(why) if asks("replicated=1") => {
+            (StatusCode::SERVICE_UNAVAILABLE, why.clone())
+        }
+        Readiness::NotReady(why) if asks("ready=1") || asks("replicated=1") => {
             (StatusCode::SERVICE_UNAVAILABLE, why.clone())
         }
         _ => (StatusCode::OK, "ok".into()),

@@ -10,11 +10,12 @@ use sql::session::Addresses;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::pg::{Limits, Server, SessionFactory};
+use super::files::FileBudget;
+use super::keepalive::ClientSocket;
+use crate::node::Node;
+use crate::pg::{Limits, PgSession, Server, SessionFactory};
 use crate::scope::ScopeHandle;
 
-/// Sockets beyond the sessions: for cancel requests, and for clients that are told that there are too many.
-const FURTHER_SOCKETS: usize = 256;
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often a stop looks whether the sessions have ended.
@@ -32,15 +33,17 @@ impl<F: SessionFactory> SqlListener<F> {
     /// Accepts clients from now on.
     pub fn start(
         listener: TcpListener,
-        env: Env,
+        node: &Node,
         tasks: ScopeHandle,
         factory: F,
-        limits: Limits,
+        files: FileBudget,
     ) -> io::Result<SqlListener<F>> {
         let address = listener.local_addr()?;
+        let env = node.env().clone();
+        let limits = Limits { sessions: files.sessions, ..Limits::recommended() };
         let server = Server::new(factory, env.clock.clone(), env.rng.clone(), limits);
-        let server = Arc::new(server.of_node(env.node_id));
-        let sockets = Arc::new(Semaphore::new(limits.sessions + FURTHER_SOCKETS));
+        let server = Arc::new(server.with_cancels(node.cancels().clone()));
+        let sockets = Arc::new(Semaphore::new(limits.sessions + files.sql_handshakes));
         let doors = Doors { server: server.clone(), tasks, work: env.tasks.clone(), sockets };
         doors.tasks.clone().spawn("sql.listen", Box::pin(doors.accept(listener)));
         Ok(SqlListener { server, env, address })
@@ -116,7 +119,10 @@ impl<F: SessionFactory> Doors<F> {
             let Some(greeted) = server.greet(io, addresses).await else { return };
             let serve = async move {
                 // From here on the socket is looked after by the threads that its session runs on.
-                let moved = greeted.map_io(|io| TcpStream::from_std(io.into_std()?));
+                let keepalive = greeted.session().keepalive();
+                let moved = greeted.map_io(|io| {
+                    Ok(ClientSocket::new(TcpStream::from_std(io.into_std()?)?, keepalive))
+                });
                 match moved {
                     Ok(greeted) => greeted.serve().await,
                     Err(error) => tracing::warn!(%error, "connection lost"),

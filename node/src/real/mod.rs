@@ -6,9 +6,11 @@
     reason = "this is where the real world's clock, threads and sockets come in"
 )]
 
+pub mod files;
 mod guard;
 pub mod http;
 pub mod inspect;
+mod keepalive;
 pub mod listener;
 mod members;
 pub mod node;

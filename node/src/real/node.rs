@@ -20,6 +20,7 @@ use kv::store::OpenError;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
+use super::files::FileBudget;
 use super::setup::Membership;
 use super::transport::{ClusterId, RealTransport, TransportConfig};
 use super::{RealScope, RealTime, WorkRuntime, os_rng};
@@ -46,6 +47,8 @@ pub struct RealOptions {
     pub max_offset: Duration,
     /// Settings of its store, and of what is above it.
     pub config: NodeConfig,
+    /// How many files it may keep open.
+    pub files: FileBudget,
 }
 
 /// Why a node does not start.
@@ -66,6 +69,9 @@ pub enum StartError {
     /// The socket, the directory or the system's randomness cannot be had.
     #[error(transparent)]
     Io(#[from] io::Error),
+    /// One of the store's loops has no thread.
+    #[error("cannot start the {0} thread: {1}. Check the limits on processes and memory")]
+    Thread(&'static str, String),
     /// The store belongs to another cluster.
     #[error("the store belongs to another cluster")]
     WrongCluster,
@@ -130,6 +136,7 @@ impl RealNode {
         config.addresses.remove(&options.node_id);
         config.membership = options.membership;
         config.work = work.handle();
+        config.side_connections = options.files.side_connections;
         let transport = RealTransport::new(config, clock.clone(), rng.clone(), scope.handle());
         let env = Env {
             node_id: options.node_id,
@@ -141,6 +148,9 @@ impl RealNode {
         };
         let config = NodeConfig { members, ..options.config };
         let node = Node::start(env, config, engine, log)?;
+        if let Some((task, why)) = scope.handle().unstarted() {
+            return Err(StartError::Thread(task, why));
+        }
         transport.register(node.inbound());
         transport.listen(listener)?;
         Ok(RealNode { node, transport, scope, _work: work })

@@ -13,10 +13,12 @@ use kv::ids::NodeId;
 pub use kv::placement::Locality;
 use kv::placement::Policy;
 use kv::rpc::NodeReport;
+use kv::service::HealthMonitor;
 use kv::store::StoreConfig;
 use tokio::net::TcpListener;
 use txn::garbage::GarbageConfig;
 
+use super::files::FileBudget;
 use super::http::{Health, Readiness};
 use super::listener::SqlListener;
 use super::members::keep_up;
@@ -27,7 +29,7 @@ use super::setup::{
 };
 use super::{os_rng, ports};
 use crate::node::{Node, NodeConfig};
-use crate::pg::{Limits, SessionFactory};
+use crate::pg::SessionFactory;
 
 /// How long a stop waits for running statements.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
@@ -54,6 +56,8 @@ pub struct ProcessOptions {
     pub locality: Locality,
     /// How it keeps its ranges.
     pub upkeep: Upkeep,
+    /// How many files it may keep open.
+    pub files: FileBudget,
 }
 
 /// How a node keeps the ranges that it holds. To be the same on all nodes, or a range is treated as its lease holder likes.
@@ -100,8 +104,8 @@ pub enum ProcessError {
     #[error(transparent)]
     Setup(#[from] SetupError),
     /// The store cannot be opened.
-    #[error(transparent)]
-    Start(#[from] StartError),
+    #[error("cannot start on the store {path}: {1}", path = .0.display())]
+    Start(PathBuf, StartError),
 }
 
 /// A running node with its SQL port.
@@ -109,6 +113,7 @@ pub struct Process<F> {
     node: RealNode,
     rpc: SocketAddr,
     sql: SqlListener<F>,
+    monitor: HealthMonitor,
 }
 
 impl<F: SessionFactory> Process<F> {
@@ -139,6 +144,12 @@ impl<F: SessionFactory> Process<F> {
                 (NodeId(1), membership)
             }
             (StoreState::Waiting, Some(join)) => {
+                if told.len() == 1 && told.contains(&options.sql_address) {
+                    return Err(ProcessError::Setup(SetupError::Refused(format!(
+                        "--join {} is this node's SQL port: give the --rpc-addr of another node",
+                        options.sql_address
+                    ))));
+                }
                 tracing::info!(
                     %address,
                     "waiting for the cluster, or for its creation by meridian init"
@@ -156,7 +167,7 @@ impl<F: SessionFactory> Process<F> {
         let mut config = options.upkeep.config();
         config.own.locality = options.locality.to_string();
         let place = (node_id, membership, told);
-        start(options.store, file, place, (rpc, sql), config, sessions).await
+        start(options.store, file, place, (rpc, sql), config, options.files, sessions).await
     }
 
     /// The node.
@@ -179,9 +190,13 @@ impl<F: SessionFactory> Process<F> {
     pub async fn failed(&self, health: Option<&Health>) -> Failure {
         let node = self.node.node();
         loop {
-            let trouble = node.trouble();
             if let Some(health) = health {
-                health.set(trouble.map_or(Readiness::Ready, Readiness::NotReady));
+                let report = self.monitor.report();
+                health.set(match (node.trouble().or(report.not_ready), report.under_replicated) {
+                    (Some(why), _) => Readiness::NotReady(why),
+                    (None, Some(why)) => Readiness::Degraded(why),
+                    (None, None) => Readiness::Ready,
+                });
             }
             if let Some(failure) = node.store().failure() {
                 return failure;
@@ -208,6 +223,7 @@ pub async fn start_cluster<F: SessionFactory>(
     sessions: impl Fn(&Node) -> F,
 ) -> Result<Vec<Process<F>>, ProcessError> {
     let rng = os_rng()?;
+    let budget = FileBudget::acquire(nodes as usize)?;
     let mut files = BTreeMap::new();
     let mut listeners = BTreeMap::new();
     for id in (1..=nodes).map(NodeId) {
@@ -235,7 +251,7 @@ pub async fn start_cluster<F: SessionFactory>(
         let store = directory.join(id.to_string());
         let (place, mut config) = ((id, membership.clone(), BTreeSet::new()), upkeep.config());
         config.own.locality = format!("zone=z{}", id.0);
-        let process = start(store, file, place, (rpc, sql), config, &sessions).await?;
+        let process = start(store, file, place, (rpc, sql), config, budget, &sessions).await?;
         processes.push(process);
     }
     Ok(processes)
@@ -282,6 +298,7 @@ async fn start<F: SessionFactory>(
     (node_id, membership, told): (NodeId, Membership, BTreeSet<SocketAddr>),
     (rpc, sql): (TcpListener, TcpListener),
     mut config: NodeConfig,
+    files: FileBudget,
     sessions: impl FnOnce(&Node) -> F,
 ) -> Result<Process<F>, ProcessError> {
     let (listens, members) = (rpc.local_addr()?, membership.addresses());
@@ -296,21 +313,24 @@ async fn start<F: SessionFactory>(
         cluster_id: membership.cluster_id,
         node_id,
         members,
-        directory,
+        directory: directory.clone(),
         found: !matches!(file.state(), StoreState::Founded(..)),
         membership: Some(membership.clone()),
         max_offset: MAX_OFFSET,
         config,
+        files,
     };
-    let node = RealNode::start(options, rpc).await?;
+    let node = RealNode::start(options, rpc)
+        .await
+        .map_err(|error| ProcessError::Start(directory, error))?;
     file.founded()?;
     file.remember(membership.clone())?;
     let keep_up = keep_up(node.node().clone(), node.transport(), file, membership, told);
     node.tasks().spawn("members", Box::pin(keep_up));
     let factory = sessions(node.node());
-    let env = node.node().env().clone();
-    let sql = SqlListener::start(sql, env, node.tasks(), factory, Limits::recommended())?;
-    Ok(Process { node, rpc: address, sql })
+    let sql = SqlListener::start(sql, node.node(), node.tasks(), factory, files)?;
+    let monitor = HealthMonitor::start(node.node().env(), node.node().store());
+    Ok(Process { node, rpc: address, sql, monitor })
 }
 
 async fn bind(address: SocketAddr) -> Result<TcpListener, ProcessError> {

@@ -1,7 +1,8 @@
 //! The tasks of a process, or of one node of several in a process, and where they run.
 //!
 //! ```text
-//!  the process's runtime: listeners, greetings and cancel requests, health, Raft links to peers
+//!  the process's runtime: listeners, greetings and cancel requests, health, Raft links,
+//!                         control links, lease support, closed timestamps
 //!  threads of their own:  consensus, apply, sync (their timers are the process's)
 //!  the work runtime:      sessions and their sockets, calls to peers, requests that are served
 //! ```

@@ -66,6 +66,8 @@ struct State {
     /// Tasks and calls that wanted to be polled during a pause.
     held: BTreeMap<u64, Waker>,
     panicked: Vec<&'static str>,
+    /// The first task whose thread could not be started, and the reason.
+    unstarted: Option<(&'static str, String)>,
 }
 
 impl ScopeHandle {
@@ -162,6 +164,39 @@ impl ScopeHandle {
         }
     }
 
+    /// The first task whose thread could not be started, and the reason.
+    pub(crate) fn unstarted(&self) -> Option<(&'static str, String)> {
+        self.inner.state().unstarted.clone()
+    }
+
+    fn spawn_thread(
+        &self,
+        thread: std::thread::Builder,
+        name: &'static str,
+        task: BoxFuture<'static, ()>,
+    ) {
+        // One thread is all that the simulation has.
+        let Some(runtime) = self.inner.runtime.clone() else { return self.spawn(name, task) };
+        let Some((_, tracked)) = self.track(name, task) else { return };
+        let scope = self.clone();
+        let run = move || {
+            let ended = std::panic::AssertUnwindSafe(|| {
+                runtime.block_on(async move {
+                    let aborted = pin!(scope.aborted());
+                    futures::future::select(aborted, tracked).await;
+                });
+            });
+            // The entry has remembered the panic, as for any task; the thread has nothing to add.
+            let _ = std::panic::catch_unwind(ended);
+        };
+        #[expect(clippy::disallowed_methods, reason = "this is where a node's threads are started")]
+        let thread = thread.name(name.into()).spawn(run);
+        if let Err(error) = thread {
+            tracing::error!(%error, task = name, "cannot start a thread");
+            self.inner.state().unstarted.get_or_insert((name, error.to_string()));
+        }
+    }
+
     /// Enters a task; `None` when the scope has ended.
     fn track(&self, name: &'static str, task: BoxFuture<'static, ()>) -> Option<(u64, Tracked)> {
         let mut state = self.inner.state();
@@ -205,26 +240,13 @@ impl TaskScope for ScopeHandle {
         }
     }
 
+    fn spawn_urgent(&self, name: &'static str, task: BoxFuture<'static, ()>) {
+        let runtime = self.inner.runtime.clone();
+        ScopeHandle { inner: self.inner.clone(), runtime }.spawn(name, task);
+    }
+
     fn spawn_blocking_loop(&self, name: &'static str, task: BoxFuture<'static, ()>) {
-        // One thread is all that the simulation has.
-        let Some(runtime) = self.inner.runtime.clone() else { return self.spawn(name, task) };
-        let Some((_, tracked)) = self.track(name, task) else { return };
-        let scope = self.clone();
-        let run = move || {
-            let ended = std::panic::AssertUnwindSafe(|| {
-                runtime.block_on(async move {
-                    let aborted = pin!(scope.aborted());
-                    futures::future::select(aborted, tracked).await;
-                });
-            });
-            // The entry has remembered the panic, as for any task; the thread has nothing to add.
-            let _ = std::panic::catch_unwind(ended);
-        };
-        #[expect(clippy::disallowed_methods, reason = "this is where a node's threads are started")]
-        let thread = std::thread::Builder::new().name(name.into()).spawn(run);
-        if let Err(error) = thread {
-            tracing::error!(%error, task = name, "no thread for a task");
-        }
+        self.spawn_thread(std::thread::Builder::new(), name, task);
     }
 
     fn enter(&self, call: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
@@ -369,6 +391,15 @@ mod tests {
         scope.resume();
         tokio::task::yield_now().await;
         assert!(done.load(Ordering::SeqCst));
+    }
+
+    #[tokio::test]
+    async fn a_thread_that_cannot_start_is_reported() {
+        let scope = ScopeHandle::new(Some(Handle::current()));
+        let impossible = std::thread::Builder::new().stack_size(1 << 60);
+        scope.spawn_thread(impossible, "apply", Box::pin(async {}));
+        assert_eq!(scope.unstarted().map(|(task, _)| task), Some("apply"));
+        assert_eq!(scope.live(), 0);
     }
 
     #[tokio::test]

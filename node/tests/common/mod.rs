@@ -13,6 +13,7 @@ use kv::clock::TimeSource;
 use kv::ids::NodeId;
 use kv::range::bootstrap::FIRST_DATA_RANGE;
 use kv::store::StoreConfig;
+use node::real::files::FileBudget;
 use node::real::node::{RealNode, RealOptions, StartError};
 use node::real::{RealTime, SparePort};
 use tokio::net::TcpListener;
@@ -53,6 +54,7 @@ async fn start(
         membership: None,
         max_offset: Duration::from_millis(500),
         config: store.into(),
+        files: FileBudget::default(),
     };
     RealNode::start_by(options, listener, time).await
 }

@@ -32,8 +32,8 @@ pub fn from_txn(error: TxnError) -> SqlError {
             "the outcome of the commit is unknown",
         )
         .hint("The transaction may or may not have been committed: look before running it again."),
-        TxnError::Unavailable => {
-            SqlError::new(SqlState::SYSTEM_ERROR, "the data could not be reached in time")
+        TxnError::Unavailable | TxnError::RangeUnavailable(_) => {
+            SqlError::new(SqlState::SYSTEM_ERROR, error.to_string())
         }
         TxnError::ReadOnly => SqlError::new(
             SqlState::READ_ONLY_SQL_TRANSACTION,

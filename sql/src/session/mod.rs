@@ -66,6 +66,7 @@ pub use sql_exec::sink::{Notice, ResultSink};
 
 pub use crate::activity::{Addresses, Remote};
 pub use crate::notify::Notification;
+pub use crate::settings::Keepalive;
 pub use crate::work::authority::{Login, login};
 pub use crate::work::engine::SqlEngine;
 pub use copy_in::CopyFormat;
@@ -267,6 +268,11 @@ impl Session {
             return None;
         }
         self.settings.present().idle_in_transaction_timeout
+    }
+
+    /// The TCP options that the session's settings ask for.
+    pub fn keepalive(&self) -> Keepalive {
+        self.settings.present().keepalive
     }
 
     /// Why the connection has to end, if it has.

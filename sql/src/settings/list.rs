@@ -14,6 +14,8 @@ pub(super) enum Kind {
     Real(f64, f64),
     /// So much of the unit at least; kept in the largest unit without a fraction.
     Amount(Unit, i64),
+    /// An amount or a count that is shown as a plain number. Zero selects the default.
+    SocketOption(Option<Unit>),
     Text,
     /// One of these, any case.
     OneOf(&'static [&'static str]),
@@ -35,6 +37,7 @@ pub(super) enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Time,
+    Seconds,
     Memory,
 }
 
@@ -43,6 +46,7 @@ impl Unit {
     pub(super) fn base(self) -> &'static str {
         match self {
             Unit::Time => "ms",
+            Unit::Seconds => "s",
             Unit::Memory => "kB",
         }
     }
@@ -58,6 +62,14 @@ impl Unit {
                 ("h", 3_600_000.0),
                 ("d", 86_400_000.0),
             ],
+            Unit::Seconds => &[
+                ("us", 0.000_001),
+                ("ms", 0.001),
+                ("s", 1.0),
+                ("min", 60.0),
+                ("h", 3_600.0),
+                ("d", 86_400.0),
+            ],
             Unit::Memory => &[
                 ("B", 1.0 / 1_024.0),
                 ("kB", 1.0),
@@ -70,7 +82,7 @@ impl Unit {
 
     pub(super) fn hint(self) -> &'static str {
         match self {
-            Unit::Time => {
+            Unit::Time | Unit::Seconds => {
                 "Valid units for this parameter are \"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\"."
             }
             Unit::Memory => {
@@ -218,6 +230,12 @@ pub(super) const KNOWN: &[Known] = &[
     known("statement_timeout", "0", Kind::Amount(Unit::Time, 0)),
     known("synchronize_seqscans", "on", Kind::Bool),
     known("synchronous_commit", "on", Kind::Switch(&["local", "remote_write", "remote_apply"])),
+    // A vanished client holds up garbage collection in the whole cluster, so the defaults detect
+    // it in two minutes instead of the operating system's two hours.
+    known("tcp_keepalives_count", "6", Kind::SocketOption(None)),
+    known("tcp_keepalives_idle", "60", Kind::SocketOption(Some(Unit::Seconds))),
+    known("tcp_keepalives_interval", "10", Kind::SocketOption(Some(Unit::Seconds))),
+    known("tcp_user_timeout", "0", Kind::SocketOption(Some(Unit::Time))),
     reported("TimeZone", "UTC", Kind::TimeZone),
     known("transaction_deferrable", "off", Kind::Bool),
     known("transaction_isolation", "serializable", Kind::Isolation),

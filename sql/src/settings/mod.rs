@@ -4,6 +4,7 @@
 //! is said in its row of [`KNOWN`].
 
 mod assignments;
+mod keepalive;
 mod list;
 mod value;
 
@@ -19,6 +20,7 @@ use sql_values::memory::DEFAULT_STATEMENT_BYTES;
 use sql_values::types::TextStyle;
 
 pub(crate) use assignments::{Assignment, Assignments};
+pub use keepalive::Keepalive;
 use list::{KNOWN, Kind, Known, Unit};
 use value::{AMOUNT_MAX, LEVELS};
 pub(crate) use value::{level_name, level_named};
@@ -89,6 +91,8 @@ pub(crate) struct Present {
     pub(crate) lock_timeout: Option<Duration>,
     /// How long the client may be silent in a transaction.
     pub(crate) idle_in_transaction_timeout: Option<Duration>,
+    /// The options of the client's socket.
+    pub(crate) keepalive: Keepalive,
     /// Who the session has become by SET SESSION AUTHORIZATION.
     pub(crate) session_role: Option<Arc<str>>,
     /// The same by SET ROLE.
@@ -324,6 +328,7 @@ impl Settings {
             statement_timeout: self.time("statement_timeout"),
             lock_timeout: self.time("lock_timeout"),
             idle_in_transaction_timeout: self.time("idle_in_transaction_session_timeout"),
+            keepalive: Keepalive::from_settings(|name| self.get(name)),
             session_role: self.said("session_authorization"),
             role: self.said("role").filter(|role| **role != *"none"),
             autocommit_before_ddl: self.is_on("autocommit_before_ddl"),
@@ -508,6 +513,7 @@ impl Settings {
             Kind::Bool | Kind::Only(_) => ("bool", None, &[]),
             Kind::Integer(min, max) => ("integer", Some((min, max)), &[]),
             Kind::Amount(_, min) => ("integer", Some((min, AMOUNT_MAX)), &[]),
+            Kind::SocketOption(_) => ("integer", Some((0, AMOUNT_MAX)), &[]),
             Kind::Real(..) => ("real", None, &[]),
             Kind::OneOf(all) | Kind::Switch(all) => ("enum", None, all),
             Kind::Isolation => ("enum", None, LEVELS),
@@ -517,7 +523,7 @@ impl Settings {
             name: known.name,
             setting: in_base(&self.get(known.name).unwrap_or_default()),
             unit: match known.kind {
-                Kind::Amount(unit, _) => Some(unit.base()),
+                Kind::Amount(unit, _) | Kind::SocketOption(Some(unit)) => Some(unit.base()),
                 _ => None,
             },
             context: if known.kind == Kind::Internal { "internal" } else { "user" },

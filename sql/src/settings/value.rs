@@ -41,6 +41,16 @@ pub(super) fn check(known: &Known, value: &str, present: &str) -> SqlResult<Stri
             Ok(format!("{number}"))
         }
         Kind::Amount(unit, min) => amount(known, unit, min, &lower, &invalid),
+        Kind::SocketOption(unit) => {
+            let number = match unit {
+                Some(unit) => in_base(unit, &amount(known, unit, 0, &lower, &invalid)?),
+                None => lower.parse().ok().filter(|count| *count <= AMOUNT_MAX as u64),
+            };
+            Ok(match number.ok_or_else(invalid)? {
+                0 => known.default.into(),
+                number => number.to_string(),
+            })
+        }
         Kind::Text => Ok(value.into()),
         Kind::OneOf(all) => match all.iter().find(|one| **one == lower) {
             Some(one) => Ok((*one).to_owned()),

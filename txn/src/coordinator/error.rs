@@ -23,6 +23,9 @@ pub enum TxnError {
     /// caller should roll it back and report.
     #[error("the data could not be reached in time")]
     Unavailable,
+    /// As [`TxnError::Unavailable`], naming the range and its unreachable nodes.
+    #[error("the data could not be reached in time: {0}")]
+    RangeUnavailable(String),
     /// The transaction reads the past, and does nothing else. It may go on reading.
     #[error("a transaction in the past only reads")]
     ReadOnly,
@@ -85,7 +88,7 @@ impl TxnError {
         match self {
             TxnError::Retry { .. } | TxnError::DeadlineExceeded => "40001",
             TxnError::Ambiguous => "40003",
-            TxnError::Unavailable => "58000",
+            TxnError::Unavailable | TxnError::RangeUnavailable(_) => "58000",
             TxnError::ReadOnly => "25006",
             TxnError::TooOld => "72000",
             TxnError::LockTimeout | TxnError::Locked => "55P03",
@@ -128,6 +131,7 @@ impl TxnError {
     pub(crate) fn from_send(error: SendError) -> Self {
         match error {
             SendError::Moved | SendError::Unknown | SendError::Unavailable => TxnError::Unavailable,
+            SendError::RangeUnavailable(cause) => TxnError::RangeUnavailable(cause),
             SendError::Invalid(message) => TxnError::Invalid(message),
             SendError::TooOld => TxnError::TooOld,
             SendError::Stopped(failure) => TxnError::Stopped(failure),

@@ -22,7 +22,6 @@ use std::time::Duration;
 
 use kv::clock::Clock;
 use kv::env::Rng;
-use kv::ids::NodeId;
 use kv::mutant::Mutant;
 use sql::error::{SqlError, SqlResult, SqlState};
 use sql::session::Addresses;
@@ -86,10 +85,10 @@ impl<F: SessionFactory> Server<F> {
         }
     }
 
-    /// The same with the numbers of a node for its connections. Before the first of them.
+    /// Uses the node's cancel table, which other nodes can reach. Call before serving.
     #[must_use]
-    pub fn of_node(mut self, node: NodeId) -> Self {
-        self.cancels = self.cancels.of_node(node);
+    pub fn with_cancels(mut self, cancels: CancelTable) -> Self {
+        self.cancels = cancels;
         self
     }
 
@@ -178,6 +177,11 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
+    /// The connection's session.
+    pub fn session(&self) -> &S {
+        &self.session
+    }
+
     /// The same connection over what becomes of its stream.
     pub fn map_io<U: AsyncRead + AsyncWrite + Unpin + Send>(
         self,

@@ -72,7 +72,7 @@ impl<F: SessionFactory> Server<F> {
                     return Err(End::Fatal(violation("encryption was asked for twice")));
                 }
                 StartupPacket::Cancel { pid, key } => {
-                    self.cancels.request(pid, &key);
+                    self.cancels.route(pid, &key).await;
                     return Ok(None);
                 }
                 StartupPacket::Session { minor, parameters } => {

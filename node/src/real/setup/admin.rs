@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use kv::clock::TimeSource;
 use kv::range::nodes::Standing;
+pub use kv::rpc::Obstacles;
 use kv::rpc::{NodeStanding, NodeWish, NodesRequest};
 pub use kv::shown::{Condition, NodeInfo};
 use tonic::Status;
@@ -52,6 +53,25 @@ pub async fn change_node(address: SocketAddr, node: u64, to: Change) -> Result<(
     };
     let request = NodesRequest { wish: Some(wish), ..NodesRequest::default() };
     nodes(address, request).await.map(drop).map_err(|why| said(address, &why))
+}
+
+/// What prevents stopping `node` without making a range unavailable.
+pub async fn check_stop(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
+    check(address, NodeWish::CheckStop(node)).await
+}
+
+/// What prevents moving the replicas off `node`.
+pub async fn check_removal(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
+    check(address, NodeWish::CheckRemoval(node)).await
+}
+
+async fn check(address: SocketAddr, wish: NodeWish) -> Result<Obstacles, AdminError> {
+    let request = NodesRequest { wish: Some(wish), ..NodesRequest::default() };
+    let answer = nodes(address, request).await.map_err(|why| said(address, &why))?;
+    Ok(answer.obstacles.unwrap_or_else(|| Obstacles {
+        warnings: vec![format!("the node at {address} runs an older build and cannot check this")],
+        ..Obstacles::default()
+    }))
 }
 
 fn said(address: SocketAddr, why: &Status) -> AdminError {

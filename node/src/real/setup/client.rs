@@ -1,11 +1,14 @@
 //! Asking nodes: what an operator's `init` does, and what waiting nodes ask each other.
 
+use std::error::Error;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use kv::rpc::{NodesAnswer, NodesRequest};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
 use super::Membership;
 use super::proto::setup_client::SetupClient;
@@ -19,6 +22,12 @@ const INIT_TIMEOUT: Duration = Duration::from_secs(30);
 const SERVING_POLL: Duration = Duration::from_millis(50);
 /// How long the members may take to serve.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a port that failed a request has to show which protocol it speaks.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(1);
+/// PostgreSQL's SSLRequest, which a SQL port answers with a single letter.
+const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+/// The status of a request that was sent to a SQL or HTTP port.
+pub(super) const WRONG_PORT: Code = Code::InvalidArgument;
 
 /// Why a cluster was not created.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +50,9 @@ pub enum InitError {
 pub async fn init(address: SocketAddr) -> Result<Membership, InitError> {
     let membership = ask_init(address, false).await.map_err(|status| match status.code() {
         Code::AlreadyExists => InitError::Exists(status.message().to_owned()),
-        Code::Unavailable => InitError::Unreachable(address, status.message().to_owned()),
+        Code::Unavailable | WRONG_PORT => {
+            InitError::Unreachable(address, status.message().to_owned())
+        }
         _ => InitError::Refused(status.message().to_owned()),
     })?;
     let begun = Instant::now();
@@ -62,13 +73,13 @@ pub(super) async fn nodes(
     request: NodesRequest,
 ) -> Result<NodesAnswer, Status> {
     let mut client = connect(address, INIT_TIMEOUT).await?;
-    Ok(client.nodes(NodesRequest { pass_on: true, ..request }).await?.into_inner())
+    explained(address, client.nodes(NodesRequest { pass_on: true, ..request }).await).await
 }
 
 /// Asks a node to create the cluster.
 pub(super) async fn ask_init(address: SocketAddr, forwarded: bool) -> Result<Membership, Status> {
     let mut client = connect(address, INIT_TIMEOUT).await?;
-    let reply = client.init(InitRequest { forwarded }).await?.into_inner();
+    let reply = explained(address, client.init(InitRequest { forwarded }).await).await?;
     let membership = reply.membership.and_then(Membership::from_proto);
     membership.ok_or_else(|| Status::internal("an answer without a membership"))
 }
@@ -76,7 +87,7 @@ pub(super) async fn ask_init(address: SocketAddr, forwarded: bool) -> Result<Mem
 /// Asks a node what it knows.
 pub(super) async fn probe(address: SocketAddr) -> Result<ProbeReply, Status> {
     let mut client = connect(address, QUESTION_TIMEOUT).await?;
-    Ok(client.probe(ProbeRequest {}).await?.into_inner())
+    explained(address, client.probe(ProbeRequest {}).await).await
 }
 
 async fn connect(address: SocketAddr, timeout: Duration) -> Result<SetupClient<Channel>, Status> {
@@ -84,13 +95,43 @@ async fn connect(address: SocketAddr, timeout: Duration) -> Result<SetupClient<C
         .map_err(|error| Status::internal(error.to_string()))?
         .connect_timeout(QUESTION_TIMEOUT)
         .timeout(timeout);
-    let channel = endpoint.connect().await.map_err(|error| {
-        // The error itself only says that there was one; its last cause says which.
-        let mut cause: &dyn std::error::Error = &error;
-        while let Some(deeper) = cause.source() {
-            cause = deeper;
+    let channel = endpoint.connect().await;
+    channel.map(SetupClient::new).map_err(|error| Status::unavailable(root_cause(&error)))
+}
+
+/// Replaces a transport error by its cause. Errors that the node itself sent pass unchanged.
+async fn explained<T>(
+    address: SocketAddr,
+    result: Result<Response<T>, Status>,
+) -> Result<T, Status> {
+    let status = match result {
+        Ok(response) => return Ok(response.into_inner()),
+        Err(status) if status.source().is_none() => return Err(status),
+        Err(status) => status,
+    };
+    let first_byte = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.write_all(&SSL_REQUEST).await?;
+        stream.read_u8().await
+    };
+    let port = match tokio::time::timeout(IDENTIFY_TIMEOUT, first_byte).await {
+        Ok(Ok(b'N' | b'S')) => "a SQL port",
+        Ok(Ok(b'H')) => "an HTTP port",
+        _ => {
+            let cause = root_cause(&status);
+            return Err(Status::unavailable(format!("connected, but got no RPC answer ({cause})")));
         }
-        Status::unavailable(cause.to_string())
-    })?;
-    Ok(SetupClient::new(channel))
+    };
+    Err(Status::new(
+        WRONG_PORT,
+        format!("this is {port}, not an RPC port: use the node's --rpc-addr"),
+    ))
+}
+
+/// tonic's own message only says that there was an error.
+fn root_cause(mut error: &dyn Error) -> String {
+    while let Some(deeper) = error.source() {
+        error = deeper;
+    }
+    error.to_string()
 }

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use kv::env::Rng;
@@ -36,7 +37,7 @@ pub struct StoreFile {
 impl StoreFile {
     /// Reads the file of a directory. Creates both if they are not there.
     pub fn open(directory: &Path, rng: &dyn Rng) -> Result<StoreFile, SetupError> {
-        fs::create_dir_all(directory)?;
+        create_durably(directory).map_err(|error| failed("create", directory, &error))?;
         let bytes = match fs::read(directory.join(NAME)) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -46,7 +47,7 @@ impl StoreFile {
                 file.write(StoreState::Waiting)?;
                 return Ok(file);
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(failed("read", directory, &error).into()),
         };
         let (store_id, state) = decode(&bytes).map_err(|why| {
             SetupError::Damaged(format!("{}: {why}", directory.join(NAME).display()))
@@ -91,6 +92,10 @@ impl StoreFile {
 
     /// Replaces the file, durably.
     fn write(&mut self, state: StoreState) -> io::Result<()> {
+        self.replace(state).map_err(|error| failed("write to", &self.directory, &error))
+    }
+
+    fn replace(&mut self, state: StoreState) -> io::Result<()> {
         let (path, new) = (self.directory.join(NAME), self.directory.join("meridian.store.new"));
         let mut file = File::create(&new)?;
         file.write_all(&encode(self.store_id, &state))?;
@@ -100,6 +105,36 @@ impl StoreFile {
         self.state = state;
         Ok(())
     }
+}
+
+fn failed(action: &str, directory: &Path, error: &io::Error) -> io::Error {
+    let message = format!("cannot {action} the store directory {}: {error}", directory.display());
+    io::Error::new(error.kind(), message)
+}
+
+/// Creates a directory and its ancestors, and returns the directories that it synced. A new
+/// entry survives a power loss only if its parent is synced.
+pub(super) fn create_durably(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    if directory.join(NAME).exists() {
+        return Ok(Vec::new());
+    }
+    fs::create_dir_all(directory)?;
+    // The operator, or an interrupted start, may have just created any of the ancestors.
+    let directory = directory.canonicalize()?;
+    let device = directory.metadata()?.dev();
+    let mut synced = Vec::new();
+    for parent in directory.ancestors().skip(1) {
+        let file = match File::open(parent) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => continue,
+            file => file?,
+        };
+        if file.metadata()?.dev() != device {
+            break;
+        }
+        file.sync_all()?;
+        synced.push(parent.to_owned());
+    }
+    Ok(synced)
 }
 
 fn encode(store_id: u64, state: &StoreState) -> Vec<u8> {

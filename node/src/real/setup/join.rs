@@ -1,21 +1,23 @@
 //! A store that comes when the cluster exists.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kv::clock::TimeSource;
 use kv::ids::NodeId;
 use kv::rpc::{NodeReport, NodeWish, NodesRequest};
 use tonic::Code;
 
-use super::client::{nodes, probe};
+use super::client::{WRONG_PORT, nodes, probe};
 use super::proto::ProbeReply;
 use super::{BUILD, MAX_OFFSET, Member, Membership, SetupError};
 use crate::real::{PROTOCOL, RealTime};
 
 /// How often a store asks again that was not let in yet.
 const ASK_PAUSE: Duration = Duration::from_millis(200);
+/// How often the warning about an unreachable address is repeated.
+const WARN_PAUSE: Duration = Duration::from_secs(30);
 /// How long a node that starts again listens to what others say.
 const LOOK_AROUND: Duration = Duration::from_millis(300);
 
@@ -29,11 +31,30 @@ pub(super) async fn enter(
     store_id: u64,
     join: &BTreeSet<SocketAddr>,
 ) -> Result<(NodeId, Membership), SetupError> {
+    let peers: Vec<SocketAddr> = join.iter().copied().filter(|peer| *peer != own).collect();
+    let mut warned: BTreeMap<SocketAddr, (Code, Instant)> = BTreeMap::new();
     loop {
-        for peer in join.iter().copied().filter(|peer| *peer != own) {
+        let mut wrong_ports = 0;
+        for &peer in &peers {
             let time = RealTime::new();
             let before_ms = time.wall_ms();
-            let Ok(mut reply) = probe(peer).await else { continue };
+            let mut reply = match probe(peer).await {
+                Ok(reply) => reply,
+                Err(why) => {
+                    let problem = format!("cannot reach --join address {peer}: {}", why.message());
+                    // An unreachable node may yet start, but a wrong port will never answer.
+                    wrong_ports += usize::from(why.code() == WRONG_PORT);
+                    if wrong_ports == peers.len() {
+                        return Err(SetupError::Refused(problem));
+                    }
+                    let last = warned.get(&peer).filter(|(code, _)| *code == why.code());
+                    if last.is_none_or(|(_, at)| at.elapsed() >= WARN_PAUSE) {
+                        tracing::warn!("{problem}; still trying");
+                        warned.insert(peer, (why.code(), Instant::now()));
+                    }
+                    continue;
+                }
+            };
             let Some(known) = reply.membership.take().and_then(Membership::from_proto) else {
                 continue;
             };
@@ -113,6 +134,9 @@ pub(in crate::real) async fn look_around(
     let peers = join.into_iter().filter(|peer| *peer != own);
     let ask = |peer: SocketAddr| async move {
         let reply = tokio::time::timeout(LOOK_AROUND, probe(peer)).await;
+        if let Ok(Err(why)) = &reply {
+            tracing::warn!("cannot reach --join address {peer}: {}", why.message());
+        }
         (peer, reply.ok().and_then(Result::ok))
     };
     for (peer, reply) in futures::future::join_all(peers.map(ask)).await {

@@ -38,7 +38,10 @@ use std::time::Duration;
 
 use kv::ids::NodeId;
 
-pub use admin::{AdminError, Change, Condition, NodeInfo, change_node, node_infos};
+pub use admin::{
+    AdminError, Change, Condition, NodeInfo, Obstacles, change_node, check_removal, check_stop,
+    node_infos,
+};
 pub use client::{InitError, init};
 pub use file::{StoreFile, StoreState};
 pub use waiting::{Waiting, wait_for_membership};

@@ -135,3 +135,11 @@ fn a_node_is_looked_for_where_it_said_last_unless_something_lies_between() {
     assert!(known.forget(NodeId(3)) && !known.forget(NodeId(1)));
     assert_eq!(known.founder(12), Some(NodeId(2)));
 }
+
+#[test]
+fn the_parents_of_a_new_store_are_synced() {
+    let root = tempfile::tempdir().unwrap();
+    let root = root.path().canonicalize().unwrap();
+    let synced = file::create_durably(&root.join("a/store")).unwrap();
+    assert_eq!(synced[..2], [root.join("a"), root]);
+}

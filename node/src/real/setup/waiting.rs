@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-use super::client::{ask_init, probe};
+use super::client::{WRONG_PORT, ask_init, probe};
 use super::file::StoreFile;
 use super::join::enter;
 use super::proto::setup_server::{Setup, SetupServer};
@@ -156,7 +156,7 @@ impl Setup for Service {
             return Err(Status::failed_precondition(what));
         } else {
             ask_init(founder, true).await.map_err(|why| match why.code() {
-                tonic::Code::Unavailable => unreachable_peer(founder, &why),
+                tonic::Code::Unavailable | WRONG_PORT => unreachable_peer(founder, &why),
                 _ => why,
             })?
         };

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use super::dialer::User;
 use super::outlet::Outlet;
-use super::wire::proto::{Call, Frame, Outcome, Purpose, Reply};
+use super::wire::proto::{Call, Frame, Outcome, Reply};
 use super::{Shared, frame};
 
 /// Calls to one peer that may wait for their answers.
@@ -113,8 +113,6 @@ impl Drop for PendingCall {
 }
 
 impl User for CallLink {
-    const PURPOSE: Purpose = Purpose::Calls;
-
     fn bytes_max(&self) -> usize {
         REQUEST_BYTES_MAX
     }

@@ -23,8 +23,6 @@ const BACKOFF_MIN: Duration = Duration::from_millis(50);
 
 /// What a link is for, at the side that dials.
 pub(super) trait User: Send + Sync {
-    const PURPOSE: Purpose;
-
     /// Bytes that may wait to be sent.
     fn bytes_max(&self) -> usize;
 
@@ -42,6 +40,7 @@ pub(super) trait User: Send + Sync {
 pub(super) struct Dialer {
     shared: Arc<Shared>,
     peer: NodeId,
+    purpose: Purpose,
     address: watch::Receiver<SocketAddr>,
     failures: u32,
 }
@@ -50,9 +49,10 @@ impl Dialer {
     pub(super) fn new(
         shared: Arc<Shared>,
         peer: NodeId,
+        purpose: Purpose,
         address: watch::Receiver<SocketAddr>,
     ) -> Self {
-        Dialer { shared, peer, address, failures: 0 }
+        Dialer { shared, peer, purpose, address, failures: 0 }
     }
 
     /// Keeps a link to the peer open, until the peer is removed from the address book.
@@ -60,7 +60,7 @@ impl Dialer {
         // An error means that the peer was removed.
         while self.address.has_changed().is_ok() {
             let Err(why) = self.link(&user).await else { continue };
-            let pause = self.backoff(U::PURPOSE, &why);
+            let pause = self.backoff(self.purpose, &why);
             let pause = self.shared.clock().sleep(pause);
             tokio::select! {
                 biased;
@@ -72,7 +72,7 @@ impl Dialer {
 
     /// One link, from its opening to its end. `Ok` when the peer is said to be elsewhere, or to be gone.
     async fn link<U: User>(&mut self, user: &U) -> Result<(), LinkError> {
-        let mut link = self.open(U::PURPOSE, user.bytes_max()).await?;
+        let mut link = self.open(self.purpose, user.bytes_max()).await?;
         self.failures = 0;
         user.opened(link.outlet().clone());
         self.shared.links_opened.fetch_add(1, Ordering::Relaxed);

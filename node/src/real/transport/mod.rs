@@ -1,8 +1,9 @@
 //! Messages between real nodes: frames over long-lived connections.
 //!
-//! A node dials every peer of its address book four times: two Raft links, a link for calls, and another for the parts of
-//! snapshots, each one TCP connection, so that neither a large answer nor a large append ever stands in
-//! front of a heartbeat, nor a snapshot in front of anything. A peer dials back the same way; the two directions share nothing.
+//! A node opens five TCP connections to each peer: two Raft links, a link for calls, one for
+//! snapshots, and a control link for urgent calls such as lease support. Large messages therefore
+//! never delay heartbeats or leases. Only ordinary calls and snapshots are served on the threads
+//! that run statements. The peer dials back the same way; the two directions share nothing.
 //!
 //! ```text
 //!   send_raft ─┬▶ appends ─▶ outlet ══ link ══▶ server ─▶ Inbound::raft
@@ -24,7 +25,8 @@
 //! - I2. `NotSent` is returned only for a request of which no part was given to a socket, or that the receiver says
 //!   it has not executed. After that everything else is `Unknown`.
 //! - I3. Every queue is bounded: 64 MiB of appends, 4 MiB of other Raft messages, 4,096 calls in flight and 64 MiB of
-//!   requests per peer; 16,384 requests being served, or 256 MiB; 64 MiB of answers per link that wait to be taken.
+//!   requests per peer; 16,384 requests being served, or 256 MiB, and as many urgent ones;
+//!   64 MiB of answers per link that wait to be taken.
 //! - I4. A peer that says nothing is noticed ([`crate::liveness`]): its calls end, and further ones fail at once. So do those
 //!   to a peer whose disk gives no answer: it ends its call links, and takes none, until the disk is back.
 //! - I5. When the scope stops, so does everything: links, listener, and the connections that tonic spawns
@@ -59,7 +61,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, oneshot, watch};
 
 use self::loopback::{Loopback, loopback};
+use self::wire::proto::Purpose;
 use crate::inbound::{ClockGate, Inbound, InboundSlot};
+use crate::real::files::FileBudget;
 use crate::real::setup::{Known, Membership};
 use crate::scope::ScopeHandle;
 
@@ -82,6 +86,8 @@ pub struct TransportConfig {
     pub membership: Option<Membership>,
     /// Where requests are served; none is the runtime of the links.
     pub work: Option<Handle>,
+    /// The limit on connections in their handshake, and on administrative connections.
+    pub side_connections: usize,
 }
 
 impl TransportConfig {
@@ -89,7 +95,16 @@ impl TransportConfig {
     pub fn new(cluster_id: ClusterId, node_id: NodeId) -> Self {
         let addresses = BTreeMap::new();
         let (address, membership, work) = (None, None, None);
-        TransportConfig { cluster_id, node_id, addresses, address, membership, work }
+        let side_connections = FileBudget::default().side_connections;
+        TransportConfig {
+            cluster_id,
+            node_id,
+            addresses,
+            address,
+            membership,
+            work,
+            side_connections,
+        }
     }
 }
 
@@ -124,6 +139,7 @@ struct Shared {
     /// The same, for requests that are served.
     work: ScopeHandle,
     slot: InboundSlot,
+    side_connections: usize,
     address: Option<SocketAddr>,
     known: Known,
     said: Said,
@@ -145,6 +161,8 @@ struct Peer {
     calls: calls::CallLink,
     /// Calls that bring much, and for which nobody waits: snapshots.
     bulk: calls::CallLink,
+    /// Urgent calls: see [`RpcRequest::is_urgent`].
+    control: calls::CallLink,
 }
 
 impl RealTransport {
@@ -164,6 +182,7 @@ impl RealTransport {
             work: config.work.map_or(scope.clone(), |work| scope.on(work)),
             scope,
             slot: InboundSlot::default(),
+            side_connections: config.side_connections,
             address: config.address,
             known: Arc::new(RwLock::new(config.membership)),
             said: Said::default(),
@@ -204,17 +223,22 @@ impl RealTransport {
             return;
         }
         let (sender, _) = watch::channel(address);
-        let dialer = || dialer::Dialer::new(self.shared.clone(), node, sender.subscribe());
+        let dialer =
+            |purpose| dialer::Dialer::new(self.shared.clone(), node, purpose, sender.subscribe());
         let scope = &self.shared.scope;
         let raft = raft::RaftLinks::new();
         for lane in raft.lanes() {
-            scope.spawn("transport.raft", Box::pin(dialer().run(lane)));
+            scope.spawn("transport.raft", Box::pin(dialer(Purpose::Raft).run(lane)));
         }
         let (calls, bulk) = (calls::CallLink::default(), calls::CallLink::default());
         // Beside the sessions: their calls change no thread before the socket.
-        self.shared.work.spawn("transport.calls", Box::pin(dialer().run(calls.clone())));
-        scope.spawn("transport.bulk", Box::pin(dialer().run(bulk.clone())));
-        peers.insert(node, Peer { address: sender, raft, calls, bulk });
+        self.shared
+            .work
+            .spawn("transport.calls", Box::pin(dialer(Purpose::Calls).run(calls.clone())));
+        scope.spawn("transport.bulk", Box::pin(dialer(Purpose::Calls).run(bulk.clone())));
+        let control = calls::CallLink::default();
+        scope.spawn("transport.control", Box::pin(dialer(Purpose::Control).run(control.clone())));
+        peers.insert(node, Peer { address: sender, raft, calls, bulk, control });
     }
 
     /// Where the peers that have connected say that they listen, as soon as one says something new.
@@ -271,6 +295,9 @@ impl Transport for RealTransport {
             return self.shared.call_self(request);
         }
         match self.peers.read().unwrap_or_else(PoisonError::into_inner).get(&to) {
+            Some(peer) if request.is_urgent() => {
+                Box::pin(peer.control.call(&self.shared, to, request))
+            }
             Some(peer) if request.is_bulk() => Box::pin(peer.bulk.call(&self.shared, to, request)),
             Some(peer) => Box::pin(peer.calls.call(&self.shared, to, request)),
             None => Box::pin(async { Err(RpcError::NotSent) }),
@@ -314,11 +341,12 @@ impl Shared {
         Box::pin(async move {
             let (sender, answer) = oneshot::channel();
             let node = shared.node_id;
+            let scope = if request.is_urgent() { &shared.scope } else { &shared.work };
             let serve = async move {
                 // The caller may be gone.
                 let _ = sender.send(inbound.serve(node, request).await);
             };
-            shared.work.spawn("rpc.serve", Box::pin(serve));
+            scope.spawn("rpc.serve", Box::pin(serve));
             answer.await.map_err(|_| RpcError::Unknown)
         })
     }

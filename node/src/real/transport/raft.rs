@@ -14,7 +14,7 @@ use super::Shared;
 use super::dialer::User;
 use super::outlet::Outlet;
 use super::wire::divide;
-use super::wire::proto::{Frame, Purpose};
+use super::wire::proto::Frame;
 
 /// Bytes of appends that may wait for a peer, or a single frame: two of the largest.
 const APPEND_BYTES_MAX: usize = 64 << 20;
@@ -81,8 +81,6 @@ impl Lane {
 }
 
 impl User for Lane {
-    const PURPOSE: Purpose = Purpose::Raft;
-
     fn bytes_max(&self) -> usize {
         self.bytes_max
     }

@@ -24,13 +24,12 @@ use super::wire::proto::{Call, Frame, Opened, Opening, Outcome, Purpose, Reply};
 use crate::real::PROTOCOL;
 use crate::real::guard::{self, Guarded};
 use crate::real::setup::{MemberSetup, OneProtocol};
+use crate::scope::ScopeHandle;
 
 /// Requests of all peers are served at once as far as they have room: each takes a place for every 16 KiB that it has begun. Further
 /// ones are refused, so that they hold 256 MiB at most.
 const PLACES: usize = 16_384;
 const PLACE_BYTES: usize = 16 << 10;
-/// Connections that have not said yet who they are; others wait to be accepted.
-const GREETINGS_MAX: usize = 1_024;
 /// Connections with questions that wait to be taken.
 const QUESTIONS_MAX: usize = 16;
 /// Bytes of answers that may wait for a peer to take them. Whoever has more waits, and its requests are not read.
@@ -42,8 +41,16 @@ const SIGN_BYTES_MAX: usize = 4 << 10;
 pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
     let (questions, incoming) = mpsc::channel(QUESTIONS_MAX);
     shared.scope.spawn("transport.setup", Box::pin(answer_questions(shared.clone(), incoming)));
-    let door = Door { shared, places: Arc::new(Semaphore::new(PLACES)), questions };
-    let greetings = Arc::new(Semaphore::new(GREETINGS_MAX));
+    let permits = |count| Arc::new(Semaphore::new(count));
+    // Connections beyond these wait to be accepted.
+    let greetings = permits(shared.side_connections);
+    let door = Door {
+        ordinary: Executor { scope: shared.work.clone(), places: permits(PLACES) },
+        urgent: Executor { scope: shared.scope.clone(), places: permits(PLACES) },
+        admin_connections: permits(shared.side_connections),
+        shared,
+        questions,
+    };
     loop {
         let Ok(permit) = greetings.clone().acquire_owned().await else { return };
         let io = guard::accept(&listener).await;
@@ -75,11 +82,20 @@ async fn answer_questions(shared: Arc<Shared>, incoming: mpsc::Receiver<Guarded>
     }
 }
 
+/// The threads and the capacity for one class of requests.
+#[derive(Clone)]
+struct Executor {
+    scope: ScopeHandle,
+    places: Arc<Semaphore>,
+}
+
 /// Where connections come in.
 #[derive(Clone)]
 struct Door {
     shared: Arc<Shared>,
-    places: Arc<Semaphore>,
+    ordinary: Executor,
+    urgent: Executor,
+    admin_connections: Arc<Semaphore>,
     questions: mpsc::Sender<Guarded>,
 }
 
@@ -91,7 +107,11 @@ impl Door {
         shared.handshake(io.read_exact(&mut first)).await?;
         if first != GREETING {
             let first = Bytes::copy_from_slice(&first);
-            let question = Guarded::new(io, first, shared.scope.clone());
+            // Waiting for a permit here would keep peers from connecting.
+            let Ok(permit) = self.admin_connections.clone().try_acquire_owned() else {
+                return Err(LinkError::Down("too many administrative connections".into()));
+            };
+            let question = Guarded::new(io, first, shared.scope.clone(), permit);
             // They end with the node.
             let _ = self.questions.send(question).await;
             return Ok(());
@@ -109,7 +129,8 @@ impl Door {
         shared.handshake(connection.io().write_all(&encode(&opened))).await?;
         let peer = admitted?;
         match purpose {
-            Purpose::Calls => self.serve_calls(peer, connection),
+            Purpose::Calls => self.clone().serve_calls(self.ordinary, peer, connection),
+            Purpose::Control => self.clone().serve_calls(self.urgent, peer, connection),
             _ => self.take_raft(peer, connection),
         }
         Ok(())
@@ -141,7 +162,7 @@ impl Door {
             tracing::warn!(%why, "link refused");
         });
         let peer = admitted?;
-        if purpose == Purpose::Calls && shared.stalled().now_or_never().is_some() {
+        if purpose != Purpose::Raft && shared.stalled().now_or_never().is_some() {
             return Err((Some(peer), LinkError::Down("the disk does not answer".into())));
         }
         Ok(peer)
@@ -167,9 +188,10 @@ impl Door {
         scope.spawn("transport.raft.take", Box::pin(take));
     }
 
-    /// Serves a peer's requests from now on, beside the sessions: what a request changes threads for is the connection.
-    fn serve_calls(self, peer: NodeId, connection: Inlet<TcpStream>) {
-        let work = self.shared.work.clone();
+    /// Serves a peer's requests. The connection moves to the executor's threads, so that
+    /// individual requests need not change threads.
+    fn serve_calls(self, executor: Executor, peer: NodeId, connection: Inlet<TcpStream>) {
+        let scope = executor.scope.clone();
         let serve = async move {
             // From here on the socket is looked after by the threads there.
             let moved = connection.move_here();
@@ -182,7 +204,10 @@ impl Door {
             // The threads that would answer may stand before the disk. With the link every call ends.
             let stalled = self.shared.stalled();
             let take = |frame: Frame, admitted| {
-                frame.calls.into_iter().for_each(|call| self.take(peer, call, admitted, &outlet));
+                frame
+                    .calls
+                    .into_iter()
+                    .for_each(|call| self.take(&executor, peer, call, admitted, &outlet));
             };
             let why = tokio::select! {
                 biased;
@@ -191,17 +216,24 @@ impl Door {
             };
             tracing::debug!(%peer, %why, "call link ended");
         };
-        work.spawn("transport.calls.serve", Box::pin(serve));
+        scope.spawn("transport.calls.serve", Box::pin(serve));
     }
 
     /// Begins to serve a request.
-    fn take(&self, peer: NodeId, call: Call, admitted: bool, outlet: &Arc<Outlet>) {
+    fn take(
+        &self,
+        executor: &Executor,
+        peer: NodeId,
+        call: Call,
+        admitted: bool,
+        outlet: &Arc<Outlet>,
+    ) {
         let Call { id, request } = call;
         let inbound = self.shared.slot.get().filter(|_| admitted);
         let places = request.as_ref().map_or(0, |request| request.encoded_len() / PLACE_BYTES) + 1;
         let permit = u32::try_from(places)
             .ok()
-            .and_then(|places| self.places.clone().try_acquire_many_owned(places).ok());
+            .and_then(|places| executor.places.clone().try_acquire_many_owned(places).ok());
         let (shared, outlet) = (self.shared.clone(), outlet.clone());
         let serve = async move {
             let mut reply = Reply { id, outcome: Outcome::Refused.into(), response: None };
@@ -216,7 +248,7 @@ impl Door {
             // The link may be gone; the caller knows by itself.
             outlet.send_when_there_is_room(frame).await;
         };
-        self.shared.work.spawn("rpc.serve", Box::pin(serve));
+        executor.scope.spawn("rpc.serve", Box::pin(serve));
     }
 }
 

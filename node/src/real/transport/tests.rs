@@ -119,7 +119,7 @@ async fn cluster() -> [Node; 3] {
     let nodes = [start(1, DEFAULT).await, start(2, DEFAULT).await, start(3, DEFAULT).await];
     introduce(&nodes.each_ref());
     for node in &nodes {
-        until("every link is up", || node.transport.stats().links_opened == 8).await;
+        until("every link is up", || node.transport.stats().links_opened == 10).await;
     }
     nodes
 }
@@ -318,6 +318,7 @@ async fn a_large_answer_on_a_slow_wire_is_no_silence() {
     let wire = Wire::to(&n2, pause).await;
     n1.transport.set_address(n2.id, wire.address);
     n1.echo_until_ok(&n2).await;
+    until("every link is up", || n1.transport.stats().links_opened >= 5).await;
     let opened = n1.transport.stats().links_opened;
     // Longer than a silence may be, in each direction.
     let large = bytes::Bytes::from(vec![7; 8 << 20]);

@@ -1,0 +1,70 @@
+//! Divides the process's limit on open files, so that clients cannot starve the storage engine.
+
+use std::io;
+
+use crate::pg::Limits;
+
+/// The soft limit that a process asks for. Every share is at its maximum here.
+const WANTED: usize = 65_536;
+/// Shares are never computed from less, so that a node can serve under any limit.
+const SMALLEST: usize = 256;
+
+/// How many files each part of a node may keep open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FileBudget {
+    /// Table files that the storage engine caches.
+    pub tables: usize,
+    /// SQL sessions.
+    pub sessions: usize,
+    /// SQL connections without a session: cancel requests, and clients that are being refused.
+    pub sql_handshakes: usize,
+    /// For each of: RPC handshakes, administrative connections, and HTTP connections.
+    pub side_connections: usize,
+}
+
+impl Default for FileBudget {
+    fn default() -> Self {
+        FileBudget::within(WANTED)
+    }
+}
+
+impl FileBudget {
+    /// Raises the soft limit as far as needed and allowed. Returns the budget for each of the
+    /// `nodes` that run in this process.
+    pub fn acquire(nodes: usize) -> io::Result<FileBudget> {
+        let limit = rlimit::increase_nofile_limit(WANTED as u64)
+            .or_else(|_| rlimit::Resource::NOFILE.get_soft())?;
+        let budget = FileBudget::within(usize::try_from(limit).unwrap_or(WANTED) / nodes.max(1));
+        let (sessions, usual) = (budget.sessions, Limits::recommended().sessions);
+        if sessions < usual && nodes == 1 {
+            tracing::warn!(
+                "the limit of {limit} open files allows {sessions} sessions instead of {usual}: \
+                 raise the hard limit (ulimit -Hn, or LimitNOFILE for systemd) to {WANTED}"
+            );
+        }
+        Ok(budget)
+    }
+
+    fn within(limit: usize) -> FileBudget {
+        let limit = limit.clamp(SMALLEST, WANTED);
+        // For the Raft log, journals, compactions, and ten sockets for each peer.
+        let reserve = (limit / 4).max(128);
+        let tables = (limit / 8).min(900);
+        let sql_handshakes = (limit / 32).min(256);
+        let side_connections = (limit / 64).max(8);
+        let rest = limit - reserve - tables - sql_handshakes - 3 * side_connections;
+        let sessions = rest.min(Limits::recommended().sessions);
+        FileBudget { tables, sessions, sql_handshakes, side_connections }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sessions_get_what_storage_and_peers_leave() {
+        let sessions = [0, 256, 1_024, 2_048, usize::MAX].map(|n| FileBudget::within(n).sessions);
+        assert_eq!(sessions, [64, 64, 560, 1_000, 1_000]);
+    }
+}
