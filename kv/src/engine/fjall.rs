@@ -47,6 +47,7 @@ use super::fjall_pressure::{MEMTABLE_BYTES, Pressure};
 use super::fjall_reclaim::{self, Ages};
 use super::fjall_repair::repair;
 use super::fjall_rows::RowCache;
+use super::read_pool::{ReadPool, pooled, pooled_scan};
 use super::{
     DiskSpace, Engine, EngineBatch, EngineError, EngineIter, EngineOp, EngineSnapshot, Visit,
 };
@@ -67,6 +68,8 @@ pub struct FjallOptions {
     pub cache_bytes: u64,
     /// Bytes of the row cache.
     pub row_cache_bytes: u64,
+    /// Runs the point reads and seeks that the row cache does not answer.
+    pub read_pool: Option<Arc<dyn ReadPool>>,
     /// Bytes of journals at which fjall flushes to be rid of the oldest.
     pub journal_bytes: u64,
     /// Size at which a memtable is sealed; at most 64 MiB.
@@ -83,6 +86,7 @@ impl Default for FjallOptions {
         Self {
             cache_bytes: 192 << 20,
             row_cache_bytes: 64 << 20,
+            read_pool: None,
             journal_bytes: 512 << 20,
             memtable_bytes: MEMTABLE_BYTES,
             open_files: 900,
@@ -104,6 +108,7 @@ pub struct FjallEngine {
     applying: Mutex<()>,
     rows: Arc<RowCache>,
     shown: Mutex<Shown>,
+    pool: Option<Arc<dyn ReadPool>>,
 }
 
 /// What whoever looks is shown.
@@ -137,7 +142,19 @@ impl FjallEngine {
         let rows = Arc::new(RowCache::new(options.row_cache_bytes));
         let pressure = Pressure::new(&db, options.memtable_bytes, options.journal_bytes)?;
         let journal = JournalSync::default();
-        Ok(Self { path, db, space, hot, ages, pressure, journal, applying, rows, shown })
+        Ok(Self {
+            path,
+            db,
+            space,
+            hot,
+            ages,
+            pressure,
+            journal,
+            applying,
+            rows,
+            shown,
+            pool: options.read_pool.clone(),
+        })
     }
 
     fn shown(&self) -> MutexGuard<'_, Shown> {
@@ -153,7 +170,15 @@ impl FjallEngine {
             let _age = self.ages.enter();
             let (space, hot, rows) = (self.space.clone(), self.hot.clone(), self.rows.clone());
             let (view, batches) = (self.db.snapshot(), *batches);
-            Arc::new(FjallSnapshot { view, batches, space, hot, rows, _age })
+            Arc::new(FjallSnapshot {
+                view,
+                batches,
+                space,
+                hot,
+                rows,
+                pool: self.pool.clone(),
+                _age,
+            })
         };
         snapshot.get_or_insert_with(take).clone()
     }
@@ -284,6 +309,7 @@ struct FjallSnapshot {
     space: Keyspace,
     hot: Arc<HotKeys>,
     rows: Arc<RowCache>,
+    pool: Option<Arc<dyn ReadPool>>,
     /// Given back after the view.
     _age: Arc<()>,
 }
@@ -291,26 +317,33 @@ struct FjallSnapshot {
 type Entry = Result<(Bytes, Bytes), EngineError>;
 
 impl FjallSnapshot {
+    fn read(&self, key: &[u8]) -> fjall::Result<Option<Slice>> {
+        pooled(self.pool.as_deref(), || self.view.get(&self.space, key))
+    }
+
+    fn read_span(&self, span: Range<Bytes>, reverse: bool) -> impl Iterator<Item = fjall::Guard> {
+        let mut entries = self.view.range(&self.space, span);
+        let next = move || if reverse { entries.next_back() } else { entries.next() };
+        pooled_scan(self.pool.as_deref(), next)
+    }
+
     /// The only entry of a part that is a key.
     fn one(&self, key: Bytes) -> Option<Entry> {
-        let found = self.view.get(&self.space, &key);
+        let found = self.read(&key);
         found.map(|value| value.map(|value| (key, to_bytes(value)))).map_err(Into::into).transpose()
     }
 
     fn entries(&self, part: Part, reverse: bool) -> EngineIter<'_> {
         match part {
             Part::Key(key) => Box::new(self.one(key).into_iter()),
-            Part::Span(span) if reverse => {
-                Box::new(self.view.range(&self.space, span).rev().map(entry))
-            }
-            Part::Span(span) => Box::new(self.view.range(&self.space, span).map(entry)),
+            Part::Span(span) => Box::new(self.read_span(span, reverse).map(entry)),
         }
     }
 }
 
 impl EngineSnapshot for FjallSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.rows.get(self.batches, key, || Ok(self.view.get(&self.space, key)?.map(to_bytes)))
+        self.rows.get(self.batches, key, || Ok(self.read(key)?.map(to_bytes)))
     }
 
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_> {
@@ -343,15 +376,14 @@ impl EngineSnapshot for FjallSnapshot {
             let span = match part {
                 Part::Span(span) => span,
                 Part::Key(key) => {
-                    let Some(value) = self.view.get(&self.space, &key)? else { continue };
+                    let Some(value) = self.read(&key)? else { continue };
                     if visit(&key, &value)?.is_break() {
                         return Ok(());
                     }
                     continue;
                 }
             };
-            let mut entries = self.view.range(&self.space, span);
-            while let Some(guard) = if reverse { entries.next_back() } else { entries.next() } {
+            for guard in self.read_span(span, reverse) {
                 let (key, value) = guard.into_inner()?;
                 if visit(&key, &value)?.is_break() {
                     return Ok(());

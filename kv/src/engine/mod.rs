@@ -19,6 +19,7 @@ mod fjall_pressure;
 mod fjall_reclaim;
 mod fjall_repair;
 mod fjall_rows;
+mod read_pool;
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -28,6 +29,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 pub use batch::{EngineBatch, EngineOp};
+pub use read_pool::ReadPool;
 
 /// Longest key. fjall's journal holds a key's length in 16 bits and cuts what is longer without a word, so both
 /// engines refuse it; since a batch is replicated, whoever makes keys has to bound them long before.

@@ -6,6 +6,7 @@
     reason = "this is where the real world's clock, threads and sockets come in"
 )]
 
+mod disk_reads;
 pub mod files;
 mod guard;
 pub mod http;

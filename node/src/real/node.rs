@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kv::clock::Clock;
 use kv::clock::TimeSource;
-use kv::engine::fjall::FjallEngine;
+use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{Engine, EngineError};
 use kv::env::Env;
 use kv::ids::NodeId;
@@ -20,6 +20,7 @@ use kv::store::OpenError;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 
+use super::disk_reads::DiskReads;
 use super::files::FileBudget;
 use super::setup::Membership;
 use super::transport::{ClusterId, RealTransport, TransportConfig};
@@ -108,7 +109,13 @@ impl RealNode {
         let work = WorkRuntime::start()?;
         let clock = Clock::new(time, options.max_offset);
         let rng = os_rng()?;
-        let engine: Arc<dyn Engine> = Arc::new(FjallEngine::open(options.directory.join("data"))?);
+        let engine_options = FjallOptions {
+            open_files: options.files.tables,
+            read_pool: Some(Arc::new(DiskReads::default())),
+            ..FjallOptions::default()
+        };
+        let engine: Arc<dyn Engine> =
+            Arc::new(FjallEngine::open_with(options.directory.join("data"), &engine_options)?);
         let log = Arc::new(RaftEngineLog::open(options.directory.join("log"))?);
         match read_ident(&*engine)? {
             Some(ident) if ident.cluster_id != options.cluster_id => {
