@@ -18,6 +18,9 @@ use futures::future::BoxFuture;
 use kv::clock::TimeSource;
 use kv::failure::FailureKind;
 use kv::ids::NodeId;
+use kv::rpc::{NodeWish, NodesRequest};
+use kv::seam::Routing;
+use kv::service::HealthMonitor;
 use kv::store::StoreConfig;
 use node::real::RealTime;
 use txn::db::TxnOptions;
@@ -243,4 +246,75 @@ async fn a_lease_goes_to_the_gateway_that_asks_for_its_range() {
             }
         }
     }
+}
+
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let holds = async {
+        while !condition() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), holds).await.expect(what);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn timestamps_are_closed_while_statements_occupy_every_thread() {
+    let cluster = Cluster::start().await;
+    cluster.put(NODES[0], "\x03a", "1").await;
+    let busy = Arc::new(());
+    for node in cluster.nodes.values() {
+        for _ in 0..std::thread::available_parallelism().unwrap().get() {
+            let busy = Arc::downgrade(&busy);
+            let statement = async move {
+                while busy.strong_count() > 0 {
+                    std::thread::sleep(Duration::from_millis(50));
+                }
+            };
+            node.node().env().tasks.spawn("statement", Box::pin(statement));
+        }
+    }
+    let first = cluster.nodes[&NODES[0]].node().env();
+    let begun = first.clock.now();
+    for node in cluster.nodes.values() {
+        until("time is closed", || node.node().router().closed_here() > Some(begun)).await;
+    }
+    // A request for endless support is refused without side effects, but it must be answered.
+    let request = kv::rpc::SupportRequest { incarnation: 0, until: u64::MAX };
+    let request = kv::rpc::RpcRequest { body: Some(kv::rpc::RequestBody::Support(request)) };
+    let call = first.transport.call(NODES[1], request);
+    tokio::time::timeout(Duration::from_secs(30), call).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_lagging_node_is_not_ready_and_its_peers_may_not_stop() {
+    let mut cluster = Cluster::start_with(StoreConfig {
+        log_entries_max: 16,
+        snapshot_part_bytes: 16 << 10,
+        snapshot_bytes_per_second: 16 << 10,
+        ..StoreConfig::recommended()
+    })
+    .await;
+    cluster.put(NODES[0], "\x03a", "1").await;
+    cluster.nodes.remove(&NODES[2]).expect("it runs").stop().await;
+    // The leader truncates its log meanwhile, and the snapshot will take more than two minutes.
+    for key in 0..120 {
+        cluster.put(NODES[0], format!("\x03b{key}"), vec![b'x'; 20_000]).await;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    cluster.restart(NODES[2]).await;
+    let nodes = NODES.map(|id| cluster.nodes[&id].node());
+    let [current, _, lagging] = nodes.map(|node| HealthMonitor::start(node.env(), node.store()));
+    let expected = Some("catching up: this node lags behind in range r3".to_owned());
+    until("the lag is reported", || lagging.report().not_ready == expected).await;
+    until("the others are ready", || current.report().not_ready.is_none()).await;
+    let check_stop = async |node| {
+        let request = NodesRequest { wish: Some(NodeWish::CheckStop(node)), ..Default::default() };
+        nodes[0].router().nodes(request).await.unwrap().obstacles.unwrap().waiting
+    };
+    // The peers need up to a second to dial the restarted node.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let waiting = check_stop(2).await;
+    assert!(waiting.concat().contains("n3 is catching up, so stopping n2"), "{waiting:?}");
+    assert_eq!(check_stop(3).await, [""; 0]);
+    assert!(lagging.report().not_ready.is_some());
 }

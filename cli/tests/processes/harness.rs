@@ -84,11 +84,20 @@ impl Node {
         Node { process, sql: sql.to_owned(), log }
     }
 
-    pub(crate) fn start_alone(directory: &Path, [sql, rpc, http]: &[String; 3]) -> Node {
+    pub(crate) fn start_alone(directory: &Path, addresses: &[String; 3]) -> Node {
+        Node::start_after("true", directory, addresses)
+    }
+
+    /// Starts a single node from a shell that first runs `setup`.
+    pub(crate) fn start_after(
+        setup: &str,
+        directory: &Path,
+        [sql, rpc, http]: &[String; 3],
+    ) -> Node {
         let store = directory.join("alone");
         // A write beyond the limit of file sizes is an error, not a signal, where the signal is ignored.
         let mut command = Command::new("sh");
-        command.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]).arg(binary());
+        command.args(["-c", &format!("{setup}; trap '' XFSZ; exec \"$0\" \"$@\"")]).arg(binary());
         command.args(["start-single-node", "--insecure", "--sql-addr", sql]);
         command.args(["--rpc-addr", rpc, "--http-addr", http, "--store"]).arg(&store);
         Node::spawn(command, sql, &store)
@@ -164,9 +173,15 @@ impl Node {
 /// What a node says when it is asked whether clients may be sent to it: the status and the reason. `None` when nobody
 /// answers.
 pub(crate) fn readiness(http: &str) -> Option<(u16, String)> {
+    health(http, "ready=1")
+}
+
+/// The status and body of a health check.
+pub(crate) fn health(http: &str, query: &str) -> Option<(u16, String)> {
     let mut stream = std::net::TcpStream::connect(http).ok()?;
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    let request = "GET /health?ready=1 HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+    let request =
+        format!("GET /health?{query} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).ok()?;

@@ -14,6 +14,7 @@ mod disk;
 mod farewell;
 mod growth;
 mod harness;
+mod health;
 mod kill;
 mod large;
 mod links;
@@ -21,6 +22,8 @@ mod locks;
 mod shapes;
 mod shell;
 mod silence;
+mod sockets;
+mod startup;
 mod zones;
 
 use harness::{Cluster, Node, eventually, free, readiness, run, text};

@@ -1,0 +1,76 @@
+//! What operators are told while nodes are down.
+
+use crate::harness::{Cluster, eventually, health, readiness, run, text};
+
+/// Runs `meridian node` through the first node. Returns its success and all its output.
+fn admin(cluster: &Cluster, command: &str) -> (bool, String) {
+    let line = format!("node {command} --insecure --rpc-addr {}", cluster.rpc_addresses()[0]);
+    let output = run(&Vec::from_iter(line.split(' ')));
+    (output.status.success(), text(&output.stdout) + &text(&output.stderr))
+}
+
+fn await_replicated(cluster: &Cluster) {
+    for http in [0, 1, 2].map(|index| cluster.http_address(index)) {
+        eventually("replicated", || health(http, "replicated=1").filter(|(code, _)| *code == 200));
+    }
+}
+
+/// Waits until all nodes are healthy and have reported their addresses.
+fn await_started(cluster: &Cluster) {
+    await_replicated(cluster);
+    eventually("all addresses are known", || {
+        let status = admin(cluster, "status").1;
+        cluster.rpc_addresses().iter().all(|address| status.contains(address)).then_some(())
+    });
+}
+
+#[test]
+fn maintenance_waits_for_a_dead_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(directory.path());
+    await_started(&cluster);
+    let before = cluster.node(0).log().len();
+    cluster.kill(2);
+    eventually("suspect", || admin(&cluster, "status").1.contains("suspect").then_some(()));
+    let (drained, said) = admin(&cluster, "drain 2 --wait 0s");
+    assert!(!drained && said.contains("n3 is unreachable, so stopping n2"), "{said}");
+    let http = cluster.http_address(0);
+    let why =
+        eventually("degraded", || health(http, "replicated=1").filter(|(code, _)| *code == 503));
+    assert!(why.1.contains("under-replicated") && why.1.contains("n3 at"), "{why:?}");
+    assert_eq!(readiness(cluster.http_address(1)), Some((200, "ok".into())));
+
+    cluster.restart(2);
+    await_replicated(&cluster);
+    let log = cluster.node(0).log().split_off(before);
+    for change in ["is unreachable", "is reachable again"] {
+        let line = format!("peer n3 at {} {change}", cluster.rpc_addresses()[2]);
+        assert_eq!(log.matches(&line).count(), 1, "{line}");
+    }
+    let (left, said) = admin(&cluster, "decommission 3 --wait 0s");
+    assert!(!left && said.contains("there is no other node to take n3's replica"), "{said}");
+    assert!(!admin(&cluster, "status").1.contains("leaving"));
+    let (drained, said) = admin(&cluster, "drain 2");
+    assert!(drained && said.contains("it may be stopped"), "{said}");
+    let (drained, said) = admin(&cluster, "drain 3 --wait 0s");
+    assert!(!drained && said.contains("n2 is drained"), "{said}");
+    assert!(admin(&cluster, "drain 3 --force").0);
+}
+
+#[test]
+fn a_lost_quorum_is_logged_once_and_named_in_errors() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(directory.path());
+    await_started(&cluster);
+    cluster.node(0).sql("CREATE TABLE t (a int PRIMARY KEY); SELECT * FROM t");
+    let before = cluster.node(0).log().len();
+    cluster.kill(1);
+    cluster.kill(2);
+    let logged = || cluster.node(0).log()[before..].matches("lost quorum for").count();
+    eventually("the loss is logged", || (logged() > 0).then_some(()));
+    let said = text(&cluster.node(0).try_sql("SELECT * FROM t").stderr);
+    let rpc = cluster.rpc_addresses();
+    let nodes = format!("cannot reach n2 at {}, n3 at {}", rpc[1], rpc[2]);
+    assert!(said.contains("58000") && said.contains("range r") && said.contains(&nodes), "{said}");
+    assert_eq!(logged(), 1);
+}

@@ -1,0 +1,58 @@
+//! Start-up errors name their cause, and the path or address.
+
+use crate::harness::{Node, eventually, free, run, text};
+
+#[test]
+fn an_unusable_store_is_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let [sql, rpc] = free();
+    // Permissions do not stop root, so other entries stand in the way.
+    let [file, unwritable, no_data] = ["a", "b", "c"].map(|name| directory.path().join(name));
+    std::fs::write(&file, "").unwrap();
+    std::fs::create_dir_all(unwritable.join("meridian.store.new")).unwrap();
+    std::fs::create_dir_all(&no_data).unwrap();
+    std::fs::write(no_data.join("data"), "").unwrap();
+    for store in [file, unwritable, no_data] {
+        let mut node = Node::start_or_join(&store, &sql, &rpc, None, &[]);
+        assert_eq!(node.ended(), Some(1));
+        assert!(node.log().contains(&format!("{}: ", store.display())));
+    }
+}
+
+#[test]
+fn wrong_and_unreachable_addresses_are_named() {
+    let directory = tempfile::tempdir().unwrap();
+    let addresses = free();
+    let first = Node::start_alone(directory.path(), &addresses);
+    first.sql("SELECT 1");
+    let [sql, rpc, nobody] = free();
+    let join =
+        |address| Node::start_or_join(&directory.path().join("n"), &sql, &rpc, Some(address), &[]);
+    for (address, port) in [(&addresses[0], "a SQL port"), (&addresses[2], "an HTTP port")] {
+        let expected = format!("{address}: this is {port}");
+        for command in [&["init"][..], &["node", "status"]] {
+            let said =
+                text(&run(&[command, &["--insecure", "--rpc-addr", address]].concat()).stderr);
+            assert!(said.contains(&expected), "{said}");
+        }
+        let mut node = join(address);
+        assert_eq!(node.ended(), Some(1));
+        assert!(node.log().contains(&expected));
+    }
+    let mut node = join(&nobody);
+    let expected = format!("cannot reach --join address {nobody}: Connection refused");
+    eventually("a warning", || node.log().contains(&expected).then_some(()));
+    assert!(node.is_alive(), "the other node may yet start");
+}
+
+#[test]
+fn warnings_of_the_storage_libraries_are_logged() {
+    let (directory, addresses) = (tempfile::tempdir().unwrap(), free());
+    let node = Node::start_alone(directory.path(), &addresses);
+    node.sql("SELECT 1");
+    assert_eq!(node.terminate(), Some(0));
+    std::fs::write(directory.path().join("alone/data/keyspaces/stray"), "").unwrap();
+    let node = Node::start_alone(directory.path(), &addresses);
+    node.sql("SELECT 1");
+    assert!(node.log().lines().any(|line| line.contains("WARN") && line.contains("stray")));
+}
