@@ -1,4 +1,4 @@
-//! `check` on histories from files: what it says, and by which exit code.
+//! The reports and exit codes of `check` and `run`.
 
 #![expect(clippy::disallowed_methods, reason = "a command line reads files")]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
@@ -37,4 +37,46 @@ fn the_exit_code_is_the_verdict() {
     let (code, said) = check("nothing.json", json, "read-committed");
     assert_eq!(code, Some(2), "{said}");
     assert_eq!(check("broken.edn", "{:type", "serializable").0, Some(2));
+}
+
+#[test]
+fn the_summary_comes_first_and_counts_every_violation() {
+    let garbage = |key| {
+        let op = |kind, list| {
+            format!("{{:type :{kind}, :process 0, :f :txn, :value [[:r {key} {list}]]}}\n")
+        };
+        op("invoke", "nil") + &op("ok", "[7]")
+    };
+    let (_, said) = check("garbage.edn", &String::from_iter((0..20).map(garbage)), "serializable");
+    let total: Vec<_> = said.lines().nth(3).unwrap().split_whitespace().collect();
+    assert_eq!(total, ["total", "INVALID", "20", "20", "20", "0", "0"], "{said}");
+    for expected in ["INVALID, 20 violations", "garbage-read: 20", "and 15 more"] {
+        assert!(said.contains(expected), "{said}");
+    }
+}
+
+fn run(arguments: &str) -> String {
+    let output = Command::new(env!("CARGO_BIN_EXE_jepsen-style-tests"))
+        .args(["run", "--world", "sim", "--output"])
+        .arg(Path::new(env!("CARGO_TARGET_TMPDIR")).join("short-run"))
+        .args(arguments.split(' '))
+        .output()
+        .unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[test]
+fn a_short_run_warns_and_its_model_follows_the_isolation_level() {
+    let said = run("--time 1s --nemesis crash,pause --isolation repeatable-read");
+    for expected in ["model: snapshot-isolation", "only 0 of 2 requested", "few operations of"] {
+        assert!(said.contains(expected), "{said}");
+    }
+    let said = run("--time 1s --isolation read-committed --model serializable");
+    assert!(said.contains("model: serializable") && !said.contains("injected"), "{said}");
+}
+
+#[test]
+fn the_help_lists_workloads_and_faults() {
+    let said = run("--help");
+    assert!(said.contains("bank-deletes") && said.contains("majority-ring"), "{said}");
 }

@@ -21,7 +21,7 @@ pub(crate) struct Check {
     #[arg(long, value_parser = super::model, default_value = "serializable")]
     model: Model,
     /// What the clients did. list-append stands for all transactions over lists or registers.
-    #[arg(long, value_parser = super::workload, default_value = "list-append")]
+    #[arg(long, value_parser = super::workloads(), default_value = "list-append")]
     workload: Workload,
     /// Write a page with pictures there.
     #[arg(long)]
@@ -41,6 +41,7 @@ pub(crate) fn run(check: &Check) -> anyhow::Result<Said> {
         model: check.model,
         parts: vec![Part::judged(check.workload, &history, &promise)],
         complaints: Vec::new(),
+        warnings: Vec::new(),
         availability: Vec::new(),
         replay: format!("jepsen-style-tests check {file} --workload {workload} --model {model}"),
     };

@@ -2,6 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod compare;
+mod coverage;
 pub(crate) mod crash;
 pub(crate) mod failover;
 pub(crate) mod fuzz;
@@ -11,6 +12,7 @@ pub(crate) mod sim;
 
 use std::path::Path;
 
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use jepsen_style_tests::checker::Verdict;
 use jepsen_style_tests::checker::transactions::Model;
 use jepsen_style_tests::client::{Through, Workload};
@@ -56,8 +58,10 @@ fn through(name: &str) -> Result<Through, String> {
     named(&Through::ALL, name)
 }
 
-fn workload(name: &str) -> Result<Workload, String> {
-    named(&Workload::ALL, name)
+/// Parses a workload's name, and lists the names in `--help`.
+fn workloads() -> impl TypedValueParser<Value = Workload> {
+    PossibleValuesParser::new(Workload::ALL.map(|(name, _)| name))
+        .try_map(|name| named(&Workload::ALL, &name))
 }
 
 /// As SQL names it, or with a hyphen.

@@ -7,13 +7,14 @@ use anyhow::{Context, bail};
 use jepsen_style_tests::checker::transactions::Model;
 use jepsen_style_tests::client::{Through, Workload};
 use jepsen_style_tests::judge::Promise;
+use jepsen_style_tests::level::Level;
 use jepsen_style_tests::live::Outcome;
 use jepsen_style_tests::nemesis::FaultKind;
 use jepsen_style_tests::report::{Page, Part};
 use jepsen_style_tests::sim::{SeedOptions, SeedOutcome, run_seed};
 use jepsen_style_tests::{live, shapes};
 
-use super::Said;
+use super::{Said, coverage};
 
 /// Where the database is.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -36,10 +37,9 @@ pub(crate) struct Run {
     #[arg(long, required_if_eq("world", "url"))]
     url: Option<String>,
     /// What the clients do: one workload or several, with commas.
-    #[arg(long = "workload", value_parser = super::workload, value_delimiter = ',', default_value = "list-append")]
+    #[arg(long = "workload", value_parser = super::workloads(), value_delimiter = ',', default_value = "list-append")]
     workloads: Vec<Workload>,
-    /// What breaks, with commas: kinds of faults, or all, or none.
-    #[arg(long, default_value = "none")]
+    #[arg(long, help = faults_help(), default_value = "none")]
     nemesis: String,
     /// Begins and ends the faults of the world `url`. It is called as `COMMAND start-pause 2` or `COMMAND stop-cut-one-way 1 3`, with the
     /// numbers of the URL's hosts, and must succeed.
@@ -55,14 +55,15 @@ pub(crate) struct Run {
     #[arg(long, value_parser = super::through, default_value = "sql")]
     through: Through,
     /// The isolation level that clients of SQL ask for; or mixed: serializable, and a weaker one now and then where that is enough.
-    #[arg(long, default_value = "serializable")]
+    #[arg(long, value_parser = parse_isolation, default_value = "serializable")]
     isolation: String,
     /// Clients ask for Meridian's commit wait, with which it is strictly serializable.
     #[arg(long)]
     commit_wait: bool,
-    /// What has to hold; see `check`.
-    #[arg(long, value_parser = super::model, default_value = "linearizable-keys")]
-    model: Model,
+    /// The consistency model to check; see `check`. By default it follows --isolation:
+    /// read-committed, snapshot-isolation for repeatable read, and otherwise linearizable-keys.
+    #[arg(long, value_parser = super::model)]
+    model: Option<Model>,
     /// Where the report, the histories, and the stores and logs of processes go. [default: target/runs/WORLD-SEED]
     #[arg(long)]
     output: Option<PathBuf>,
@@ -72,6 +73,25 @@ pub(crate) struct Run {
     /// Drop tables that a former run has left.
     #[arg(long)]
     replace: bool,
+}
+
+fn faults_help() -> String {
+    let real = live::Processes::faults();
+    let names = |is_real: bool| {
+        let kinds = FaultKind::ALL.iter().filter(|kind| real.contains(kind) == is_real);
+        kinds.map(|kind| kind.name()).collect::<Vec<_>>().join(", ")
+    };
+    format!(
+        "The faults to inject: all, none, or a comma-separated list. In every world: {}. Not with \
+         --world processes: {}",
+        names(true),
+        names(false)
+    )
+}
+
+/// Any name is accepted, because other databases have levels of their own.
+fn parse_isolation(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(text.to_ascii_lowercase().replace('-', " "))
 }
 
 fn parse_time(text: &str) -> Result<Duration, String> {
@@ -88,6 +108,34 @@ fn parse_time(text: &str) -> Result<Duration, String> {
 }
 
 impl Run {
+    fn level(&self) -> Level {
+        match self.isolation.as_str() {
+            "read uncommitted" => Level::ReadCommitted,
+            name => super::level(name).unwrap_or(Level::Serializable),
+        }
+    }
+
+    fn model(&self) -> Model {
+        self.model.unwrap_or(self.level().model())
+    }
+
+    fn warnings(&self, outcome: &Outcome) -> anyhow::Result<Vec<String>> {
+        let requested = match self.world {
+            World::Processes => self.faults(&live::Processes::faults())?,
+            World::Sim | World::Url => self.faults(&FaultKind::ALL)?,
+        };
+        let mut warnings = coverage::warnings(&outcome.histories, &requested);
+        for workload in &self.workloads {
+            let needed = Level::needed_by(*workload);
+            if needed > self.level() {
+                let (name, needed, asked) = (workload.name(), needed.name(), &self.isolation);
+                warnings
+                    .push(format!("{name} needs {needed}, so violations are expected at {asked}"));
+            }
+        }
+        Ok(warnings)
+    }
+
     /// The kinds of faults that were asked for, of those that the world has.
     fn faults(&self, possible: &[FaultKind]) -> anyhow::Result<Vec<FaultKind>> {
         let named = |name: &str| {
@@ -173,7 +221,7 @@ impl Run {
             self.nemesis,
             self.time.as_millis(),
             self.seed,
-            self.model.name()
+            self.model().name()
         );
         text += &format!(" --isolation \"{}\"", self.isolation);
         match self.world {
@@ -207,7 +255,7 @@ pub(crate) fn run(run: &Run) -> anyhow::Result<Said> {
         World::Processes | World::Url => run.on_real_servers(&output)?,
     };
     super::write_histories(&output, &outcome.histories)?;
-    let promise = Promise { model: run.model, locks_from: outcome.locks_from };
+    let promise = Promise { model: run.model(), locks_from: outcome.locks_from };
     let page = Page {
         title: format!(
             "{world}, {} s, nemesis: {}, seed {}",
@@ -215,7 +263,8 @@ pub(crate) fn run(run: &Run) -> anyhow::Result<Said> {
             run.nemesis,
             run.seed
         ),
-        model: run.model,
+        model: run.model(),
+        warnings: run.warnings(&outcome)?,
         parts: Part::judged_all(&outcome.histories, &promise),
         complaints: outcome.complaints,
         availability: outcome.availability,

@@ -1,14 +1,20 @@
 //! A run as one page of HTML that needs nothing else, and as a text for a terminal.
 
+mod summary;
+
 use std::fmt::Write;
 
+use self::summary::Table;
 use super::{Grouped, Outcomes, cycle, escape, plot, timeline};
 use crate::checker::Verdict;
 use crate::checker::linearizable::{self, Stuck};
 use crate::checker::transactions::{self, Analysis, Model};
 use crate::client::Workload;
-use crate::history::History;
+use crate::history::{Counts, History};
 use crate::judge::{Promise, judge};
+
+/// Violations of one workload that the text for a terminal spells out.
+const SHOWN_MAX: usize = 5;
 
 /// What one workload gave.
 pub struct Part<'a> {
@@ -45,6 +51,13 @@ impl<'a> Part<'a> {
         }
     }
 
+    /// The number of violations. The verdict lists only a few examples of each phenomenon.
+    fn violations(&self, model: Model) -> usize {
+        let counts = self.analysis.iter().flat_map(|analysis| &analysis.counts);
+        let forbidden = counts.filter(|(phenomenon, _)| model.forbids(**phenomenon));
+        forbidden.map(|(_, count)| count).sum::<usize>().max(self.verdict.violations().len())
+    }
+
     /// Judges several.
     pub fn judged_all(histories: &'a [(Workload, History)], promise: &Promise) -> Vec<Self> {
         histories
@@ -64,6 +77,8 @@ pub struct Page<'a> {
     pub parts: Vec<Part<'a>>,
     /// What is wrong and in no history.
     pub complaints: Vec<String>,
+    /// Why the verdict may mean less than it appears to.
+    pub warnings: Vec<String>,
     /// Who has served during which faults.
     pub availability: Vec<String>,
     /// The command that does the same again.
@@ -77,15 +92,37 @@ impl Page<'_> {
         parts.fold(Verdict::of(self.complaints.clone()), Verdict::and)
     }
 
+    fn violations(&self) -> usize {
+        let parts = self.parts.iter().map(|part| part.violations(self.model));
+        parts.sum::<usize>() + self.complaints.len()
+    }
+
+    fn summary(&self) -> Table {
+        let (mut table, mut total) = (Table::default(), Counts::default());
+        for part in &self.parts {
+            let counts = part.history.counts();
+            table.add(part.name, word(&part.verdict), part.violations(self.model), counts);
+            total = total + counts;
+        }
+        if !self.complaints.is_empty() {
+            table.add("complaints", "INVALID", self.complaints.len(), Counts::default());
+        }
+        table.add("total", word(&self.verdict()), self.violations(), total);
+        table
+    }
+
     /// A few lines for a terminal, and the violations.
     pub fn text(&self) -> String {
-        let mut out = format!("{}\n", self.title);
+        let mut out = format!("{}\n{}", self.title, self.summary().text());
         let mut line = |text: String| {
             out.push_str(&text);
             out.push('\n');
         };
+        line(format!("model: {}", self.model.name()));
+        self.warnings.iter().for_each(|warning| line(format!("warning: {warning}")));
         for part in &self.parts {
-            line(format!("{}: {}", part.name, headline(&part.verdict)));
+            let violations = part.violations(self.model);
+            line(format!("{}: {}", part.name, headline(&part.verdict, violations)));
             line(format!("  {}", figures(part)));
             if let Some(analysis) = &part.analysis {
                 line(format!("  {}", models(analysis)));
@@ -94,8 +131,11 @@ impl Page<'_> {
                     line(format!("  {phenomenon}: {}{allowed}", Grouped(*count as u64)));
                 }
             }
-            for violation in part.verdict.violations().iter().take(5) {
+            for violation in part.verdict.violations().iter().take(SHOWN_MAX) {
                 line(format!("  {}", violation.replace('\n', "\n  ")));
+            }
+            if violations > SHOWN_MAX {
+                line(format!("  and {} more", violations - SHOWN_MAX));
             }
             if let Verdict::Unknown(why) = &part.verdict {
                 line(format!("  {why}"));
@@ -115,7 +155,11 @@ impl Page<'_> {
             body.write_fmt(text).expect("a string takes every write");
         };
         let (title, replay) = (escape(&self.title), escape(&self.replay));
-        add(format_args!("<h1>{title}</h1>{}", badge(&verdict)));
+        add(format_args!("<h1>{title}</h1>{}", badge(&verdict, self.violations())));
+        add(format_args!("{}", self.summary().html()));
+        for warning in &self.warnings {
+            add(format_args!("<p><b class=\"info\">Warning:</b> {}</p>", escape(warning)));
+        }
         add(format_args!("<p>Asked for: {}</p>", self.model.name()));
         let ended = plot::ended(self.parts.iter().map(|part| part.history));
         add(format_args!(
@@ -127,7 +171,8 @@ impl Page<'_> {
         self.availability.iter().for_each(|line| add(format_args!("<p>{}</p>", escape(line))));
         for part in &self.parts {
             let (name, figures) = (escape(part.name), figures(part));
-            add(format_args!("<h2>{name} {}</h2><p>{figures}</p>", badge(&part.verdict)));
+            let badge = badge(&part.verdict, part.violations(self.model));
+            add(format_args!("<h2>{name} {badge}</h2><p>{figures}</p>"));
             let Some(analysis) = &part.analysis else {
                 // Of registers each violation has its picture.
                 let mut pictures = part.stuck.iter().map(timeline::picture);
@@ -138,13 +183,15 @@ impl Page<'_> {
                 continue;
             };
             add(format_args!("<p>{}</p>", escape(&models(analysis))));
-            for anomaly in &analysis.anomalies {
+            for (at, anomaly) in analysis.anomalies.iter().enumerate() {
+                let so_far = analysis.anomalies[..=at].iter();
+                let example = so_far.filter(|other| other.phenomenon == anomaly.phenomenon).count();
                 let count = analysis.counts.get(&anomaly.phenomenon).copied().unwrap_or(1);
                 let class =
                     if self.model.forbids(anomaly.phenomenon) { "wrong" } else { "allowed" };
                 let picture = cycle::picture(anomaly).unwrap_or_default();
                 add(format_args!(
-                    "<section class=\"{class}\"><h3>{} <small>{}, found {count} times</small></h3>{picture}<div>",
+                    "<section class=\"{class}\"><h3>{} <small>{}, example {example} of {count} found</small></h3>{picture}<div>",
                     anomaly.phenomenon,
                     if class == "wrong" { "forbidden" } else { "allowed" },
                 ));
@@ -172,21 +219,28 @@ impl Page<'_> {
     }
 }
 
-fn headline(verdict: &Verdict) -> String {
+fn word(verdict: &Verdict) -> &'static str {
     match verdict {
-        Verdict::Valid => "valid".into(),
-        Verdict::Invalid(found) => format!("INVALID, {} violations", found.len()),
-        Verdict::Unknown(_) => "unknown".into(),
+        Verdict::Valid => "valid",
+        Verdict::Invalid(_) => "INVALID",
+        Verdict::Unknown(_) => "unknown",
     }
 }
 
-fn badge(verdict: &Verdict) -> String {
+fn headline(verdict: &Verdict, violations: usize) -> String {
+    match verdict {
+        Verdict::Invalid(_) => format!("INVALID, {violations} violations"),
+        other => word(other).into(),
+    }
+}
+
+fn badge(verdict: &Verdict, violations: usize) -> String {
     let class = match verdict {
         Verdict::Valid => "valid",
         Verdict::Invalid(_) => "invalid",
         Verdict::Unknown(_) => "unknown",
     };
-    format!("<span class=\"badge {class}\">{}</span>", headline(verdict))
+    format!("<span class=\"badge {class}\">{}</span>", headline(verdict, violations))
 }
 
 /// Outcomes and latencies in a line.
@@ -219,6 +273,7 @@ const STYLE: &str = "
 --good:light-dark(#1a7f4b,#4cc38a);--bad:light-dark(#c62f3a,#ff7078);--odd:light-dark(#a56a00,#e5a83b);--blue:light-dark(#2d6cdf,#6da4ff)}
 body{font:15px/1.5 system-ui,sans-serif;color:var(--ink);background:var(--paper);max-width:960px;margin:2rem auto;padding:0 1rem}
 h1{font-size:1.4rem;margin:0 0 .5rem}h2{font-size:1.15rem;margin-top:2rem;border-top:1px solid var(--line);padding-top:1rem}h3{font-size:1rem;margin:0 0 .5rem;width:100%}
+table{border-collapse:collapse;margin:1rem 0}th,td{padding:.2rem .7rem;border-bottom:1px solid var(--line);text-align:right}tr>:nth-child(-n+2){text-align:left}
 small,.key{color:var(--soft);font-weight:400;font-size:.85rem}
 .badge{font-size:.85rem;font-weight:600;padding:.15rem .6rem;border-radius:1rem;color:var(--paper);background:var(--soft)}
 .badge.valid{background:var(--good)}.badge.invalid{background:var(--bad)}
@@ -277,6 +332,7 @@ mod tests {
             model: Model::Serializable,
             parts: vec![part],
             complaints: vec![],
+            warnings: vec![],
             availability: vec!["available during a pause".into()],
             replay: "run --seed 1".into(),
         };
@@ -332,6 +388,7 @@ mod tests {
             model,
             parts: vec![part],
             complaints: vec![],
+            warnings: vec![],
             availability: vec![],
             replay,
         };
