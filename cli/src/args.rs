@@ -48,7 +48,7 @@ pub(crate) enum Command {
     Node(Node),
     /// Open a SQL shell, or run statements.
     Sql(Sql),
-    /// Inspect the store of a stopped node.
+    /// Inspect or repair the store of a stopped node.
     Debug(Debug),
 }
 
@@ -80,6 +80,15 @@ pub(crate) enum DebugCommand {
         #[arg(value_name = "RANGE")]
         range: Option<u64>,
     },
+    /// Restart a damaged Raft log from the stored data. Writes that only the log held are lost.
+    ResetLog {
+        /// Also if other nodes replicate this store's ranges, or if the log fails with an I/O error.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Make peers accept an outdated store. Only for a cluster whose nodes were all restored from
+    /// snapshots: acknowledged writes can be lost.
+    AcceptOutdated,
 }
 
 #[derive(Debug, ClapArgs)]

@@ -35,7 +35,7 @@ fn main() -> ExitCode {
         Err(error) => return fail(&error.into()),
     };
     let outcome = match args.command {
-        Command::Debug(debug) => command::debug::run(&debug),
+        Command::Debug(debug) => command::debug::run(&runtime, &debug),
         Command::Demo(demo) => command::demo::run(&runtime, demo),
         Command::Start(start) => command::start::run(&runtime, start),
         Command::StartSingleNode(start) => command::start::run_alone(&runtime, start),

@@ -7,7 +7,7 @@
 //!   `torn` (files whose end a power loss has torn), time in [`clock`], and the
 //!   deliberate bugs that any of what follows may have ([`mutant`]).
 //! - The disk: the [`engine`] holds what ranges have applied, the Raft [`log`] what they are going to; [`failure`] says
-//!   what it means that either fails.
+//!   what it means that either fails, and [`lineage`] detects an outdated copy of both.
 //! - What a [`range`] is, where its replicas are to live ([`placement`]), and what is said about it between nodes ([`rpc`])
 //!   and to people ([`shown`]; of a store whose node does not run: [`inspect`]).
 //! - The injected world ([`env`](mod@env)), and the simulated disk with the engine and the log on it ([`sim`]).
@@ -33,6 +33,7 @@ pub mod engine;
 pub mod log;
 
 pub mod failure;
+pub mod lineage;
 
 pub mod range;
 

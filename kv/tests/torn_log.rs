@@ -13,7 +13,7 @@ use common::{Seeded, now};
 use kv::env::Rng;
 use kv::ids::RangeId;
 use kv::log::raft_engine::{RaftEngineLog, RaftEngineOptions};
-use kv::log::{GroupWrite, LogBatch, RaftLog};
+use kv::log::{GroupWrite, LogBatch, LogError, RaftLog};
 use raft::eraftpb::{Entry, HardState};
 
 const PAGE: usize = 4096;
@@ -49,6 +49,7 @@ fn any_lost_page_leaves_a_prefix_of_batches() {
     let log = RaftEngineLog::open(live.path()).unwrap();
     append(&log, 1, (11..=30).map(|index| entry(index, noise(&rng, 100))).collect(), true);
     let synced_end = data_end(&fs::read(newest(live.path())).unwrap());
+    let synced = fs::read(live.path().join("SYNCED")).unwrap();
     let mut next = 31;
     let mut ends = vec![30];
     for size in [100, 7000, 20_000, 10, 9000, 30_000, 50] {
@@ -77,6 +78,9 @@ fn any_lost_page_leaves_a_prefix_of_batches() {
         }
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(newest(live.path()).file_name().unwrap()), torn).unwrap();
+        // A power loss may also tear the record of the synced position.
+        let kept = if case % 4 == 0 { rng.index(synced.len()) } else { synced.len() };
+        fs::write(dir.path().join("SYNCED"), &synced[..kept]).unwrap();
         for round in 0..2 {
             let log = RaftEngineLog::open(dir.path()).unwrap();
             let last = log.state(RangeId(1)).unwrap().unwrap().last_index - round;
@@ -143,6 +147,7 @@ fn small_files_are_purged_and_nothing_is_lost() {
             groups.push((RangeId(n as u64 + 1), write));
         }
         now(log.write(LogBatch { groups }, false)).unwrap();
+        log.purge().unwrap();
         if round % 250 == 249 {
             drop(log);
             log = RaftEngineLog::open_with(dir.path(), &options).unwrap();
@@ -168,6 +173,10 @@ fn small_files_are_purged_and_nothing_is_lost() {
 
 /// Three groups are written and truncated, until the files of before are purged.
 fn churn(log: &RaftEngineLog, next: &mut u64) {
+    churn_with(log, next, || log.purge().unwrap());
+}
+
+fn churn_with(log: &RaftEngineLog, next: &mut u64, after_write: impl Fn()) {
     for _ in 0..400 {
         let write = |n: u64| GroupWrite {
             entries: vec![entry(*next, vec![n as u8; 2_000])],
@@ -177,6 +186,7 @@ fn churn(log: &RaftEngineLog, next: &mut u64) {
         };
         let groups = (1..4).map(|n| (RangeId(n), write(n))).collect();
         now(log.write(LogBatch { groups }, false)).unwrap();
+        after_write();
         *next += 1;
     }
 }
@@ -241,4 +251,58 @@ fn entries_are_read_while_old_files_are_purged() {
         is_over.store(true, Ordering::Relaxed);
         reader.join().unwrap();
     });
+}
+
+#[test]
+fn writes_do_not_purge_and_continue_during_a_purge() {
+    let options = RaftEngineOptions { file_bytes: 64 << 10, purge_above_bytes: 256 << 10 };
+    let dir = tempfile::tempdir().unwrap();
+    let log = RaftEngineLog::open_with(dir.path(), &options).unwrap();
+    let cold: Vec<_> = (11..=30).map(|index| entry(index, vec![9; 500])).collect();
+    append(&log, 9, cold.clone(), false);
+    let (first, mut next) = (newest(dir.path()), 11);
+    churn_with(&log, &mut next, || ());
+    assert!(first.exists(), "a write purged the log");
+    std::thread::scope(|threads| {
+        let (wake, woken) = std::sync::mpsc::channel();
+        threads.spawn(|| woken.into_iter().for_each(|()| log.purge().unwrap()));
+        churn_with(&log, &mut next, move || wake.send(()).unwrap());
+    });
+    drop(log);
+    assert!(!first.exists());
+    let log = RaftEngineLog::open_with(dir.path(), &options).unwrap();
+    assert_eq!(log.entries(RangeId(9), 11, 31, u64::MAX).unwrap(), cold);
+    let last = log.entries(RangeId(1), next - 1, next, u64::MAX).unwrap();
+    assert_eq!(last, [entry(next - 1, vec![1; 2_000])]);
+}
+
+#[test]
+fn the_purge_threshold_follows_the_size_of_the_disk() {
+    let mib = |gib: u64| RaftEngineOptions::for_disk(gib << 30).purge_above_bytes >> 20;
+    assert_eq!([1, 10, 64, 4_000].map(mib), [64, 160, 1_024, 1_024]);
+}
+
+#[test]
+fn damage_to_synced_batches_is_reported_and_nothing_is_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = RaftEngineLog::open(dir.path()).unwrap();
+    (11..15).for_each(|index| append(&log, 1, vec![entry(index, vec![1; 20])], true));
+    drop(log);
+    let file = newest(dir.path());
+    let whole = fs::read(&file).unwrap();
+    let is_refused = || matches!(RaftEngineLog::open(dir.path()), Err(LogError::Corrupt(_)));
+    for at in 0..whole.len() {
+        let mut flipped = whole.clone();
+        flipped[at] ^= 4;
+        for damaged in [&flipped, &whole[..at]] {
+            fs::write(&file, damaged).unwrap();
+            assert!(is_refused(), "byte {at}");
+            assert_eq!(fs::read(&file).unwrap(), damaged, "byte {at}");
+        }
+    }
+    fs::remove_file(&file).unwrap();
+    assert!(is_refused());
+    fs::write(&file, whole).unwrap();
+    let log = RaftEngineLog::open(dir.path()).unwrap();
+    assert_eq!(log.state(RangeId(1)).unwrap().unwrap().last_index, 14);
 }

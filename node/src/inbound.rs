@@ -17,6 +17,7 @@ use futures::future::BoxFuture;
 use kv::clock::{Clock, ClockReading, Timestamp};
 use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
+use kv::store::StoreHandle;
 
 /// Where a node takes what other nodes send. Implemented by the node's wiring.
 pub trait Inbound: Send + Sync {
@@ -27,6 +28,10 @@ pub trait Inbound: Send + Sync {
     /// Completes when the node cannot be relied on to answer, at once while that goes on: peers are to go elsewhere.
     fn stalled(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())
+    }
+    /// The node's store, against which the transport checks peers (`kv::lineage`).
+    fn store(&self) -> Option<&StoreHandle> {
+        None
     }
 }
 
@@ -48,6 +53,11 @@ impl InboundSlot {
     /// Who takes messages at this moment.
     pub fn get(&self) -> Option<Arc<dyn Inbound>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Calls `use_store` with the registered node's store, if there is one.
+    pub(crate) fn with_store<T>(&self, use_store: impl FnOnce(&StoreHandle) -> T) -> Option<T> {
+        self.get()?.store().map(use_store)
     }
 
     fn replace(&self, inbound: Option<Arc<dyn Inbound>>) {

@@ -99,6 +99,10 @@ impl Inbound for Wiring {
         self.service.serve(from, request)
     }
 
+    fn store(&self) -> Option<&StoreHandle> {
+        Some(&self.store)
+    }
+
     fn stalled(&self) -> BoxFuture<'static, ()> {
         let store = self.store.clone();
         Box::pin(async move { store.stalled().await })

@@ -1,15 +1,17 @@
-//! `meridian debug`: what lies in the store of a node that does not run.
+//! `meridian debug`: inspects or repairs the store of a stopped node.
 
 use std::io::{BufWriter, ErrorKind, Write};
 use std::process::ExitCode;
 
 use node::real::inspect::{RangeId, describe, open};
+use node::real::repair::{accept_outdated, reset_log};
+use tokio::runtime::Runtime;
 
 use crate::args::{Debug, DebugCommand};
 
-/// Writes a line for each thing, to stdout.
-pub(crate) fn run(debug: &Debug) -> anyhow::Result<ExitCode> {
-    let store = open(&debug.store)?;
+/// Runs the subcommand. Listings go to stdout, one item per line.
+pub(crate) fn run(runtime: &Runtime, debug: &Debug) -> anyhow::Result<ExitCode> {
+    let store = || open(&debug.store);
     let mut out = BufWriter::new(std::io::stdout().lock());
     let mut written = Ok(());
     let mut left = debug.limit.unwrap_or(u64::MAX);
@@ -19,9 +21,18 @@ pub(crate) fn run(debug: &Debug) -> anyhow::Result<ExitCode> {
         written.is_ok() && left > 0
     };
     match debug.command {
-        DebugCommand::Ranges => store.ranges(&mut line)?,
-        DebugCommand::RaftLog { range } => store.raft_log(RangeId(range), &mut line)?,
-        DebugCommand::Keys { range } => store.keys(range.map(RangeId), &describe, &mut line)?,
+        DebugCommand::Ranges => store()?.ranges(&mut line)?,
+        DebugCommand::RaftLog { range } => store()?.raft_log(RangeId(range), &mut line)?,
+        DebugCommand::Keys { range } => store()?.keys(range.map(RangeId), &describe, &mut line)?,
+        DebugCommand::ResetLog { force } => {
+            let kept = runtime.block_on(reset_log(&debug.store, force))?;
+            eprintln!("The Raft log was reset. The damaged log is in {}.", kept.display());
+            eprintln!("Writes from just before the node stopped may be missing or incomplete.");
+        }
+        DebugCommand::AcceptOutdated => {
+            runtime.block_on(accept_outdated(&debug.store))?;
+            eprintln!("Peers will accept this store, and then refuse every other copy of it.");
+        }
     }
     match written.and_then(|()| out.flush()) {
         // Whoever reads has seen enough.

@@ -24,6 +24,7 @@ mod shell;
 mod silence;
 mod sockets;
 mod startup;
+mod stores;
 mod zones;
 
 use harness::{Cluster, Node, eventually, free, readiness, run, text};

@@ -23,6 +23,7 @@ pub(crate) mod group;
 pub mod raft_engine;
 mod raft_engine_files;
 mod raft_engine_repair;
+mod raft_engine_synced;
 
 use futures::future::BoxFuture;
 use raft::eraftpb::{Entry, HardState};
@@ -126,6 +127,11 @@ pub trait RaftLog: Send + Sync {
     /// True iff the group's oldest entries keep files on the disk that could go otherwise. Who leads it should truncate it soon.
     fn is_in_the_way(&self, _range: RangeId) -> bool {
         false
+    }
+    /// Deletes old files if that is due, after copying their live entries. Blocks its caller, but
+    /// not appends, flushes or reads. One task calls it periodically.
+    fn purge(&self) -> Result<(), LogError> {
+        Ok(())
     }
     /// Takes a batch to be written by the next flush. See I2.
     fn append(&self, batch: LogBatch) -> Result<(), LogError>;

@@ -23,9 +23,11 @@
 //! - A file is truncated and fsynced before the next one is begun, so an un-synced write does not stay behind in
 //!   a sealed file.
 //! - `Compact` takes the first index to *keep*.
-//! - A purge rewrites live entries of old files, which costs what it copies. It runs in the writing thread after
-//!   every half file of bytes, and does nothing below the threshold. Groups with many old entries it names first, and copies only
+//! - A purge rewrites live entries of old files, which costs what it copies. It runs beside the writer, at most once
+//!   per half file of bytes, and does nothing below the threshold. Groups with many old entries it names first, and copies only
 //!   after nine rounds: so they are to be truncated ([`RaftLog::is_in_the_way`]).
+//! - A purge deletes files on the strength of writes that may not be synced yet. It therefore
+//!   starts with a sync, and every flush syncs while it runs.
 //! - A purge forgets `Compact` and deleted key-values with the file that they are in, though what they were about may have been copied, and
 //!   comes back when the log is opened. Only `Clean` is copied, too. Below a truncation point nobody looks (L4); whatever else must stay
 //!   gone goes with `Clean`, and what is to stay is written anew behind it.
@@ -34,7 +36,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use futures::future::BoxFuture;
@@ -46,6 +48,7 @@ use raft_engine::{
 use super::group::{self, initial};
 use super::raft_engine_files::Files;
 use super::raft_engine_repair::repair;
+use super::raft_engine_synced::Synced;
 use super::{GroupState, GroupWrite, LogBatch, LogError, RaftLog, codec};
 use crate::ids::RangeId;
 
@@ -79,10 +82,27 @@ pub struct RaftEngineOptions {
     pub purge_above_bytes: u64,
 }
 
-impl Default for RaftEngineOptions {
-    fn default() -> Self {
-        Self { file_bytes: 64 << 20, purge_above_bytes: 1 << 30 }
+impl RaftEngineOptions {
+    /// The options for a disk of this size: the log keeps 1/64 of it, between 64 MiB and 1 GiB, in
+    /// 16 files. Recycled files add up to half as much.
+    pub fn for_disk(total_bytes: u64) -> Self {
+        let file_bytes = (total_bytes >> 30).clamp(4, 64) << 20;
+        Self { file_bytes, purge_above_bytes: 16 * file_bytes }
     }
+
+    /// The options for the disk that holds `path`, which need not exist yet.
+    pub fn for_path(path: &Path) -> Self {
+        let total = path.ancestors().find_map(|dir| fs2::total_space(dir).ok());
+        // Some file systems report no size.
+        Self::for_disk(total.filter(|total| *total > 0).unwrap_or(u64::MAX))
+    }
+}
+
+/// State shared by flushes and purges. Its lock is held during each write to the append queue.
+struct Writer {
+    /// Something was written and not synced.
+    is_unsynced: bool,
+    is_purging: bool,
 }
 
 /// Tells raft-engine what an entry is.
@@ -103,8 +123,7 @@ pub struct RaftEngineLog {
     states: RwLock<BTreeMap<RangeId, GroupState>>,
     /// What was appended, for the next flush.
     appended: Mutex<Records>,
-    /// Something was written and not synced.
-    is_unsynced: AtomicBool,
+    writer: Mutex<Writer>,
     since_purge: AtomicU64,
     purge_every: u64,
     /// What the last purge would have truncated.
@@ -112,9 +131,9 @@ pub struct RaftEngineLog {
 }
 
 impl RaftEngineLog {
-    /// Opens or makes the log in the directory, with default options. A torn tail is cut.
+    /// Opens or makes the log in the directory, sized for its disk. A torn tail is cut.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, LogError> {
-        Self::open_with(path, &RaftEngineOptions::default())
+        Self::open_with(&path, &RaftEngineOptions::for_path(path.as_ref()))
     }
 
     /// Opens or makes the log in the directory. A torn tail is cut.
@@ -132,7 +151,10 @@ impl RaftEngineLog {
             purge_threshold: ReadableSize(options.purge_above_bytes),
             ..Config::default()
         };
-        let engine = Engine::open_with_file_system(config, Arc::new(Files))?;
+        let files = Arc::new(Files::default());
+        let engine = Engine::open_with_file_system(config, files.clone())?;
+        let synced = Synced::open(path.as_ref())?;
+        files.synced.get_or_init(|| synced);
         let mut states = BTreeMap::new();
         for number in engine.raft_groups() {
             let range = RangeId(number);
@@ -149,7 +171,7 @@ impl RaftEngineLog {
             number,
             states: RwLock::new(states),
             appended: Mutex::default(),
-            is_unsynced: AtomicBool::new(true),
+            writer: Mutex::new(Writer { is_unsynced: true, is_purging: false }),
             since_purge: AtomicU64::new(0),
             purge_every: options.file_bytes / 2,
             in_the_way: Mutex::default(),
@@ -157,18 +179,21 @@ impl RaftEngineLog {
     }
 
     fn flush_now(&self, sync: bool) -> Result<(), LogError> {
+        let mut writer = self.writer();
+        let sync = sync || writer.is_purging;
         let mut appended = self.appended.lock().expect("no panic while records are made");
         let mut records = std::mem::take(&mut *appended);
         drop(appended);
         if records.is_empty() {
-            if !sync || !self.is_unsynced.load(Ordering::Relaxed) {
+            if !sync || !writer.is_unsynced {
                 return Ok(());
             }
             records = marker()?;
         }
         let written = self.engine.write(&mut records, sync)?;
-        self.is_unsynced.store(!sync, Ordering::Relaxed);
-        self.purge(written as u64)
+        writer.is_unsynced = !sync;
+        self.since_purge.fetch_add(written as u64, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Adds a checked write to the records; the state it leads to.
@@ -252,27 +277,35 @@ impl RaftEngineLog {
     /// To be called before every read of entries. See the hazard of the cache.
     fn claim_cache(&self) -> Result<(), LogError> {
         if LAST_READ.get() != self.number {
-            let marker = self.engine.get_entry::<Entries>(MARKER_GROUP, MARKER_INDEX)?;
-            marker.ok_or_else(|| LogError::Corrupt("the marker is gone".into()))?;
+            let read = || self.engine.get_entry::<Entries>(MARKER_GROUP, MARKER_INDEX);
+            if !matches!(read(), Ok(Some(_))) {
+                // Another thread is replacing the marker.
+                let _writer = self.writer();
+                read()?.ok_or_else(|| LogError::Corrupt("the marker is gone".into()))?;
+            }
             LAST_READ.set(self.number);
         }
         Ok(())
     }
 
-    fn purge(&self, written: u64) -> Result<(), LogError> {
-        if self.since_purge.fetch_add(written, Ordering::Relaxed) + written >= self.purge_every {
-            self.since_purge.store(0, Ordering::Relaxed);
-            self.engine.write(&mut marker()?, false)?;
-            self.claim_cache()?;
-            let laggards = self.engine.purge_expired_files()?;
-            *self.in_the_way() = laggards.into_iter().map(RangeId).collect();
-        }
-        Ok(())
+    fn writer(&self) -> MutexGuard<'_, Writer> {
+        self.writer.lock().expect("no write follows a failed fsync")
     }
 
     fn in_the_way(&self) -> MutexGuard<'_, BTreeSet<RangeId>> {
         self.in_the_way.lock().expect("no panic while ranges are named")
     }
+}
+
+/// Repeats a read whose file a concurrent purge may have deleted.
+fn read_beside_purge<T>(read: impl Fn() -> raft_engine::Result<T>) -> Result<T, LogError> {
+    for _ in 1..LOOKS {
+        match read() {
+            Err(raft_engine::Error::Corruption(_)) => {}
+            result => return Ok(result?),
+        }
+    }
+    Ok(read()?)
 }
 
 /// A batch with the marker alone, in the place of the former one.
@@ -338,15 +371,11 @@ impl RaftLog for RaftEngineLog {
         }
         self.claim_cache()?;
         let bound = Some(usize::try_from(max_bytes).unwrap_or(usize::MAX));
-        let mut looks = 0;
-        loop {
-            looks += 1;
+        read_beside_purge(|| {
             let mut found = Vec::new();
-            match self.engine.fetch_entries_to::<Entries>(range.0, low, high, bound, &mut found) {
-                Err(raft_engine::Error::Corruption(_)) if looks < LOOKS => {}
-                read => return read.map(|_| found).map_err(Into::into),
-            }
-        }
+            self.engine.fetch_entries_to::<Entries>(range.0, low, high, bound, &mut found)?;
+            Ok(found)
+        })
     }
 
     fn term(&self, range: RangeId, index: u64) -> Result<u64, LogError> {
@@ -355,7 +384,8 @@ impl RaftLog for RaftEngineLog {
             Some(state) if state.truncated.0 == index => Ok(state.truncated.1),
             Some(state) if state.truncated.0 < index && index <= state.last_index => {
                 self.claim_cache()?;
-                Ok(self.engine.get_entry::<Entries>(range.0, index)?.ok_or(missing)?.term)
+                let entry = read_beside_purge(|| self.engine.get_entry::<Entries>(range.0, index))?;
+                Ok(entry.ok_or(missing)?.term)
             }
             _ => Err(missing),
         }
@@ -363,6 +393,22 @@ impl RaftLog for RaftEngineLog {
 
     fn is_in_the_way(&self, range: RangeId) -> bool {
         self.in_the_way().contains(&range)
+    }
+
+    fn purge(&self) -> Result<(), LogError> {
+        if self.since_purge.load(Ordering::Relaxed) < self.purge_every {
+            return Ok(());
+        }
+        self.since_purge.store(0, Ordering::Relaxed);
+        let mut writer = self.writer();
+        self.engine.write(&mut marker()?, true)?;
+        *writer = Writer { is_unsynced: false, is_purging: true };
+        drop(writer);
+        self.claim_cache()?;
+        let laggards = self.engine.purge_expired_files()?;
+        self.writer().is_purging = false;
+        *self.in_the_way() = laggards.into_iter().map(RangeId).collect();
+        Ok(())
     }
 
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {

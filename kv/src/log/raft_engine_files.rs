@@ -1,4 +1,5 @@
-//! The log's files: raft-engine's own, with zeros written ahead of small appends.
+//! The log's files: raft-engine's own, with zeros written ahead of small appends. Each sync is
+//! recorded (`raft_engine_synced`).
 //!
 //! raft-engine reserves room by `fallocate`. The first write to each such block changes the file's extents, so its `fdatasync` writes
 //! metadata too, and takes up to twice as long. Zeros that were written before leave it the data alone, as in PostgreSQL's WAL.
@@ -7,9 +8,12 @@
 
 use std::io::{Result, Seek, SeekFrom, Write};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use raft_engine::env::{DefaultFileSystem, FileSystem, Permission, WriteExt};
+use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteExt};
+
+use super::raft_engine_synced::{Position, Queue, Synced};
 
 /// Zeros are written page by page: a larger write makes the kernel cache them in larger pieces, which each sync then goes through.
 const PAGE: usize = 4 << 10;
@@ -19,11 +23,51 @@ const AHEAD_BYTES: usize = 256 << 10;
 const SMALL_BYTES: usize = 32 << 10;
 
 /// See the module.
-pub(super) struct Files;
+#[derive(Default)]
+pub(super) struct Files {
+    /// Set once recovery has finished.
+    pub(super) synced: Arc<OnceLock<Synced>>,
+}
+
+impl Files {
+    fn wrap(&self, path: &Path, file: <DefaultFileSystem as FileSystem>::Handle) -> LogFile {
+        let (file, synced) = (Arc::new(file), self.synced.clone());
+        LogFile { file, id: Queue::of(path), written: AtomicU64::new(0), synced }
+    }
+}
+
+/// An open file of the log.
+pub(super) struct LogFile {
+    file: Arc<<DefaultFileSystem as FileSystem>::Handle>,
+    id: Option<(Queue, u64)>,
+    /// The end of the last complete batch that this process wrote; zero if there is none.
+    written: AtomicU64,
+    synced: Arc<OnceLock<Synced>>,
+}
+
+impl Handle for LogFile {
+    fn truncate(&self, offset: usize) -> Result<()> {
+        self.file.truncate(offset)
+    }
+
+    fn file_size(&self) -> Result<usize> {
+        self.file.file_size()
+    }
+
+    fn sync(&self) -> Result<()> {
+        let offset = self.written.load(Ordering::Acquire);
+        self.file.sync()?;
+        if let (Some((queue, file)), Some(synced), 1..) = (self.id, self.synced.get(), offset) {
+            synced.record(queue, Position { file, offset });
+        }
+        Ok(())
+    }
+}
 
 /// Appends to one of them.
 pub(super) struct Appender {
     file: <DefaultFileSystem as FileSystem>::Writer,
+    handle: Arc<LogFile>,
     /// What was reserved and never written: from where, and up to where.
     fresh: (usize, usize),
 }
@@ -40,7 +84,12 @@ impl Write for Appender {
                 zeroed?;
             }
         }
-        self.file.write(bytes)
+        self.file.write_all(bytes)?;
+        // The file header does not count: raft-engine syncs it before the file's name.
+        if start > 0 {
+            self.handle.written.store(end as u64, Ordering::Release);
+        }
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> Result<()> {
@@ -81,16 +130,16 @@ impl WriteExt for Appender {
 }
 
 impl FileSystem for Files {
-    type Handle = <DefaultFileSystem as FileSystem>::Handle;
+    type Handle = LogFile;
     type Reader = <DefaultFileSystem as FileSystem>::Reader;
     type Writer = Appender;
 
     fn create<P: AsRef<Path>>(&self, path: P) -> Result<Self::Handle> {
-        DefaultFileSystem.create(path)
+        Ok(self.wrap(path.as_ref(), DefaultFileSystem.create(&path)?))
     }
 
     fn open<P: AsRef<Path>>(&self, path: P, permission: Permission) -> Result<Self::Handle> {
-        DefaultFileSystem.open(path, permission)
+        Ok(self.wrap(path.as_ref(), DefaultFileSystem.open(&path, permission)?))
     }
 
     fn delete<P: AsRef<Path>>(&self, path: P) -> Result<()> {
@@ -102,10 +151,14 @@ impl FileSystem for Files {
     }
 
     fn new_reader(&self, handle: Arc<Self::Handle>) -> Result<Self::Reader> {
-        DefaultFileSystem.new_reader(handle)
+        DefaultFileSystem.new_reader(handle.file.clone())
     }
 
     fn new_writer(&self, handle: Arc<Self::Handle>) -> Result<Appender> {
-        Ok(Appender { file: DefaultFileSystem.new_writer(handle)?, fresh: (0, 0) })
+        Ok(Appender {
+            file: DefaultFileSystem.new_writer(handle.file.clone())?,
+            handle,
+            fresh: (0, 0),
+        })
     }
 }

@@ -1,13 +1,15 @@
-//! Cuts a raft-engine log where its entries are torn, which raft-engine 0.4.2 itself does not see.
+//! Separates a torn tail from damage, which raft-engine 0.4.2 does not do.
 //!
 //! At recovery it checks the footer of every batch, but the entries only of the *last* batch of a file: it
 //! trusts that pages reach the disk in order. They need not: with several un-synced batches at a power loss, a
 //! page of an earlier one may be zero while a later batch is whole. Such a log opens, and fails when the entry
 //! is read, perhaps much later. So, before raft-engine sees the log:
 //!
-//! - P1. The newest append file is cut at the first batch whose footer is valid and whose entries are not.
-//! - P2. At the first batch whose header or footer is not valid nothing is done: raft-engine cuts there, and
-//!   knows the remnants in a recycled file by their signature.
+//! - P1. If the valid batches of a queue end before its synced position (`raft_engine_synced`), the
+//!   log is damaged. It is refused, and no file is changed.
+//! - P2. Otherwise the newest file of each queue is cut at its first invalid batch, and a copy of
+//!   the tail is kept. A tail without a recognisable batch is left for raft-engine to cut: it holds
+//!   zeros or the old contents of a recycled file.
 //! - P3. Older files are left alone: a file is fsynced before the next one is begun. Damage in them is an error
 //!   at recovery or, for entries, when they are read.
 //! - P4. Nothing is touched while another process holds the log's lock.
@@ -36,6 +38,7 @@ use std::path::{Path, PathBuf};
 use bytes::Buf;
 
 use super::LogError;
+use super::raft_engine_synced::{Position, Queue, Synced};
 use crate::engine::no_room;
 use crate::torn::{cut, lock, make_certain};
 
@@ -43,26 +46,39 @@ const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
 const BATCH_HEADER: usize = 16;
 const CHECKSUM: usize = 4;
 
-/// Examines the newest append file of the log in `dir` and cuts it if its entries are torn.
+/// Examines the newest files of the log in `dir`, and cuts their torn tails.
 pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
-    let (written, copied) = (newest(dir, ".raftlog")?, newest(dir, ".rewrite")?);
-    if written.is_none() && copied.is_none() {
-        return Ok(());
-    }
     let _lock = lock(&dir.join("LOCK"))?;
-    if let Some((_, path)) = copied {
-        make_certain(&path, &fs::read(&path)?)?;
+    let mut files = Vec::new();
+    for queue in [Queue::Append, Queue::Rewrite] {
+        let synced = Synced::read(dir, queue).unwrap_or_default();
+        let newest = newest(dir, queue)?;
+        if newest.as_ref().map_or(0, |(file, _)| *file) < synced.file {
+            let (file, dir) = (synced.file, dir.display());
+            return Err(LogError::Corrupt(format!("log file {file} is missing from {dir}")));
+        }
+        let Some((file, path)) = newest else { continue };
+        let bytes = fs::read(&path)?;
+        let (valid, is_torn) = examine(&bytes, file as u32).unwrap_or_default();
+        if (Position { file, offset: valid as u64 }) < synced {
+            return Err(LogError::Corrupt(format!(
+                "{} is invalid from byte {valid}, but was synced through byte {}",
+                path.display(),
+                synced.offset
+            )));
+        }
+        files.push((path, bytes, is_torn.then_some(valid)));
     }
-    let Some((number, path)) = written else { return Ok(()) };
-    let bytes = fs::read(&path)?;
-    let valid = torn_at(&bytes, number as u32);
-    if let Some(valid) = valid {
-        cut(&path, &bytes, valid)?;
+    for (path, bytes, torn_at) in files {
+        if let Some(valid) = torn_at {
+            cut(&path, &bytes, valid)?;
+        }
+        make_certain(&path, &bytes[..torn_at.unwrap_or(bytes.len())])?;
     }
-    Ok(make_certain(&path, &bytes[..valid.unwrap_or(bytes.len())])?)
+    Ok(())
 }
 
-fn newest(dir: &Path, suffix: &str) -> Result<Option<(u64, PathBuf)>, LogError> {
+fn newest(dir: &Path, queue: Queue) -> Result<Option<(u64, PathBuf)>, LogError> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         entries => entries?,
@@ -70,15 +86,15 @@ fn newest(dir: &Path, suffix: &str) -> Result<Option<(u64, PathBuf)>, LogError> 
     let mut newest = None;
     for entry in entries {
         let path = entry?.path();
-        let number =
-            path.file_name().and_then(|name| name.to_str()?.strip_suffix(suffix)?.parse().ok());
-        newest = newest.max(number.map(|number: u64| (number, path)));
+        let id = Queue::of(&path).filter(|(of, _)| *of == queue);
+        newest = newest.max(id.map(|(_, number)| (number, path)));
     }
     Ok(newest)
 }
 
-/// Where the first batch begins that looks whole to raft-engine and is not.
-fn torn_at(bytes: &[u8], signature: u32) -> Option<usize> {
+/// The length of a file's valid prefix, and whether the tail has a recognisable batch. `None` if
+/// the file header is invalid.
+fn examine(bytes: &[u8], signature: u32) -> Option<(usize, bool)> {
     let mut rest = bytes.strip_prefix(MAGIC)?;
     let signature = match rest.try_get_u64().ok()? {
         1 => 0,
@@ -86,22 +102,29 @@ fn torn_at(bytes: &[u8], signature: u32) -> Option<usize> {
         2 if rest.try_get_u64().ok()? == 0 => signature,
         _ => return None,
     };
-    loop {
-        let mut header = rest;
-        let length = (header.try_get_u64().ok()? >> 8) as usize;
-        let footer = header.try_get_u64().ok()? as usize;
-        if footer < BATCH_HEADER || footer > length || length > rest.len() {
-            return None;
+    while let Some([entries, footer, next]) = split_batch(rest) {
+        let has_footer = is_whole(footer, signature);
+        if !has_footer || !(entries.is_empty() || is_whole(entries, 0)) {
+            let continues =
+                split_batch(next).is_some_and(|[_, footer, _]| is_whole(footer, signature));
+            return Some((bytes.len() - rest.len(), has_footer || continues));
         }
-        if !is_whole(&rest[footer..length], signature) {
-            return None;
-        }
-        let entries = &rest[BATCH_HEADER..footer];
-        if !entries.is_empty() && !is_whole(entries, 0) {
-            return Some(bytes.len() - rest.len());
-        }
-        rest = &rest[length..];
+        rest = next;
     }
+    Some((bytes.len() - rest.len(), false))
+}
+
+/// The entries and footer of the first batch, and the bytes after it.
+fn split_batch(bytes: &[u8]) -> Option<[&[u8]; 3]> {
+    let mut header = bytes;
+    let word = header.try_get_u64().ok()?;
+    let (length, compression) = ((word >> 8) as usize, word as u8);
+    let footer = header.try_get_u64().ok()? as usize;
+    // raft-engine knows no compression (0) and LZ4 (1).
+    if compression > 1 {
+        return None;
+    }
+    Some([bytes.get(BATCH_HEADER..footer)?, bytes.get(footer..length)?, bytes.get(length..)?])
 }
 
 /// True iff the bytes end with their checksum.

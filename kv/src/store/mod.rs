@@ -23,6 +23,8 @@
 //! - A replica whose leader has cut off what it lacks gets a [`snapshot`].
 //! - Two neighbours become one range: [`merges`], with what is left of the other in [`gone`].
 //! - A replica that was removed from its range ends: [`removal`]. What was removed leaves the disk: [`reclaim`].
+//! - Old log files are deleted by [`purge`]; a damaged log is restarted by [`log_reset`].
+//! - Peers refuse an outdated copy of a store by its [`stamps`].
 //! - A disk that is nearly full takes no more rows: [`room`].
 //! - [`StoreHandle`] is what everybody else holds: [`crate::seam::Ranges`] for the transaction server, and
 //!   administration for the node.
@@ -44,11 +46,13 @@ mod gone;
 mod hand_over;
 mod handle;
 mod install_note;
+mod log_reset;
 mod looks;
 mod merges;
 mod moves;
 mod open;
 pub(crate) mod proposal;
+mod purge;
 mod reclaim;
 mod removal;
 mod room;
@@ -57,6 +61,7 @@ mod scripts;
 mod shared;
 mod snapshot;
 mod stall;
+mod stamps;
 mod support;
 mod sync;
 #[cfg(test)]
@@ -73,6 +78,7 @@ pub use credit::QueuedBytes;
 pub use hand_over::Kept;
 pub(crate) use handle::Counts;
 pub use handle::StoreHandle;
+pub use log_reset::LogReset;
 pub(crate) use looks::Looks;
 pub(crate) use merges::{Apart, Pair};
 pub use open::{OpenError, Store};

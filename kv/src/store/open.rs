@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use crate::engine::{Engine, EngineError};
 use crate::env::Env;
 use crate::ids::RangeId;
+use crate::lineage::Lineage;
 use crate::log::{LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::range::bootstrap::{self, IdentError, StoreIdent};
@@ -22,6 +23,7 @@ use crate::store::driver::Seat;
 use crate::store::follow::follow_loop;
 use crate::store::handle::StoreHandle;
 use crate::store::install_note::InstallNote;
+use crate::store::purge::purge_loop;
 use crate::store::reclaim::reclaim_loop;
 use crate::store::removal::{Remains, is_removed};
 use crate::store::room::room_loop;
@@ -100,6 +102,8 @@ impl Store {
         }
         let holder = Holder { node: env.node_id, incarnation: env.rng.next_u64() };
         let shared = Arc::new(Shared::default());
+        let lineage = Lineage::load(&*engine.snapshot())?;
+        *shared.lineage() = lineage.start(holder.incarnation, env.clock.now_us() / 1_000);
         let mut states = BTreeMap::new();
         // What a crash has interrupted comes first: S3 of `store::snapshot`.
         let mut installed = Vec::new();
@@ -225,6 +229,7 @@ impl Store {
         let _ = shared.observed_by.set(Arc::downgrade(&observer));
         let (apply, tasks) = mpsc::channel(APPLY_TASKS_MAX + ORDERS_MAX);
         let (writes, writer) = writer(self.env.clone(), self.log.clone(), shared.clone());
+        let purge = purge_loop(self.env.clone(), self.log.clone(), shared.clone());
         let log = (self.log, writes);
         let seat = Seat::new(self.env.clone(), self.core, log, shared.clone(), self.inputs, apply);
         let seat = Arc::new(seat);
@@ -267,6 +272,7 @@ impl Store {
         self.env.tasks.spawn_blocking_loop("apply", Box::pin(applier.run()));
         self.env.tasks.spawn_blocking_loop("sync", Box::pin(sync));
         self.env.tasks.spawn_blocking_loop("reclaim", Box::pin(reclaim));
+        self.env.tasks.spawn_blocking_loop("purge", Box::pin(purge));
         self.env.tasks.spawn_blocking_loop("room", Box::pin(room));
         // Of its own, too: what reads from a disk that does not answer keeps the threads of others.
         self.env.tasks.spawn_blocking_loop("disk-watch", Box::pin(watch));

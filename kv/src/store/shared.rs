@@ -23,6 +23,7 @@ use self::supports::Supports;
 use self::views::Views;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
+use crate::lineage::Lineage;
 use crate::placement::{Locality, Rule, SpanRules, Terms};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::descriptor::RangeDescriptor;
@@ -104,6 +105,7 @@ pub(crate) struct Shared {
     /// Once the store runs. It may stand on the store itself.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
+    pub(super) lineage: Mutex<Lineage>,
 }
 
 impl Shared {

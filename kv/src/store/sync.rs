@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::engine::Engine;
 use crate::env::Env;
 use crate::store::shared::{Shared, SharedRef, Unsynced};
+use crate::store::stamps::sync_with_stamp;
 
 /// Syncs the engine now and then, and tells the core how far each range is durable.
 pub(crate) async fn sync_loop(
@@ -19,7 +20,7 @@ pub(crate) async fn sync_loop(
         env.clock.timeout(interval, shared.sync_due.notified()).await;
         // What is published is in the engine already, so the sync covers it.
         let unsynced = shared.take_unsynced();
-        if let Err(error) = engine.sync().await {
+        if let Err(error) = sync_with_stamp(&*engine, &shared).await {
             shared.fail((&error).into());
             return;
         }

@@ -146,6 +146,10 @@ impl RaftLog for WatchedLog {
         self.log.is_in_the_way(range)
     }
 
+    fn purge(&self) -> Result<(), LogError> {
+        watch_log(&self.shared, self.log.purge())
+    }
+
     fn append(&self, batch: LogBatch) -> Result<(), LogError> {
         watch_log(&self.shared, self.log.append(batch))
     }

@@ -12,7 +12,9 @@ use kv::clock::TimeSource;
 use kv::engine::fjall::{FjallEngine, FjallOptions};
 use kv::engine::{Engine, EngineError};
 use kv::env::Env;
+use kv::failure::Failure;
 use kv::ids::NodeId;
+use kv::lineage::Lineage;
 use kv::log::LogError;
 use kv::log::raft_engine::RaftEngineLog;
 use kv::range::bootstrap::{IdentError, StoreIdent, bootstrap, join, read_ident};
@@ -22,7 +24,7 @@ use tokio::runtime::Handle;
 
 use super::disk_reads::DiskReads;
 use super::files::FileBudget;
-use super::setup::Membership;
+use super::setup::{Membership, verify_store};
 use super::transport::{ClusterId, RealTransport, TransportConfig};
 use super::{RealScope, RealTime, WorkRuntime, os_rng};
 use crate::node::{Node, NodeConfig};
@@ -73,6 +75,15 @@ pub enum StartError {
     /// One of the store's loops has no thread.
     #[error("cannot start the {0} thread: {1}. Check the limits on processes and memory")]
     Thread(&'static str, String),
+    /// The log is damaged, or does not fit the engine.
+    #[error(
+        "raft log is damaged: {0}. If other nodes hold this node's data, start it with an empty \
+         store. Otherwise run \"meridian debug reset-log --store {store}\"", store = .1.display()
+    )]
+    DamagedLog(String, PathBuf),
+    /// The store is an old copy or a clone.
+    #[error("{}. {}", .0, .0.remedy())]
+    Outdated(Failure),
     /// The store belongs to another cluster.
     #[error("the store belongs to another cluster")]
     WrongCluster,
@@ -116,12 +127,26 @@ impl RealNode {
         };
         let engine: Arc<dyn Engine> =
             Arc::new(FjallEngine::open_with(options.directory.join("data"), &engine_options)?);
-        let log = Arc::new(RaftEngineLog::open(options.directory.join("log"))?);
+        let explain = |error| match error {
+            OpenError::Log(LogError::Corrupt(what)) => {
+                StartError::DamagedLog(what, options.directory.clone())
+            }
+            OpenError::Log(error) => StartError::Log(error),
+            error => StartError::Open(error),
+        };
+        let log = RaftEngineLog::open(options.directory.join("log"));
+        let log = Arc::new(log.map_err(|error| explain(error.into()))?);
         match read_ident(&*engine)? {
             Some(ident) if ident.cluster_id != options.cluster_id => {
                 return Err(StartError::WrongCluster);
             }
-            Some(_) => {}
+            Some(_) => {
+                if let Some(membership) = &options.membership {
+                    let lineage = Lineage::load(&*engine.snapshot())?;
+                    let verified = verify_store(options.node_id, membership, &lineage).await;
+                    verified.map_err(StartError::Outdated)?;
+                }
+            }
             None if !options.found => return Err(StartError::Lost),
             None => {
                 let ident = StoreIdent::first(options.cluster_id, options.node_id);
@@ -139,8 +164,6 @@ impl RealNode {
             TransportConfig::new(ClusterId(options.cluster_id.into()), options.node_id);
         let members = options.members.keys().copied().collect();
         config.address = options.members.get(&options.node_id).copied();
-        config.addresses = options.members;
-        config.addresses.remove(&options.node_id);
         config.membership = options.membership;
         config.work = work.handle();
         config.side_connections = options.files.side_connections;
@@ -154,11 +177,15 @@ impl RealNode {
             mutant: None,
         };
         let config = NodeConfig { members, ..options.config };
-        let node = Node::start(env, config, engine, log)?;
+        let node = Node::start(env, config, engine, log).map_err(explain)?;
         if let Some((task, why)) = scope.handle().unstarted() {
             return Err(StartError::Thread(task, why));
         }
         transport.register(node.inbound());
+        // Dialling starts only now, because a handshake needs the store.
+        for (peer, address) in options.members {
+            transport.set_address(peer, address);
+        }
         transport.listen(listener)?;
         Ok(RealNode { node, transport, scope, _work: work })
     }

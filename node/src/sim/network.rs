@@ -23,6 +23,7 @@ use kv::clock::Clock;
 use kv::env::{Rng, RpcError, TaskScope};
 use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RpcRequest};
+use kv::store::StoreHandle;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -380,7 +381,26 @@ impl SimNetwork {
         Some(now)
     }
 
+    /// Whether the receiver accepts the sender's store. The first message of a life stands in for
+    /// the handshake of a real link, in which both nodes check each other.
+    fn admits_store(&self, parcel: &Parcel, receiver: &StoreHandle) -> bool {
+        let &Parcel { from, to, stamp, .. } = parcel;
+        let observe = || receiver.observe_peer(from, stamp.run, stamp.progress);
+        if from == to || observe() {
+            return true;
+        }
+        let Some(sender) = self.state().nodes.get(&from).cloned() else { return false };
+        let handshake = |sender: &StoreHandle| {
+            let accepted = receiver.admit_peer(from, &sender.handshake(to));
+            accepted.and(sender.admit_peer(to, &receiver.handshake(from)))
+        };
+        sender.slot.with_store(handshake) == Some(Ok(())) && observe()
+    }
+
     fn deliver(self: &Arc<Self>, parcel: Parcel, endpoint: &Arc<Endpoint>) {
+        if endpoint.slot.with_store(|store| self.admits_store(&parcel, store)) == Some(false) {
+            return self.drop_parcel(&mut self.state(), &parcel, "store");
+        }
         let inbound = endpoint.slot.get();
         let reading = (parcel.from != parcel.to).then_some(parcel.reading);
         let admitted = endpoint.gate.admit(parcel.from, parcel.ts, reading);
@@ -509,7 +529,11 @@ impl State {
         self.next_number += 1;
         let life = self.nodes.get(&to).map_or(0, |endpoint| endpoint.life);
         let (ts, reading) = (clock.now(), clock.reading_for(to));
-        Box::new(Parcel { number: self.next_number, from, to, life, ts, reading, body })
+        let sender = self.nodes.get(&from);
+        let stamp = sender
+            .and_then(|sender| sender.slot.with_store(StoreHandle::stamp))
+            .unwrap_or_default();
+        Box::new(Parcel { number: self.next_number, from, to, life, ts, reading, stamp, body })
     }
 }
 

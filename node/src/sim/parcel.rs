@@ -3,6 +3,7 @@
 use kv::clock::{ClockReading, Timestamp};
 use kv::env::RpcError;
 use kv::ids::NodeId;
+use kv::lineage::Stamp;
 use kv::rpc::{MAX_MESSAGE_BYTES, RaftMessage, RequestBody, RpcRequest, RpcResponse};
 use prost::Message;
 use txn::api::BatchRequest;
@@ -21,6 +22,8 @@ pub(super) struct Parcel {
     /// The sender's clock.
     pub(super) ts: Timestamp,
     pub(super) reading: ClockReading,
+    /// The stamp of the sender's store.
+    pub(super) stamp: Stamp,
     pub(super) body: Body,
 }
 

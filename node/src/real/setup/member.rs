@@ -10,13 +10,14 @@ use kv::ids::NodeId;
 use kv::rpc::{
     NodesAnswer, NodesRequest, RefusalReason, RequestBody, ResponseBody, RpcRequest, RpcResponse,
 };
+use kv::store::StoreHandle;
 use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Request, Response, Status};
 
 use super::Membership;
 use super::proto::setup_server::{SERVICE_NAME, Setup, SetupServer};
-use super::proto::{InitReply, InitRequest, ProbeReply, ProbeRequest};
+use super::proto::{InitReply, InitRequest, PeerStamp, ProbeReply, ProbeRequest};
 use crate::inbound::InboundSlot;
 
 /// What a member knows of the others; it changes.
@@ -49,7 +50,14 @@ impl Setup for MemberSetup {
 
     async fn probe(&self, _: Request<ProbeRequest>) -> Result<Response<ProbeReply>, Status> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.slot.with_store(StoreHandle::peer_stamps).into_iter().flatten();
+        let stamps = seen.map(|(node, seen)| PeerStamp {
+            node_id: node.0,
+            run: seen.run,
+            progress: seen.progress,
+        });
         Ok(Response::new(ProbeReply {
+            stamps: stamps.collect(),
             membership: known.as_ref().map(|known| known.as_told().to_proto()),
             serving: self.slot.get().is_some(),
             node_id: self.node_id.0,

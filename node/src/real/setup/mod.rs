@@ -29,6 +29,7 @@ mod client;
 mod file;
 mod join;
 mod member;
+mod verify;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -48,6 +49,7 @@ pub use waiting::{Waiting, wait_for_membership};
 
 pub(super) use join::{look_around, members_by, who_is};
 pub(super) use member::{Known, MemberSetup, OneProtocol};
+pub(super) use verify::verify_store;
 
 /// The version of this build, for people.
 pub(super) const BUILD: &str = env!("CARGO_PKG_VERSION");

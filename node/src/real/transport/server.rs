@@ -140,14 +140,14 @@ impl Door {
     fn admit(&self, opening: Opening) -> Result<NodeId, (Option<NodeId>, LinkError)> {
         let shared = &self.shared;
         let purpose = opening.purpose();
-        let said = opening.hello.as_ref().and_then(|hello| hello.address.parse().ok());
         let admitted = shared
             .identify(opening.header, opening.hello)
             .map_err(|why| (None, why))
-            .and_then(|(peer, header)| {
+            .and_then(|(peer, header, hello)| {
                 let refuse = |why| (Some(peer), why);
+                shared.check_store(peer, &hello).map_err(refuse)?;
                 shared.check_clock(peer, &header).map_err(refuse)?;
-                if let Some(address) = said {
+                if let Ok(address) = hello.address.parse() {
                     shared.hear_address(peer, address);
                 }
                 match purpose {

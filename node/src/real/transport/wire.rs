@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use kv::clock::{ClockReading, Timestamp};
 use kv::ids::NodeId;
+use kv::lineage::{Handshake, Stamp};
 use kv::rpc::RaftMessage;
+use kv::store::StoreHandle;
 use prost::Message;
 use proto::{Frame, Header, Hello, Opened};
 
@@ -30,12 +32,27 @@ impl Shared {
         let ClockReading { steady_ms, jump_ms, lead_ms, course, lead_course } =
             self.clock().reading_for(peer);
         let (version, from) = (PROTOCOL, self.node_id.0);
-        Some(Header { version, from, clock, steady_ms, jump_ms, lead_ms, course, lead_course })
+        let Stamp { run, progress, .. } =
+            self.slot.with_store(StoreHandle::stamp).unwrap_or_default();
+        Some(Header {
+            version,
+            from,
+            clock,
+            steady_ms,
+            jump_ms,
+            lead_ms,
+            course,
+            lead_course,
+            run,
+            progress,
+        })
     }
 
     /// The hello of a link to `to`.
     pub(super) fn hello(&self, to: NodeId) -> Option<Hello> {
+        let lineage = self.slot.with_store(|store| store.handshake(to).encode_to_vec());
         Some(Hello {
+            lineage: lineage.unwrap_or_default().into(),
             cluster_id: Bytes::copy_from_slice(&self.cluster_id.0.to_be_bytes()),
             to: to.0,
             max_offset_ms: self.max_offset_ms(),
@@ -68,7 +85,8 @@ impl Shared {
         header: Option<Header>,
         hello: Option<Hello>,
     ) -> Result<NodeId, LinkError> {
-        let (from, header) = self.identify(header, hello)?;
+        let (from, header, hello) = self.identify(header, hello)?;
+        self.check_store(from, &hello)?;
         self.check_clock(from, &header)?;
         Ok(from)
     }
@@ -78,7 +96,7 @@ impl Shared {
         &self,
         header: Option<Header>,
         hello: Option<Hello>,
-    ) -> Result<(NodeId, Header), LinkError> {
+    ) -> Result<(NodeId, Header, Hello), LinkError> {
         let refuse = |why: String| Err(LinkError::Refused(why));
         let (Some(header), Some(hello)) = (header, hello) else {
             return refuse("the first message has no hello".to_owned());
@@ -104,7 +122,16 @@ impl Shared {
         if from == self.node_id {
             return refuse(format!("another node claims to be {from}"));
         }
-        Ok((from, header))
+        Ok((from, header, hello))
+    }
+
+    /// Checks that neither the peer's store nor this node's is outdated.
+    pub(super) fn check_store(&self, peer: NodeId, hello: &Hello) -> Result<(), LinkError> {
+        let check = |store: &StoreHandle| {
+            let handshake = Handshake::decode(&hello.lineage[..]).map_err(|why| why.to_string())?;
+            store.admit_peer(peer, &handshake).map_err(|why| why.to_string())
+        };
+        self.slot.with_store(check).unwrap_or(Ok(())).map_err(LinkError::Refused)
     }
 
     /// Notes what the first message of a peer says of its clock. An error is why they must not talk.
@@ -144,6 +171,11 @@ impl Shared {
     ) -> Result<bool, LinkError> {
         match header {
             Some(header) if header.version == PROTOCOL && header.from == peer.0 => {
+                let observe =
+                    |store: &StoreHandle| store.observe_peer(peer, header.run, header.progress);
+                if self.slot.with_store(observe) == Some(false) {
+                    return Err(LinkError::Down(format!("another process now runs as {peer}")));
+                }
                 Ok(self.gate.admit(peer, Timestamp::from_raw(header.clock), reading(&header)))
             }
             _ => Err(LinkError::Refused("a message that does not continue its link".into())),

@@ -1,0 +1,86 @@
+//! Repairs of a stopped node's store.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use kv::engine::fjall::FjallEngine;
+use kv::engine::{Engine, EngineError};
+use kv::lineage::Lineage;
+use kv::log::raft_engine::RaftEngineLog;
+use kv::log::{LogError, RaftLog};
+use kv::store::{LogReset, OpenError};
+
+/// Why a store was not repaired.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    /// The directory has no engine.
+    #[error("{} holds no store", .0.display())]
+    Missing(PathBuf),
+    /// The log needs no repair.
+    #[error("the Raft log is intact, and was left unchanged")]
+    Intact,
+    /// Other replicas rely on what this store has acknowledged.
+    #[error(
+        "{0} ranges of this store have replicas on other nodes, which rely on its log. Start the \
+         node with an empty store instead, and decommission the old node. To reset the log anyway, \
+         pass --force: this can lose acknowledged writes unless all other nodes are running and \
+         up to date"
+    )]
+    Replicated(usize),
+    /// The store's ranges cannot be read.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The engine failed, or its node is running.
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    /// The log failed for a reason other than damage.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// A directory cannot be renamed or removed.
+    #[error("cannot replace the log directory: {0}")]
+    Io(#[from] io::Error),
+}
+
+fn open_engine(store: &Path) -> Result<FjallEngine, RepairError> {
+    match store.join("data") {
+        data if data.is_dir() => Ok(FjallEngine::open(data)?),
+        _ => Err(RepairError::Missing(store.to_owned())),
+    }
+}
+
+/// Replaces a damaged Raft log by an empty one that starts at the engine's state. Returns the
+/// directory that now holds the old log. An interrupted reset can be repeated.
+pub async fn reset_log(store: &Path, force: bool) -> Result<PathBuf, RepairError> {
+    // Holds the store's lock until the end.
+    let engine = open_engine(store)?;
+    let reset = LogReset::load(&engine)?;
+    let (current, new) = (store.join("log"), store.join("log.new"));
+    match RaftEngineLog::open(&current).and_then(|log| reset.verify(&log)) {
+        Ok(()) => return Err(RepairError::Intact),
+        Err(error @ (LogError::Io(_) | LogError::Full(_))) if !force => return Err(error.into()),
+        Err(_) => {}
+    }
+    if reset.replicated_ranges() > 0 && !force {
+        return Err(RepairError::Replicated(reset.replicated_ranges()));
+    }
+    engine.sync().await?;
+    if new.exists() {
+        fs::remove_dir_all(&new)?;
+    }
+    RaftEngineLog::open(&new)?.write(reset.batch(), true).await?;
+    let mut names = (1_u64..).map(|number| store.join(format!("log.damaged.{number}")));
+    let kept = names.find(|path| !path.exists()).expect("the numbers do not run out");
+    fs::rename(&current, &kept)?;
+    fs::rename(&new, &current)?;
+    File::open(store)?.sync_all()?;
+    Ok(kept)
+}
+
+/// Makes peers accept an outdated store, for a cluster that was restored entirely from snapshots.
+pub async fn accept_outdated(store: &Path) -> Result<(), RepairError> {
+    let engine = open_engine(store)?;
+    kv::range::bootstrap::read_ident(&engine).map_err(OpenError::from)?.ok_or(OpenError::Empty)?;
+    engine.apply(Lineage::load(&*engine.snapshot())?.override_batch())?;
+    Ok(engine.sync().await?)
+}
