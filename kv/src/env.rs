@@ -6,6 +6,8 @@
 //! [`crate::log::RaftLog`]. No other module of this crate, nor any of `txn`, may reach a clock, a timer,
 //! a thread, a socket or a file.
 
+mod observer;
+
 use std::sync::Arc;
 use std::task::Poll;
 
@@ -15,6 +17,8 @@ use crate::clock::Clock;
 use crate::ids::NodeId;
 use crate::mutant::Mutant;
 use crate::rpc::{RaftMessage, RpcRequest, RpcResponse};
+
+pub use observer::{Admission, Event, Observer, ReplicaStatus};
 
 /// Random numbers. Each purpose gets its own stream so that one consumer does not shift another.
 pub trait Rng: Send + Sync {
@@ -105,6 +109,11 @@ pub trait TaskScope: Send + Sync {
     fn preemption(&self) -> Option<BoxFuture<'static, ()>> {
         None
     }
+
+    /// The observer of this process. Only the simulator has one.
+    fn observer(&self) -> Option<&dyn Observer> {
+        None
+    }
 }
 
 /// One node's injected world. Cheap to clone.
@@ -128,6 +137,13 @@ impl Env {
     /// A place at which other threads may go on: [`TaskScope::preemption`].
     pub fn preemption(&self) -> OptionFuture<BoxFuture<'static, ()>> {
         self.tasks.preemption().into()
+    }
+
+    /// Builds and reports an event if the node has an observer.
+    pub(crate) fn observe<'a>(&self, event: impl FnOnce() -> Event<'a>) {
+        if let Some(observer) = self.tasks.observer() {
+            observer.observe(event());
+        }
     }
 
     /// True iff the deliberate bug `mutant` is selected.

@@ -308,4 +308,74 @@ mutants! {
     EndTakenForSync "end-taken-for-sync" Sql 10;
     /// Who begins to listen hears nothing of transactions that are about to commit (breaks N2 of `sql::notify`).
     ListensTooLate "listens-too-late" Sql 60;
+    /// A lease may start before its predecessor expires (breaks I1 of `kv::range::lease`).
+    LeasesOverlap "leases-overlap" Keys 10;
+    /// A new leader requests a lease before it has applied an entry of its term (breaks I1 of
+    /// `store::core`).
+    LeaseBeforeCatchUp "lease-before-catch-up" Keys 10;
+    /// A transferred lease starts before the old holder stopped serving (breaks I2 of
+    /// `store::hand_over`).
+    HandOverStartsEarly "hand-over-starts-early" Keys 10;
+    /// A transferred lease names the wrong process (breaks I3 of `store::hand_over`).
+    HandOverToWrongProcess "hand-over-to-wrong-process" Keys 10;
+    /// A leader extends its lease without the support of a majority (breaks Q1 of
+    /// `store::support`).
+    SupportOfMinority "support-of-minority" Keys 10;
+    /// Any candidate releases a replica from its pledge (breaks Q3 of `store::support`).
+    PledgeReleasedEarly "pledge-released-early" Keys 10;
+    /// A restarted store votes as if it had promised no support (breaks Q5 of `store::support`).
+    RestartForgetsPromises "restart-forgets-promises" Keys 10;
+    /// A leader stays asleep when the node of a member returns (breaks Q6 of `store::support`).
+    SleeperIgnoresReturn "sleeper-ignores-return" Keys 10;
+    /// A leader falls asleep while a live member lacks entries (breaks Q6 of `store::support`).
+    SleepsBeforeCatchUp "sleeps-before-catch-up" Keys 10;
+    /// A command may lower the closed timestamp (breaks I2 of `range::tracker`).
+    ClosedReopened "closed-reopened" Keys 10;
+    /// The right side of a split starts with nothing closed (breaks I2 of `range::tracker`).
+    SplitForgetsClosed "split-forgets-closed" Keys 10;
+    /// A replica applies a write at a closed timestamp (breaks I6 of `kv::range::machine`).
+    ClosedUnchecked "closed-unchecked" Keys 10;
+    /// A follower uses a closed timestamp before it has applied the writes below it (breaks P1 of
+    /// `store::closing`).
+    ClosedBeforeApplied "closed-before-applied" Keys 10;
+    /// A follower keeps closing timestamps on a range that is written again (breaks P2 of
+    /// `store::closing`).
+    BusyRangeStaysQuiet "busy-range-stays-quiet" Keys 10;
+    /// A lease transfer omits the timestamps closed outside the log (breaks P3 of
+    /// `store::closing`).
+    HandOverForgetsClosed "hand-over-forgets-closed" Keys 10;
+    /// A range splits or changes members during a merge (breaks M1 of `range::merge`).
+    RangeChangesDuringMerge "range-changes-during-merge" Keys 10;
+    /// A frozen range applies commands (breaks M3 of `range::merge`).
+    FrozenRangeApplies "frozen-range-applies" Keys 10;
+    /// A new lease holder rolls back a merge whose right side is frozen (breaks M4 of
+    /// `range::merge`).
+    FrozenMergeRolledBack "frozen-merge-rolled-back" Keys 10;
+    /// A merged range keeps the lease interval of its left side (breaks M5 of `range::merge`).
+    MergeKeepsLease "merge-keeps-lease" Keys 10;
+    /// The right side's log is deleted before the merge is durable (breaks M6 of `range::merge`).
+    MergedLogGoesEarly "merged-log-goes-early" Keys 10;
+    /// A merged range keeps the generation of its left side (breaks M7 of `range::merge`).
+    MergeKeepsGeneration "merge-keeps-generation" Keys 10;
+    /// Voters may change without a joint configuration (breaks M1 of `range::members`).
+    JointConfigurationSkipped "joint-configuration-skipped" Keys 10;
+    /// A membership change may remove the lease holder (breaks M2 of `range::members`).
+    LeaseHolderRemoved "lease-holder-removed" Keys 10;
+    /// A replica that does not vote may get the lease (breaks M2 of `range::members`).
+    LeaseForNonVoter "lease-for-non-voter" Keys 10;
+    /// A new replica may reuse an id or a store (breaks M3 of `range::members`).
+    NewReplicaUnchecked "new-replica-unchecked" Keys 10;
+    /// A range stays in its joint configuration (breaks M4 of `range::members`).
+    JointNeverLeft "joint-never-left" Keys 10;
+    /// A membership change is not written with the applied index (breaks I1 of
+    /// `range::descriptor`).
+    MembersUnsaved "members-unsaved" Keys 10;
+    /// The log does not record how far it is committed (breaks I7 of `kv::raft`).
+    CommitIndexUnlogged "commit-index-unlogged" Keys 10;
+    /// The log keeps no record of a removed replica (breaks R2 of `store::removal` and U2 of
+    /// `core::uninitialised`).
+    RemovalForgetsId "removal-forgets-id" Keys 10;
+    /// A removed replica's log is deleted before its split is durable (breaks R5 of
+    /// `store::removal`).
+    RemovalBeforeSplitSync "removal-before-split-sync" Keys 10;
 }

@@ -4,6 +4,7 @@
 //!
 //! - Locks, which are places where threads are exchanged in tests: `sync`.
 //! - What gateways and lease holders say to each other: [`rows`], [`api`].
+//! - The events that the simulator checks: [`observer`].
 //! - What a lease holder keeps in memory ([`concurrency`]: latches, locks, the timestamp cache) and what it keeps in the
 //!   range ([`mvcc`]: versions, intents, records).
 //! - The gateway's side: one transaction ([`coordinator`]), what others commit ([`feed`]), and how one is begun ([`db`]).
@@ -22,6 +23,8 @@ mod sync;
 pub mod rows;
 
 pub mod api;
+
+pub mod observer;
 
 pub mod concurrency;
 pub mod mvcc;

@@ -27,8 +27,9 @@ use ::raft::eraftpb::{Entry, EntryType};
 
 use crate::engine::{EngineBatch, EngineError};
 use crate::mutant::Mutant;
-use crate::range::command::{Command, CommandKind, SideEffects};
+use crate::range::command::{Command, SideEffects};
 use crate::range::merge::Merging;
+use crate::range::mutations;
 use crate::range::rejection::Rejection;
 use crate::range::state::{RangeState, damaged};
 
@@ -81,15 +82,12 @@ impl RangeState {
             return Ok(Err(rejection));
         }
         self.applied.lease_index = self.applied.lease_index.max(command.max_lease_index);
-        self.applied.closed_ts = self.applied.closed_ts.max(command.closed_ts);
+        self.applied.closed_ts = match mutation(Mutant::ClosedReopened) {
+            true => command.closed_ts,
+            false => self.applied.closed_ts.max(command.closed_ts),
+        };
         let kind = command.kind.expect("decoding checked it");
-        if matches!(kind, CommandKind::Split(_)) && mutation(Mutant::SplitWithoutLease) {
-            let lease = self.lease.take();
-            let effects = kind.apply(self, batch);
-            self.lease = lease;
-            return effects.map(Ok);
-        }
-        kind.apply(self, batch).map(Ok)
+        mutations::apply(kind, self, batch, mutation).map(Ok)
     }
 
     /// I2 to I7.
@@ -98,7 +96,9 @@ impl RangeState {
         command: &Command,
         mutation: &impl Fn(Mutant) -> bool,
     ) -> Result<(), Rejection> {
-        if let Some(Merging::Frozen(_)) = self.applied.merging {
+        if let Some(Merging::Frozen(_)) = self.applied.merging
+            && !mutation(Mutant::FrozenRangeApplies)
+        {
             return Err(Rejection::Merging);
         }
         let kind = command.kind.as_ref().expect("decoding checked it");
@@ -118,13 +118,12 @@ impl RangeState {
             }
         }
         match kind.check(self) {
-            Err(Rejection::Bounds)
-                if matches!(kind, CommandKind::Batch(_)) && mutation(Mutant::BoundsUnchecked) => {}
+            Err(why) if mutations::overriding(kind, why, self).is_some_and(mutation) => {}
             checked => checked?,
         }
         match command.write_ts != 0 && command.write_ts <= self.applied.closed_ts {
-            true => Err(Rejection::Closed),
-            false => Ok(()),
+            true if !mutation(Mutant::ClosedUnchecked) => Err(Rejection::Closed),
+            _ => Ok(()),
         }
     }
 }

@@ -29,5 +29,8 @@ pub mod state;
 pub mod batch;
 pub mod bootstrap;
 pub mod command;
+
+mod mutations;
+
 pub mod machine;
 pub mod snapshot;

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
 
 use crate::engine::{Engine, EngineBatch, EngineError, EngineOp};
-use crate::env::Env;
+use crate::env::{Env, Event};
 use crate::ids::{NodeId, RangeId, StoreId};
 use crate::keys::Space;
 use crate::mutant::Mutant;
@@ -390,6 +390,8 @@ impl Applier {
             let state = self.states.get_mut(&range).expect("it was just there");
             let before = state.applied.size.total();
             let outcome = state.apply(&entry, &mut pass.batch, &|bug| self.env.mutation(bug))?;
+            let is_accepted = outcome.is_ok();
+            self.env.observe(|| Event::Applied { entry: &entry, state, is_accepted });
             let gone = before.saturating_sub(state.applied.size.total());
             if let Some(waiter) = waiter {
                 let result = match &outcome {

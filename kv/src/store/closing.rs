@@ -26,7 +26,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 
 use crate::clock::Timestamp;
-use crate::env::Env;
+use crate::env::{Env, Event};
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
 use crate::range::state::RangeState;
@@ -44,7 +44,17 @@ const NEWS_MAX: usize = 10_000;
 
 impl StoreHandle {
     /// Takes what the lease holder of other ranges has closed.
-    pub(crate) fn hear_closed(&self, from: NodeId, news: ClosedTimestamps) -> Result<(), Refusal> {
+    pub(crate) fn hear_closed(
+        &self,
+        from: NodeId,
+        mut news: ClosedTimestamps,
+    ) -> Result<(), Refusal> {
+        if self.env.mutation(Mutant::ClosedBeforeApplied) {
+            news.quiet.iter_mut().for_each(|range| range.lease_index = 0);
+        }
+        if self.env.mutation(Mutant::BusyRangeStaysQuiet) {
+            news.busy.clear();
+        }
         match self.shared.closings().hear(from, news) {
             true => Ok(()),
             false => Err(Refusal {
@@ -88,6 +98,7 @@ impl StoreHandle {
         }
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let spans = published.spans.clone();
+        self.env.observe(|| Event::ReadClosed { range, index: published.applied_index, ts });
         Ok(Some(RangeSnapshot::new(view, start, end).with_spans(spans)))
     }
 }

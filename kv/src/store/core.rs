@@ -516,6 +516,7 @@ impl Core {
             };
             command.closed_ts = closed.raw();
         } else if matches!(&command.kind, Some(CommandKind::Lease(change)) if change.handed_over_by.is_some())
+            && !self.env.mutation(Mutant::HandOverForgetsClosed)
         {
             // By P3 of `store::closing`.
             command.closed_ts = state.tracker.close(Timestamp::ZERO).raw();
@@ -611,7 +612,9 @@ impl Core {
             }
             return;
         }
-        if state.applied_term != replica.group.term() {
+        if state.applied_term != replica.group.term()
+            && !self.env.mutation(Mutant::LeaseBeforeCatchUp)
+        {
             return;
         }
         if !self.rests_on_pledges(range, now, &state) {
@@ -839,7 +842,12 @@ impl Core {
                     replica.group.note_truncated(cut, term);
                 }
             }
-            if let Some(write) = write {
+            if let Some(mut write) = write {
+                if let Some(state) = &mut write.hard_state
+                    && self.env.mutation(Mutant::CommitIndexUnlogged)
+                {
+                    state.commit = state.commit.min(replica.durable);
+                }
                 effects.log.groups.push((range, write));
             }
         }

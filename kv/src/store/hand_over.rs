@@ -23,6 +23,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 
+use crate::env::Event;
 use crate::ids::{NodeId, RangeId};
 use crate::mutant::Mutant;
 use crate::range::command::{Command, CommandKind, LeaseChange};
@@ -123,6 +124,7 @@ impl StoreHandle {
             if !self.env.mutation(Mutant::HandOverWithoutWaiting) {
                 tracker.drained().await;
             }
+            self.env.observe(|| Event::Drained(range));
             let published = self.shared.published(range)?;
             let served = observer.hand_over(&published.descriptor).await;
             Some((served, published.descriptor.end.clone()))
@@ -161,7 +163,7 @@ impl StoreHandle {
                 return Err(Kept::Refused);
             }
             let end = now.saturating_add(self.lease_duration).max(published.lease_end());
-            let next = Lease {
+            let mut next = Lease {
                 sequence: previous.sequence + 1,
                 replica_id: replica.replica_id,
                 node_id: replica.node_id,
@@ -169,6 +171,12 @@ impl StoreHandle {
                 start: now.raw(),
                 expiration: end.raw(),
             };
+            if self.env.mutation(Mutant::HandOverStartsEarly) {
+                next.start = previous.start.max(published.closed_ts.next().raw());
+            }
+            if self.env.mutation(Mutant::HandOverToWrongProcess) {
+                next.incarnation = previous.incarnation;
+            }
             let change = LeaseChange {
                 handed_over_by: Some(previous.incarnation),
                 previous: Some(previous),

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
-use crate::env::Env;
+use crate::env::{Admission, Env, Event};
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::keys;
@@ -96,6 +96,7 @@ impl StoreHandle {
         holder: Holder,
         (lease_duration, support_duration): (Duration, Duration),
     ) -> Self {
+        env.observe(|| Event::Opened { incarnation: holder.incarnation });
         StoreHandle(Arc::new(Running {
             env,
             engine,
@@ -628,6 +629,18 @@ impl StoreHandle {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
         published.load.note(start, end);
+        self.env.observe(|| {
+            Event::Admitted(Admission {
+                range,
+                index: published.applied_index,
+                lease: &lease,
+                span: access.span,
+                ts: access.ts,
+                now: self.env.clock.now(),
+                min_write_ts: slot.min_write_ts(),
+                closed: published.tracker.close(Timestamp::ZERO),
+            })
+        });
         Ok(Admitted { published, hidden, lease, slot })
     }
 

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
+use crate::env::Event;
 use crate::ids::RangeId;
 use crate::mutant::Mutant;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, META_RANGE, SYSTEM_RANGE};
@@ -228,6 +229,12 @@ impl StoreHandle {
             };
             let right = self.shared.published(takes.right.id());
             match right.as_ref().map(|right| (right, &right.merging)) {
+                Some((right, Some(Merging::Frozen(_))))
+                    if self.is_elsewhere(right)
+                        && self.env.mutation(Mutant::FrozenMergeRolledBack) =>
+                {
+                    self.roll_back(range, takes).await;
+                }
                 Some((right, Some(Merging::Frozen(frozen)))) => {
                     self.commit(&left, right, *frozen).await?;
                 }
@@ -288,6 +295,7 @@ impl StoreHandle {
         let observer = self.shared.observer().ok_or(Thawed::Never("the store ends"))?;
         let quiet = async {
             tracker.drained().await;
+            self.env.observe(|| Event::Drained(range));
             observer.hand_over(&right.descriptor).await
         };
         let served = self.env.clock.timeout(STEP_TIMEOUT, quiet).await;
@@ -343,13 +351,16 @@ impl StoreHandle {
             clock.sleep(PAUSE).await;
             self.held_now(left.descriptor.id()).ok_or(Apart::NotHere)?;
         }
-        let commit = CommitMerge {
+        let mut commit = CommitMerge {
             right_id: right.descriptor.range_id,
             lease_index: frozen.lease_index,
             lease_start: clock.now().raw(),
             lease_end: right.lease_end().raw(),
             closed_ts: right.closed_ts.raw(),
         };
+        if self.env.mutation(Mutant::MergeKeepsLease) {
+            (commit.lease_start, commit.lease_end) = (0, 0);
+        }
         let kind = CommandKind::CommitMerge(commit);
         // Whatever came of it, the next look finds out.
         if self.propose_command(left.descriptor.id(), kind).await.is_err() {

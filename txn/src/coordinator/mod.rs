@@ -89,6 +89,7 @@ pub use wait::Released;
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Row, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
 use crate::mvcc::Order;
+use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
 use buffer::WriteBuffer;
 use cleanup::{Outcome, Unresolved};
@@ -178,6 +179,7 @@ impl Txn {
             state.look_back(ts);
             isolation = Isolation::Snapshot;
         }
+        observer::report(&sender.env, || TxnEvent::Began(state.meta.id.clone()));
         let runs = sender.running.enter(state.read_ts());
         let config = &sender.config;
         let buffer = WriteBuffer::new(config.max_buffer_keys, config.max_buffer_bytes);
@@ -523,6 +525,7 @@ impl Txn {
         self.committing = true;
         match self.try_commit().await {
             Ok(ts) => {
+                observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
                 let awaited = self.awaited(ts).await;
                 // Locks of a transaction that wrote nothing; the others are dealt with.
                 if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
@@ -537,6 +540,7 @@ impl Txn {
                 Ok(ts)
             }
             Err(TxnError::Ambiguous) => {
+                self.report_failure(&TxnError::Ambiguous);
                 self.end_as(Phase::Ended);
                 Err(TxnError::Ambiguous)
             }
@@ -554,7 +558,18 @@ impl Txn {
         self.end_as(Phase::Ended);
     }
 
+    fn report_failure(&self, error: &TxnError) {
+        observer::report(&self.sender.env, || TxnEvent::Failed {
+            id: self.id().clone(),
+            code: error.sqlstate(),
+            message: error.to_string(),
+        });
+    }
+
     fn end_as(&mut self, phase: Phase) {
+        if let Phase::Failed(error) = &phase {
+            self.report_failure(error);
+        }
         self.phase = phase;
         self.heartbeater = None;
         self.runs = None;
@@ -640,6 +655,7 @@ impl Txn {
 
     /// Releases what the transaction holds, if it has not ended. Of a commit that has left, the record decides (C3 of `cleanup`).
     fn abandon(&mut self) {
+        observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
         if self.heartbeater.take().is_none() {
             return;

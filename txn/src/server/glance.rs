@@ -21,6 +21,7 @@ use kv::seam::Access;
 use super::Inner;
 use crate::api::{AtHand, Sight, TxnMeta};
 use crate::mvcc::Reader;
+use crate::observer::{self, TxnEvent};
 
 impl AtHand for Inner {
     fn glance(
@@ -73,6 +74,13 @@ impl AtHand for Inner {
         let own = self.env.node_id.0;
         let is_only_here = eval.descriptor.replicas.iter().all(|replica| replica.node_id == own);
         let is_plain = outcome.conflicts.is_empty() && outcome.uncertain.is_none();
+        if is_plain {
+            observer::report(&self.env, || TxnEvent::Glanced {
+                txn: txn.clone(),
+                key: key.clone(),
+                value: value.clone(),
+            });
+        }
         is_plain.then_some(Sight { value, is_only_here })
     }
 

@@ -35,6 +35,7 @@ mod glance;
 mod intents;
 mod markers;
 mod near;
+mod observed;
 mod past;
 mod plan;
 mod propose;
@@ -514,7 +515,10 @@ impl Inner {
         attempt.locked.append(&mut evaluation.locked);
         let responses = match result {
             Ok(responses) => responses,
-            Err(stop) => return Ok(Err(stop)),
+            Err(stop) => {
+                self.report_evaluation(&eval, request, (now, evaluation.read_ts), Err(&stop));
+                return Ok(Err(stop));
+            }
         };
         let Evaluation { read_ts, write_ts, reads, batch, batch_ts, effects, .. } = evaluation;
         let owner = request.txn.as_ref().map(|txn| &txn.id);
@@ -526,6 +530,7 @@ impl Inner {
         for (start, end) in &reads {
             self.reads.add(start, end, read_ts, owner);
         }
+        self.report_evaluation(&eval, request, (now, read_ts), Ok(&responses));
         self.env.preemption().await;
         attempt.read_ts = read_ts;
         attempt.write_ts = write_ts;

@@ -2,7 +2,7 @@
 
 use super::{Core, Replica};
 use crate::clock::Timestamp;
-use crate::env::Env;
+use crate::env::{Env, Event, ReplicaStatus};
 use crate::mutant::Mutant;
 use crate::range::lease::Holder;
 use crate::range::tracker::Tracker;
@@ -59,5 +59,25 @@ impl Core {
             &mut changes,
         );
         self.shared.closed_quiet(self.own.node, target, changes);
+        self.report_status();
+    }
+
+    /// Reports every published replica, if there is an observer.
+    fn report_status(&self) {
+        let Some(observer) = self.env.tasks.observer() else { return };
+        for state in self.replicas.keys().filter_map(|range| self.shared.published(*range)) {
+            let range = state.descriptor.id();
+            let lease = state.lease.as_ref().filter(|lease| {
+                lease.is_held_by(self.holder) && !state.tracker.is_revoked(lease.sequence)
+            });
+            observer.observe(Event::Status(ReplicaStatus {
+                range,
+                index: state.applied_index,
+                lease_end: lease.map(|_| state.lease_end()),
+                readable_through: self.shared.closed_through(&state),
+                closed: state.tracker.close(Timestamp::ZERO),
+                is_asleep: self.sleepers.contains(range),
+            }));
+        }
     }
 }

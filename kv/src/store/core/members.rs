@@ -9,6 +9,7 @@ use super::{Core, Replica, still_waiting};
 use crate::clock::Timestamp;
 use crate::ids::{NodeId, RangeId, ReplicaId};
 use crate::log::{GroupWrite, LogError};
+use crate::mutant::Mutant;
 use crate::range::command::{Command, CommandKind};
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::Lease;
@@ -87,7 +88,9 @@ impl Core {
         // Until that is applied it is looked at again and again.
         replica.quiet_until = Timestamp::ZERO;
         let Some(lease) = state.lease.as_ref().filter(holds) else { return };
-        if still_waiting(&mut replica.members_in_flight) {
+        if still_waiting(&mut replica.members_in_flight)
+            || self.env.mutation(Mutant::JointNeverLeft)
+        {
             return;
         }
         let next = state.descriptor.after_joint();
@@ -140,7 +143,9 @@ impl Core {
     /// of `store::removal`.
     pub(super) fn end_removed(&mut self, now: &RangeDescriptor) -> Result<(), LogError> {
         let (range, store) = (now.id(), self.own.store);
-        if self.has_many_ending() || self.is_ending(range) || self.leaving.owes_split(range) {
+        let owes_split =
+            self.leaving.owes_split(range) && !self.env.mutation(Mutant::RemovalBeforeSplitSync);
+        if self.has_many_ending() || self.is_ending(range) || owes_split {
             return Ok(());
         }
         let Some(shown) = self.shared.published(range) else { return Ok(()) };
@@ -195,6 +200,7 @@ impl Core {
         let at = self.leaving.ending.iter().position(|(ending, _)| *ending == range)?;
         let (_, heir) = self.leaving.ending.swap_remove(at);
         self.order_removal(range);
-        Some(GroupWrite { remove: true, replica_floor: Some(heir.0), ..GroupWrite::default() })
+        let replica_floor = (!self.env.mutation(Mutant::RemovalForgetsId)).then_some(heir.0);
+        Some(GroupWrite { remove: true, replica_floor, ..GroupWrite::default() })
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Core;
 use crate::ids::{RangeId, ReplicaId};
+use crate::mutant::Mutant;
 use crate::range::descriptor::RangeDescriptor;
 use crate::store::credit::Applying;
 use crate::store::shared::Published;
@@ -30,6 +31,10 @@ impl Core {
             self.resets.remove(&range);
             self.leaving.forget(range);
             self.leaving.merged.insert(range);
+            if self.env.mutation(Mutant::MergedLogGoesEarly) {
+                self.leaving.ending.push((range, ReplicaId(u64::MAX)));
+                self.active.insert(range);
+            }
         }
         for (range, heir) in ended {
             self.leaving.merged.remove(&range);

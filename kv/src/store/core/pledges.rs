@@ -152,6 +152,8 @@ pub(super) struct Outlook {
     pub(super) calm_ticks: u64,
     /// The node is neither about to end, nor does its disk stall.
     pub(super) is_well: bool,
+    /// The selected mutant, if it concerns pledges or sleep.
+    pub(super) mutant: Option<Mutant>,
 }
 
 impl Replica {
@@ -211,7 +213,10 @@ impl Replica {
             return;
         }
         if let Some(pledged) = self.pledges.pledged() {
-            let lasts = outlook.had.lasts(pledged, &state.descriptor, outlook.own);
+            let lasts = match outlook.mutant {
+                Some(Mutant::SupportOfMinority) => outlook.own,
+                _ => outlook.had.lasts(pledged, &state.descriptor, outlook.own),
+            };
             state.tracker.last_until(lasts);
         } else if outlook.is_well
             && outlook.tick - self.pledges.plain_in >= outlook.calm_ticks
@@ -245,6 +250,13 @@ impl Core {
             own: now.saturating_add(self.config.support_duration),
             soon: now.saturating_add(self.runs_out()),
             calm_ticks: self.sleep_ticks,
+            mutant: [
+                Mutant::SupportOfMinority,
+                Mutant::SleeperIgnoresReturn,
+                Mutant::SleepsBeforeCatchUp,
+            ]
+            .into_iter()
+            .find(|mutant| self.env.mutation(*mutant)),
             is_well: !is_draining && !self.shared.disk.is_suspected(),
         }
     }
@@ -256,6 +268,9 @@ impl Core {
 
     /// Until when a node may rely on what this store has promised it in a former life, at most: by Q5 of `store::support`.
     pub(super) fn promised_before(&self, node: Option<NodeId>) -> Timestamp {
+        if self.env.mutation(Mutant::RestartForgetsPromises) {
+            return Timestamp::ZERO;
+        }
         match node == Some(self.own.node) || self.promised_before == Timestamp::ZERO {
             true => self.promised_before,
             // It counts by its own clock.
@@ -343,6 +358,9 @@ impl Core {
             self.lose_leader(range, Some(leader));
         } else if heard.call.is_some_and(is_over) {
             self.release(range, heard.promised);
+        } else if heard.is_candidates && self.env.mutation(Mutant::PledgeReleasedEarly) {
+            self.release(range, heard.promised);
+            self.lose_leader(range, None);
         } else if heard.term > term || heard.hands_over {
             return self.env.mutation(Mutant::SleepersForced);
         }

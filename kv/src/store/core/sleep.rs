@@ -18,7 +18,9 @@ use super::pledges::Outlook;
 use super::sleepers::Sleeper;
 use super::{Core, Replica};
 use crate::clock::Timestamp;
+use crate::env::Event;
 use crate::ids::RangeId;
+use crate::mutant::Mutant;
 use crate::range::descriptor::Replica as Member;
 use crate::store::shared::Place;
 use crate::store::truncation;
@@ -43,7 +45,8 @@ impl Replica {
             && self.applying == 0
             && self.group.is_settled()
             && outlook.soon < state.tracker.lasts()
-            && state.descriptor.replicas.iter().all(lacks_nothing)
+            && (state.descriptor.replicas.iter().all(lacks_nothing)
+                || outlook.mutant == Some(Mutant::SleepsBeforeCatchUp))
     }
 }
 
@@ -112,6 +115,7 @@ impl Core {
             said_quiet: replica.said_quiet,
         };
         self.sleepers.insert(&state.descriptor, pledged, sleeper);
+        self.env.observe(|| Event::FellAsleep(range));
         replica.group.shrink();
         self.awake.remove(&range);
     }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use super::pledges::Outlook;
 use crate::clock::Timestamp;
 use crate::ids::{NodeId, RangeId};
+use crate::mutant::Mutant;
 use crate::range::cohort::Cohort;
 use crate::range::descriptor::{RangeDescriptor, Replica as Member, ReplicaKind};
 use crate::range::tracker::Tracker;
@@ -112,7 +113,8 @@ impl Sleepers {
         let Outlook { had, now, own, soon, .. } = outlook;
         self.move_cohorts(|Pact { pledged, .. }, parties| {
             let mut nodes = parties.like.replicas.iter().map(Member::node);
-            parties.is_back = nodes.any(|node| had.is_news(node, pledged, *now));
+            parties.is_back = nodes.any(|node| had.is_news(node, pledged, *now))
+                && outlook.mutant != Some(Mutant::SleeperIgnoresReturn);
             parties.lasts = had.lasts(pledged, &parties.like, *own);
             parties.cohort.last_until(parties.lasts);
             !parties.is_back && *soon <= parties.cohort.lasts()
@@ -170,7 +172,6 @@ impl Sleepers {
         }
     }
 
-    #[cfg(test)]
     pub(super) fn contains(&self, range: RangeId) -> bool {
         self.all.contains_key(&range)
     }

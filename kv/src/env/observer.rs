@@ -1,0 +1,92 @@
+//! Events for the simulator's observer, which checks the protocol rules across all nodes.
+//!
+//! An event reports what a node did or what it would allow. It never says that a rule holds: the
+//! observer decides that from its own model. A real node has no observer and builds no events.
+
+use std::any::Any;
+
+use raft::eraftpb::Entry;
+
+use crate::clock::Timestamp;
+use crate::ids::RangeId;
+use crate::range::lease::Lease;
+use crate::range::state::RangeState;
+
+/// Receives the events of one process.
+pub trait Observer: Send + Sync {
+    /// Called synchronously at the step that `event` describes.
+    fn observe(&self, event: Event<'_>);
+}
+
+/// A protocol step.
+pub enum Event<'a> {
+    /// The store was opened.
+    Opened {
+        /// The number by which leases name this process.
+        incarnation: u64,
+    },
+    /// A replica applied a log entry.
+    Applied {
+        /// The entry.
+        entry: &'a Entry,
+        /// The replica's state after it.
+        state: &'a RangeState,
+        /// False if the state machine rejected the command.
+        is_accepted: bool,
+    },
+    /// A replica admitted an evaluation under its lease.
+    Admitted(Admission<'a>),
+    /// A replica served a read at a closed timestamp, without a lease.
+    ReadClosed {
+        /// The range.
+        range: RangeId,
+        /// The replica's applied index.
+        index: u64,
+        /// The read timestamp.
+        ts: Timestamp,
+    },
+    /// A lease holder finished waiting for evaluations before a lease transfer or a freeze.
+    Drained(RangeId),
+    /// A leader stopped ticking its group.
+    FellAsleep(RangeId),
+    /// A periodic report on each replica.
+    Status(ReplicaStatus),
+    /// An event of the layer above, whose types this crate does not know.
+    Upper(&'a dyn Any),
+}
+
+/// The terms on which an evaluation was admitted.
+pub struct Admission<'a> {
+    /// The range.
+    pub range: RangeId,
+    /// The replica's applied index.
+    pub index: u64,
+    /// The lease, with the expiration that the holder relies on.
+    pub lease: &'a Lease,
+    /// The half-open span of keys.
+    pub span: (&'a [u8], &'a [u8]),
+    /// The highest timestamp that the evaluation acts on.
+    pub ts: Timestamp,
+    /// The holder's clock.
+    pub now: Timestamp,
+    /// The lowest timestamp that the evaluation may write; zero for a read.
+    pub min_write_ts: Timestamp,
+    /// The holder would move any write above this timestamp.
+    pub closed: Timestamp,
+}
+
+/// What a replica would serve if it were asked now.
+pub struct ReplicaStatus {
+    /// The range.
+    pub range: RangeId,
+    /// The replica's applied index.
+    pub index: u64,
+    /// The expiration that it relies on, if it holds the lease and has not revoked it.
+    pub lease_end: Option<Timestamp>,
+    /// It would serve reads up to this timestamp without a lease.
+    pub readable_through: Timestamp,
+    /// As [`Admission::closed`].
+    pub closed: Timestamp,
+    /// It leads the range and does not tick.
+    pub is_asleep: bool,
+}

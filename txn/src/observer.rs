@@ -1,0 +1,85 @@
+//! The transaction layer's events for the simulator's observer ([`kv::env::Observer`]).
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::env::{Env, Event};
+use kv::range::descriptor::RangeDescriptor;
+
+use crate::api::{BatchRequest, Response, TxnMeta};
+
+/// A step of a transaction.
+pub enum TxnEvent {
+    /// A gateway began the transaction with this id.
+    Began(Bytes),
+    /// A lease holder evaluated a batch. It still holds the latches and has proposed nothing.
+    Evaluated(Box<Evaluated>),
+    /// A lease holder read one key without latches.
+    Glanced {
+        /// The reader.
+        txn: TxnMeta,
+        /// The key.
+        key: Bytes,
+        /// The value that it returned.
+        value: Option<Bytes>,
+    },
+    /// The gateway started to release the locks of the transaction with this id.
+    Abandoned(Bytes),
+    /// The gateway reported a commit at this timestamp.
+    Committed(Bytes, Timestamp),
+    /// The gateway ended the transaction with an error.
+    Failed {
+        /// The transaction.
+        id: Bytes,
+        /// The error's SQLSTATE.
+        code: &'static str,
+        /// The error's text.
+        message: String,
+    },
+}
+
+/// One evaluation of a batch.
+pub struct Evaluated {
+    /// The range as the evaluation saw it.
+    pub range: Arc<RangeDescriptor>,
+    /// The sequence of the lease.
+    pub lease_sequence: u64,
+    /// The batch.
+    pub request: BatchRequest,
+    /// The timestamp of its reads.
+    pub read_ts: Timestamp,
+    /// The lease holder's clock.
+    pub now: Timestamp,
+    /// The result.
+    pub outcome: Outcome,
+    /// The lease holder's memory.
+    pub memory: Arc<dyn ServerMemory>,
+}
+
+/// The result of an evaluation.
+pub enum Outcome {
+    /// One response for each request.
+    Answered(Vec<Response>),
+    /// The batch must wait for a lock or an intent on this key.
+    Blocked(Bytes),
+    /// The batch failed or will be evaluated again.
+    Stopped,
+}
+
+/// Read-only access to the state that a lease holder keeps only in memory.
+pub trait ServerMemory {
+    /// The timestamp cache's entry for a key.
+    fn last_read(&self, key: &Bytes) -> Timestamp;
+    /// Whether the lock table has a lock of the transaction on the key.
+    fn is_locked_by(&self, key: &Bytes, txn_id: &Bytes) -> bool;
+    /// Whether the transaction's record could still be created.
+    fn may_create_record(&self, txn: &TxnMeta) -> bool;
+}
+
+/// Builds and reports an event if the node has an observer.
+pub(crate) fn report(env: &Env, event: impl FnOnce() -> TxnEvent) {
+    if let Some(observer) = env.tasks.observer() {
+        observer.observe(Event::Upper(&event()));
+    }
+}

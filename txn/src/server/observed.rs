@@ -1,0 +1,58 @@
+//! Reports evaluations to the simulator's observer.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::clock::Timestamp;
+use kv::seam::Eval;
+
+use super::Inner;
+use super::evaluation::{Conflict, Stop};
+use super::markers::Creation;
+use crate::api::{BatchRequest, Response, TxnMeta};
+use crate::observer::{self, Evaluated, Outcome, ServerMemory, TxnEvent};
+
+impl Inner {
+    /// Reports an evaluation if the node has an observer.
+    pub(super) fn report_evaluation(
+        self: &Arc<Self>,
+        eval: &Eval,
+        request: &BatchRequest,
+        (now, read_ts): (Timestamp, Timestamp),
+        result: Result<&[Response], &Stop>,
+    ) {
+        observer::report(&self.env, || {
+            let outcome = match result {
+                Ok(responses) => Outcome::Answered(responses.to_vec()),
+                Err(Stop::Conflict(Conflict::Locked(key, _))) => Outcome::Blocked(key.clone()),
+                Err(Stop::Conflict(Conflict::Intents { found, .. })) => {
+                    found.first().map_or(Outcome::Stopped, |(key, _)| Outcome::Blocked(key.clone()))
+                }
+                Err(_) => Outcome::Stopped,
+            };
+            TxnEvent::Evaluated(Box::new(Evaluated {
+                range: eval.descriptor.clone(),
+                lease_sequence: eval.lease.sequence,
+                request: request.clone(),
+                read_ts,
+                now,
+                outcome,
+                memory: self.clone(),
+            }))
+        });
+    }
+}
+
+impl ServerMemory for Inner {
+    fn last_read(&self, key: &Bytes) -> Timestamp {
+        self.reads.max(key).0
+    }
+
+    fn is_locked_by(&self, key: &Bytes, txn_id: &Bytes) -> bool {
+        self.locks.is_held_by(key, txn_id)
+    }
+
+    fn may_create_record(&self, txn: &TxnMeta) -> bool {
+        self.markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
+    }
+}
