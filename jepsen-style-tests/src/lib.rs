@@ -10,6 +10,8 @@
 //! 4. [`history`] is what it writes down: Jepsen's model, as JSONL and EDN for other judges.
 //! 5. A [`checker`] judges the history ([`judge`] says which), and [`report`] puts the verdict into a line.
 //!
+//! In the simulator an [`observer`] also checks the protocol rules inside the nodes.
+//!
 //! Everything except the harness is a pure function of its arguments. One root seed decides all: [`rng`] gives each
 //! consumer its own stream of it. The same seed gives the same operations and the same faults, byte for byte.
 //!
@@ -49,6 +51,7 @@ pub mod generator;
 pub mod judge;
 pub mod level;
 pub mod nemesis;
+pub mod observer;
 pub mod report;
 
 pub mod availability;

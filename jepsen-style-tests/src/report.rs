@@ -19,8 +19,6 @@ pub use page::{Page, Part};
 
 /// Operations with a known outcome that a seed has at least.
 pub(crate) const OPERATIONS_MIN: u64 = 2_000;
-/// A seed that lasts so long has had a night, in which little is asked.
-const LONG: Duration = Duration::from_secs(3_600);
 
 /// What one seed showed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -104,8 +102,6 @@ pub struct Summary {
     pub short: Vec<u64>,
     /// Processor time of all.
     pub cpu: Duration,
-    /// Simulated time and processor time of the long seeds alone.
-    pub long: (Duration, Duration),
 }
 
 impl Summary {
@@ -115,9 +111,7 @@ impl Summary {
         self.simulated += report.simulated;
         self.counts = self.counts + report.counts;
         self.cpu += report.cpu;
-        if report.simulated >= LONG {
-            self.long = (self.long.0 + report.simulated, self.long.1 + report.cpu);
-        }
+
         self.violations += report.verdict.violations().len() as u64;
         match report.verdict {
             Verdict::Valid => {}
@@ -140,13 +134,7 @@ impl fmt::Display for Summary {
         let tenths = self.simulated.as_secs() / 360;
         write!(f, "{} seeds, {}.{} simulated hours, ", self.seeds, tenths / 10, tenths % 10)?;
         write!(f, "{}, {} violations, ", Outcomes(self.counts), self.violations)?;
-        write!(f, "{} operations per CPU-second, ", per_second(self.counts, self.cpu))?;
-        write!(f, "{} simulated hours per CPU-hour", speed(self.simulated, self.cpu))?;
-        let (long, long_cpu) = self.long;
-        if !long.is_zero() && long < self.simulated {
-            let others = speed(self.simulated - long, self.cpu - long_cpu);
-            write!(f, " ({} in the long seeds, {others} in the others)", speed(long, long_cpu))?;
-        }
+        write!(f, "{} operations per CPU-second", per_second(self.counts, self.cpu))?;
         let lists =
             [("VIOLATED", &self.violated), ("UNKNOWN", &self.unknown), ("TOO THIN", &self.short)];
         for (name, seeds) in lists {
@@ -158,12 +146,6 @@ impl fmt::Display for Summary {
         }
         Ok(())
     }
-}
-
-/// A dash where no time was measured.
-fn speed(simulated: Duration, cpu: Duration) -> String {
-    let hours = simulated.as_nanos().checked_div(cpu.as_nanos());
-    hours.map_or("-".to_owned(), |hours| hours.to_string())
 }
 
 /// A dash where no time was measured.
@@ -258,13 +240,11 @@ mod tests {
     }
 
     #[test]
-    fn long_seeds_do_not_hide_what_the_others_cost() {
+    fn idle_hours_do_not_raise_the_speed() {
         let (mut summary, short) = (Summary::default(), report(Verdict::Valid));
         summary.add(&short);
-        assert!(summary.to_string().ends_with(", 50 simulated hours per CPU-hour"));
-        summary.add(&SeedReport { simulated: LONG, cpu: Duration::from_secs(10), ..short });
-        let end = "319 simulated hours per CPU-hour (360 in the long seeds, 50 in the others)";
-        assert!(summary.to_string().ends_with(end), "{summary}");
+        summary.add(&SeedReport { simulated: Duration::from_secs(8 * 3_600), ..short });
+        assert!(summary.to_string().ends_with(", 1,600 operations per CPU-second"), "{summary}");
     }
 
     #[test]
@@ -297,8 +277,7 @@ mod tests {
         assert_eq!(
             summary.to_string(),
             "500 seeds, 10.4 simulated hours, 1,200,000 operations \
-             (ok 83.3 %, failed 12.5 %, unknown 4.2 %), 0 violations, 1,600 operations per CPU-second, \
-             50 simulated hours per CPU-hour"
+             (ok 83.3 %, failed 12.5 %, unknown 4.2 %), 0 violations, 1,600 operations per CPU-second"
         );
         summary.add(&report(Verdict::Invalid(vec!["a".into(), "b".into()])));
         summary.add(&SeedReport { seed: 43, faults: 0, ..report(Verdict::Unknown("c".into())) });

@@ -10,7 +10,7 @@ use jepsen_style_tests::checker::transactions::{self, Model};
 use jepsen_style_tests::client::{Through, Workload};
 use jepsen_style_tests::level::Level;
 use jepsen_style_tests::nemesis::FaultKind;
-use jepsen_style_tests::sim::{Hunts, SeedOptions, run_seed};
+use jepsen_style_tests::sim::{Hunts, Parts, SeedOptions, run_seed};
 use kv::mutant::Mutant;
 
 /// An odd seed speaks SQL, an even one speaks to keys: here as on the command line.
@@ -98,7 +98,7 @@ const QUICK: [Mutant; 5] = [
     Mutant::PipelineGoesOn,
 ];
 
-/// The proof kit is not blind.
+/// The history checkers find them without the observer.
 #[test]
 fn deliberate_bugs_are_found() {
     let hunts = Mutex::new(Hunts::new(&QUICK, 1));
@@ -106,6 +106,7 @@ fn deliberate_bugs_are_found() {
         loop {
             let next = hunts.lock().unwrap().next_seed();
             let Some(options) = next else { return };
+            let options = SeedOptions { parts: Parts::Unobserved, ..options };
             let outcome = run_seed(&options);
             hunts.lock().unwrap().note(options.mutant, &outcome);
         }

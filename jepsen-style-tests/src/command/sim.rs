@@ -9,17 +9,21 @@ use std::time::Duration;
 
 use jepsen_style_tests::client::Through;
 use jepsen_style_tests::level::Level;
+use jepsen_style_tests::observer::PathCounts;
 use jepsen_style_tests::report::Summary;
-use jepsen_style_tests::sim::{Hunts, SeedOptions, SeedOutcome, run_seed};
+use jepsen_style_tests::sim::{Hunts, Parts, SeedOptions, SeedOutcome, run_seed};
 use kv::mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Real time after which a seed is taken to compute for ever: dozens of times what the slowest takes.
 const SEED_MAX: Duration = Duration::from_secs(600);
 
+/// A batch of at least so many seeds must reach every counted path.
+const BATCH_MIN: u64 = 20;
+
 #[derive(clap::Args)]
 pub(crate) struct Sim {
-    /// How many seeds.
+    /// How many seeds. A batch of 20 or more fails unless it reaches every recovery path.
     #[arg(long, default_value_t = 1)]
     seeds: u64,
     /// The first of them; alone it runs just this one.
@@ -58,12 +62,27 @@ pub(crate) struct Sim {
     /// Look for deliberate bugs, each until seeds have found it, and print how many that took: for these, or for all.
     #[arg(long, conflicts_with = "mutant", num_args = 0.., value_delimiter = ',', value_parser = parse_mutant)]
     mutants: Option<Vec<Mutant>>,
+    /// Run only each seed's drills: faults aimed at protocol steps, without the workloads.
+    #[arg(long, conflicts_with_all = ["no_observer", "grow", "strict", "isolation", "histories"])]
+    drills: bool,
+    /// Run without the observer and the drills, so that a seed goes on after a broken rule and
+    /// only the clients' histories are judged.
+    #[arg(long)]
+    no_observer: bool,
     /// Seeds that run at once, each on a thread of its own.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
 }
 
 impl Sim {
+    fn parts(&self) -> Parts {
+        match (self.drills, self.no_observer) {
+            (true, _) => Parts::Drills,
+            (_, true) => Parts::Unobserved,
+            _ => Parts::All,
+        }
+    }
+
     fn options(&self, seed: u64) -> SeedOptions {
         SeedOptions {
             seed,
@@ -72,6 +91,7 @@ impl Sim {
             grows: self.grow,
             strict: self.strict,
             level: self.isolation,
+            parts: self.parts(),
             ..SeedOptions::default()
         }
     }
@@ -93,6 +113,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     let last = sim.seed + sim.seeds - 1;
     let found = AtomicUsize::new(0);
     let summary = Mutex::new(Summary::default());
+    let paths = Mutex::new(PathCounts::default());
     let files: Mutex<Option<SeedOutcome>> = Mutex::new(None);
     let hashes: Mutex<BTreeMap<u64, u64>> = Mutex::default();
     std::thread::scope(|scope| {
@@ -116,6 +137,7 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
                         found.fetch_add(1, Ordering::Relaxed);
                     }
                     summary.lock().expect("reporting does not panic").add(&outcome.report);
+                    paths.lock().expect("reporting does not panic").add(&outcome.paths);
                     if seed == last {
                         *files.lock().expect("reporting does not panic") = Some(outcome);
                     }
@@ -134,10 +156,15 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     if sim.hashes {
         print_hashes(&hashes.into_inner().expect("reporting does not panic"));
     }
-    let summary = summary.into_inner().expect("reporting does not panic");
+    let is_covered = report_paths(&paths.into_inner().expect("reporting does not panic"), sim);
+    let mut summary = summary.into_inner().expect("reporting does not panic");
+    if sim.drills {
+        // The minimum size of a seed is about its workloads.
+        summary.short.clear();
+    }
     println!("{summary}");
     match sim.mutant {
-        None => Ok(summary.is_clean()),
+        None => Ok(summary.is_clean() && is_covered),
         Some(mutant) => {
             match summary.violated.iter().min() {
                 Some(&seed) => {
@@ -151,6 +178,20 @@ pub(crate) fn run(sim: &Sim) -> anyhow::Result<bool> {
     }
 }
 
+/// Prints the path counters. Returns false if a batch has missed a path.
+fn report_paths(paths: &PathCounts, sim: &Sim) -> bool {
+    if sim.no_observer || sim.mutant.is_some() {
+        return true;
+    }
+    println!("{paths}");
+    let unreached = paths.unreached();
+    let is_covered = sim.seeds < BATCH_MIN || unreached.is_empty();
+    if !is_covered {
+        println!("NEVER REACHED: {}", unreached.join("; "));
+    }
+    is_covered
+}
+
 /// Looks for deliberate bugs. True iff each was found.
 fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
     let hunts = Mutex::new(Hunts::new(mutants, sim.finds));
@@ -160,6 +201,7 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
                 loop {
                     let next = hunts.lock().expect("noting does not panic").next_seed();
                     let Some(options) = next else { return };
+                    let options = SeedOptions { parts: sim.parts(), ..options };
                     let outcome = run_watched(&options);
                     let mut hunts = hunts.lock().expect("noting does not panic");
                     if let Some(found) = hunts.note(options.mutant, &outcome) {
@@ -195,7 +237,7 @@ fn run_watched(options: &SeedOptions) -> SeedOutcome {
 fn report(outcome: &SeedOutcome, sim: &Sim) {
     let mutant = sim.mutant;
     let mut lines = outcome.report.to_string();
-    for shortfall in outcome.report.shortfalls() {
+    for shortfall in outcome.report.shortfalls().iter().filter(|_| !outcome.histories.is_empty()) {
         lines.push_str(&format!("\n  too thin: {shortfall}"));
     }
     for violation in outcome.report.verdict.violations() {
@@ -214,7 +256,8 @@ fn report(outcome: &SeedOutcome, sim: &Sim) {
             Some(level) => format!("--isolation {}", level.name().replace(' ', "-")),
             None => format!("--through {through}"),
         };
-        let replay = format!("sim --seed {seed} {way}{mutant}{grow}{strict}");
+        let unobserved = if sim.no_observer { " --no-observer" } else { "" };
+        let replay = format!("sim --seed {seed} {way}{mutant}{grow}{strict}{unobserved}");
         lines.push_str(&format!("\n  replay: {replay} --trace FILE --histories DIR"));
     }
     println!("{lines}");

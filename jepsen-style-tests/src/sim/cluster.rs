@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use txn::db::Db;
 
 use crate::level::Level;
+use crate::observer::{Observer, Tap};
 use crate::rng::SeedRng;
 use crate::sim::settings::{self, ALL, Distances, Growth, NODES};
 use crate::sim::sought;
@@ -71,6 +72,8 @@ struct Life {
 pub struct Cluster {
     pub(super) seed: u64,
     mutant: Option<Mutant>,
+    /// Checks the protocol rules in every process that starts while it is set.
+    pub(super) observer: RefCell<Option<Observer>>,
     /// The network between them.
     pub network: Arc<SimNetwork>,
     chaos: Arc<SeedRng>,
@@ -107,6 +110,17 @@ impl Cluster {
         mutant: Option<Mutant>,
         sink: Option<TraceSink>,
         growth: Option<Growth>,
+    ) -> Cluster {
+        Cluster::start_observed(seed, mutant, sink, growth, None).await
+    }
+
+    /// As [`Cluster::start_with`], under an observer.
+    pub(super) async fn start_observed(
+        seed: u64,
+        mutant: Option<Mutant>,
+        sink: Option<TraceSink>,
+        growth: Option<Growth>,
+        observer: Option<Observer>,
     ) -> Cluster {
         let rng = Arc::new(SeedRng::stream(seed, "network", 0));
         let network = SimNetwork::new(rng, sink.clone());
@@ -145,6 +159,7 @@ impl Cluster {
         let cluster = Cluster {
             seed,
             mutant,
+            observer: RefCell::new(observer),
             network,
             chaos: Arc::new(SeedRng::stream(seed, "crash", 0)),
             moves: SeedRng::stream(seed, "moves", 0),
@@ -335,7 +350,8 @@ impl Cluster {
             return;
         }
         seat.lives += 1;
-        match live((self.seed, self.mutant), &self.network, seat, self.growth.as_ref()) {
+        let observer = self.observer.borrow().clone();
+        match live((self.seed, self.mutant), &self.network, seat, self.growth.as_ref(), observer) {
             Ok(life) => seat.life = Some(life),
             Err(why) => self.complain(format!("{id} does not start: {why}")),
         }
@@ -444,6 +460,7 @@ fn live(
     network: &Arc<SimNetwork>,
     seat: &Seat,
     growth: Option<&Growth>,
+    observer: Option<Observer>,
 ) -> Result<Life, String> {
     let unsafe_log = mutant == Some(Mutant::AckBeforeFsync);
     let engine = Arc::new(SimEngine::open(seat.disk.clone()).map_err(|error| error.to_string())?);
@@ -452,7 +469,7 @@ fn live(
     let scope = SimScope::new().preempted(Arc::new(rng), settings::preemptions_per_mille(seed));
     let clock = Clock::new(Arc::new(seat.time.clone()), MAX_OFFSET);
     let transport = SimTransport::connect(network, seat.id, clock.clone(), Arc::new(scope.clone()));
-    let env = Env {
+    let mut env = Env {
         node_id: seat.id,
         clock: clock.clone(),
         // Every life has its own stream: incarnations and transaction ids must not repeat.
@@ -461,7 +478,10 @@ fn live(
         tasks: Arc::new(scope.clone()),
         mutant,
     };
-    let log: Arc<dyn RaftLog> = Arc::new(log);
+    let mut log: Arc<dyn RaftLog> = Arc::new(log);
+    let mut store_engine: Arc<dyn Engine> = engine.clone();
+    let tap = observer
+        .map(|observer| Tap::attach(&observer, &seat.time, &mut env, &mut store_engine, &mut log));
     let mut store = settings::store_config(seed);
     if growth.is_some_and(|growth| growth.has_slow_snapshots) {
         (store.snapshot_part_bytes, store.snapshot_bytes_per_second) = (1_000, 1_000);
@@ -478,8 +498,10 @@ fn live(
         },
         placement: growth.map(|growth| growth.policy.clone()),
     };
-    let node = Node::start(env, config, engine.clone() as Arc<dyn Engine>, log)
-        .map_err(|error| error.to_string())?;
+    let node = Node::start(env, config, store_engine, log).map_err(|error| error.to_string())?;
+    if let Some(tap) = tap {
+        tap.started(node.store());
+    }
     transport.register(node.inbound());
     let (rng, limits) = (node.env().rng.clone(), Limits::recommended());
     let server =

@@ -11,6 +11,9 @@
 //! and the last fifth must show progress. At the end all replicas of a range must hold the same bytes at the
 //! same applied index, and the checkers read the histories. A long seed has two such minutes, and a [`night`] between them.
 //!
+//! Before that, a seed runs its [`drills`]. The observer watches both parts and ends the seed at
+//! its first violation.
+//!
 //! - I1. The same seed gives the same run: nothing here asks the operating system for time, order or chance.
 //! - I2. A client reports `fail` only when the database said that nothing was committed; a crash, a timeout and
 //!   an unknown outcome are `info`.
@@ -24,6 +27,7 @@
 
 mod changer;
 pub(crate) mod cluster;
+mod drills;
 mod feed;
 mod growth;
 mod kv_client;
@@ -50,5 +54,5 @@ mod tests;
 
 pub use cluster::Cluster;
 pub use mutants::Hunts;
-pub use seed::{SeedOptions, SeedOutcome, run_seed};
+pub use seed::{Parts, SeedOptions, SeedOutcome, run_seed};
 pub use settings::NODES;

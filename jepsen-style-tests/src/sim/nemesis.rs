@@ -9,6 +9,8 @@ use node::sim::{LinkProfile, RATE_TRUE_PPM};
 use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault, FaultPlan};
+use crate::observer::{Observer, Path};
+use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::ALL;
 
@@ -17,6 +19,21 @@ const FAILURE_POLL: Duration = Duration::from_millis(100);
 
 /// What is free of a disk that is nearly full: half of its reserve.
 const SHORT_BYTES: u64 = 512 << 20;
+
+/// The steps at which a node is struck, if it reaches one soon after its fault is due.
+const TARGETS: [Path; 9] = [
+    Path::VoteGranted,
+    Path::TransferProposed,
+    Path::Split,
+    Path::MergePrepared,
+    Path::FreezeProposed,
+    Path::Frozen,
+    Path::JointEntered,
+    Path::JointLeft,
+    Path::SnapshotWritten,
+];
+/// The longest time that a fault waits for such a step.
+const AIM_MAX: Duration = Duration::from_secs(1);
 
 /// The faults in force, from which links and profiles are computed anew after every step.
 #[derive(Default)]
@@ -30,7 +47,10 @@ pub(super) async fn run(
     note: impl Fn(Duration, &Action),
 ) {
     let mut in_force = InForce::default();
-    for step in plan.steps {
+    let observer = cluster.observer.borrow().clone();
+    let aims = SeedRng::stream(cluster.seed, "aims", cluster.age().as_secs());
+    let mut steps = plan.steps.into_iter().peekable();
+    while let Some(step) = steps.next() {
         while Instant::now() < start + step.at {
             let soon = Instant::now() + FAILURE_POLL;
             tokio::time::sleep_until(soon.min(start + step.at)).await;
@@ -45,6 +65,14 @@ pub(super) async fn run(
                 cluster.bring_home();
             }
         }
+        if let (Some(observer), Action::Inflict(fault)) = (&observer, &step.action) {
+            if let Some(next) = steps.peek().filter(|_| aims.percent(50)) {
+                aim(observer, fault, (next.at - step.at) / 2).await;
+            }
+            if !is_planned_change(fault) {
+                observer.set_calm(false);
+            }
+        }
         note(start.elapsed(), &step.action);
         match &step.action {
             Action::Inflict(fault) => {
@@ -57,7 +85,27 @@ pub(super) async fn run(
             }
         }
         in_force.shape_network(&cluster);
+        if let Some(observer) = &observer {
+            observer.set_calm(in_force.0.iter().all(is_planned_change));
+        }
     }
+}
+
+/// Whether a healthy cluster does this by itself, so that it must not abort any transaction.
+fn is_planned_change(fault: &Fault) -> bool {
+    matches!(fault, Fault::MoveLeases | Fault::MoveReplicas)
+}
+
+/// Delays a sudden fault until its victim reaches a protocol step, for at most `limit`.
+async fn aim(observer: &Observer, fault: &Fault, limit: Duration) {
+    let victims = match fault {
+        Fault::CrashAll => &ALL[..],
+        Fault::Crash(_) | Fault::Isolate(_) | Fault::BlackHole(_) | Fault::Pause(_) => {
+            fault.struck()
+        }
+        _ => return,
+    };
+    let _ = tokio::time::timeout(limit.min(AIM_MAX), observer.trap(&TARGETS, victims)).await;
 }
 
 async fn inflict(cluster: &Cluster, fault: &Fault) {

@@ -22,6 +22,7 @@ use crate::history::{Counts, History};
 use crate::judge::{Promise, judge};
 use crate::level::Level;
 use crate::nemesis::{Action, FaultKind, FaultPlan, Limits};
+use crate::observer::{Observer, PathCounts};
 use crate::report::{OPERATIONS_MIN, SeedReport};
 use crate::rng::SeedRng;
 use crate::sim::cluster::{Cluster, MAX_OFFSET};
@@ -34,7 +35,7 @@ use crate::sim::present::Watch;
 use crate::sim::replicas::ReplicaCheck;
 use crate::sim::settings::{self, ALL, NODES};
 use crate::sim::sweep::Sweeps;
-use crate::sim::{changer, growth, nemesis, night, schema, sought};
+use crate::sim::{changer, drills, growth, nemesis, night, schema, sought};
 use crate::sql_client::SqlClient;
 use crate::worker::{Loads, Pace, Way, drain};
 
@@ -69,6 +70,18 @@ const PROGRESS_MIN: u64 = 50;
 /// dead node's lease (10 s) and then for blocks that pause (6 s each). In seed 792 at READ COMMITTED that was all of it.
 const LONGER_CALM: Duration = Duration::from_secs(20);
 
+/// Which parts of a seed run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Parts {
+    /// The drills and then the workloads, both under the observer. A seed with chosen workloads,
+    /// faults or duration has no drills.
+    All,
+    /// Only the drills.
+    Drills,
+    /// Only the workloads, without the observer: shows what a broken rule does to clients.
+    Unobserved,
+}
+
 /// How to run a seed.
 #[derive(Clone)]
 pub struct SeedOptions {
@@ -95,11 +108,19 @@ pub struct SeedOptions {
     /// All clients speak SQL at this level, and are judged against its model. A feed is followed beside them; clients that choose their own
     /// levels stay away.
     pub level: Option<Level>,
+    /// Which parts run.
+    pub parts: Parts,
 }
 
 impl SeedOptions {
     fn is_plain(&self) -> bool {
         self.workloads.is_none() && self.mutant.is_none() && self.level.is_none() && !self.grows
+    }
+
+    fn has_drills(&self) -> bool {
+        let is_whole =
+            self.workloads.is_none() && self.faults.is_none() && self.duration == DURATION;
+        self.parts == Parts::Drills || self.parts == Parts::All && is_whole
     }
 
     fn chosen_workloads(&self) -> Vec<Workload> {
@@ -137,6 +158,7 @@ impl Default for SeedOptions {
             grows: false,
             strict: false,
             level: None,
+            parts: Parts::All,
         }
     }
 }
@@ -157,6 +179,40 @@ pub struct SeedOutcome {
     pub availability: Vec<String>,
     /// How often the code of the deliberate bug was come by.
     pub reached: u64,
+    /// How often each recovery and hand-over path ran.
+    pub paths: PathCounts,
+}
+
+impl SeedOutcome {
+    /// The outcome of a seed that ended before its workloads did.
+    fn without_histories(
+        options: &SeedOptions,
+        cluster: &Cluster,
+        violation: Option<String>,
+    ) -> Self {
+        let complaints: Vec<String> = violation.into_iter().chain(cluster.faults.take()).collect();
+        let report = SeedReport {
+            seed: options.seed,
+            through: options.through(),
+            simulated: cluster.age(),
+            counts: Counts::default(),
+            faults: 0,
+            kinds: 0,
+            snapshots: cluster.snapshots.get(),
+            verdict: Verdict::of(complaints.clone()),
+            cpu: Duration::ZERO,
+        };
+        SeedOutcome {
+            report,
+            trace: Vec::new(),
+            histories: Vec::new(),
+            complaints,
+            locks_from: Duration::ZERO,
+            availability: Vec::new(),
+            reached: 0,
+            paths: PathCounts::default(),
+        }
+    }
 }
 
 /// Who sees writes in another order than they happened in, if anybody: what strict serializability is about.
@@ -173,10 +229,7 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
             .build()
             .expect("a runtime without I/O needs nothing of the system");
         let clients = LocalSet::new();
-        let (mut outcome, disks) = runtime.block_on(clients.run_until(async {
-            let _log = options.log.map(|level| super::log::show(level, Instant::now()));
-            run(options.clone()).await
-        }));
+        let (mut outcome, disks) = runtime.block_on(clients.run_until(run(options)));
         drop((clients, runtime));
         // Whatever still knows a disk has kept a node's store.
         let kept = disks.iter().filter(|disk| disk.strong_count() > 0).count();
@@ -189,9 +242,7 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
 }
 
 /// Also the nodes' disks, which nothing holds when the world is gone.
-async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
-    let seed = options.seed;
-    let through = options.through();
+async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let trace: Arc<Mutex<Vec<u8>>> = Arc::default();
     let sink: Option<TraceSink> = options.trace.then(|| {
         let trace = trace.clone();
@@ -202,14 +253,65 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     });
     // What an earlier world of this thread has left, if it came to no end.
     kv::mutant::take_reached();
-    let start = Instant::now();
-    let growth = options.grows.then(|| settings::growth_of(seed));
-    let cluster = Cluster::start_with(seed, options.mutant, sink.clone(), growth).await;
+    let mut disks = Vec::new();
+    let mut outcome = run_part(options, options.has_drills(), &sink, &mut disks).await;
+    if options.has_drills() && options.parts == Parts::All && outcome.report.verdict.is_valid() {
+        let drilled = outcome.paths;
+        outcome = run_part(options, false, &sink, &mut disks).await;
+        outcome.paths.add(&drilled);
+    }
+    outcome.trace = std::mem::take(&mut *trace.lock().expect("no panic while the trace is held"));
+    for (_, history) in outcome.histories.iter().filter(|_| options.trace) {
+        history.write_jsonl(&mut outcome.trace).expect("memory takes all");
+    }
+    outcome.reached = kv::mutant::take_reached();
+    (outcome, disks)
+}
+
+/// Runs the drills or the workloads on a new cluster, until the observer's first violation.
+async fn run_part(
+    options: &SeedOptions,
+    is_drills: bool,
+    sink: &Option<TraceSink>,
+    disks: &mut Vec<Weak<SimDisk>>,
+) -> SeedOutcome {
+    let (seed, start) = (options.seed, Instant::now());
+    let _log = options.log.map(|level| super::log::show(level, start));
+    let growth = (options.grows && !is_drills).then(|| settings::growth_of(seed));
+    let observer = Observer::new(options.mutant, MAX_OFFSET);
+    let attached = (options.parts != Parts::Unobserved).then(|| observer.clone());
+    let cluster =
+        Cluster::start_observed(seed, options.mutant, sink.clone(), growth, attached).await;
     cluster.strict.set(options.strict);
     cluster.level.set(options.level);
     cluster.distances.set(sought::distances_of(seed, options.mutant));
     cluster.shape_links(LinkProfile::default());
     let cluster = Rc::new(cluster);
+    disks.extend(ALL.map(|node| Arc::downgrade(&cluster.disk(node))));
+    let result = if is_drills {
+        let drills = Box::pin(drills::run(cluster.clone(), observer.clone()));
+        let result = observer.guard(drills).await.flatten();
+        result.map(|()| None).map_err(|violation| format!("{violation}; replay with --drills"))
+    } else {
+        let workloads = run_workloads(options.clone(), cluster.clone(), sink.clone(), start);
+        observer.guard(Box::pin(workloads)).await.map(Some)
+    };
+    cluster.stop().await;
+    let outcome = match result {
+        Ok(Some(outcome)) => outcome,
+        other => SeedOutcome::without_histories(options, &cluster, other.err()),
+    };
+    SeedOutcome { paths: observer.paths(), ..outcome }
+}
+
+/// Runs the clients under the seed's faults and judges their histories.
+async fn run_workloads(
+    options: SeedOptions,
+    cluster: Rc<Cluster>,
+    sink: Option<TraceSink>,
+    start: Instant,
+) -> SeedOutcome {
+    let (seed, through) = (options.seed, options.through());
     let mut violations = Vec::new();
 
     // What is asked for by name, or sought, takes no longer than it has to.
@@ -349,10 +451,6 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
             .filter(|op| u128::from(op.time_ns) > calm_from.as_nanos())
             .count() as u64;
         verdict = verdict.and(judge(*workload, history, &promise));
-        if options.trace {
-            let mut trace = trace.lock().expect("no panic while the trace is held");
-            history.write_jsonl(&mut *trace).expect("memory takes all");
-        }
     }
     if progress < PROGRESS_MIN {
         violations.push(format!("only {progress} operations succeeded after all was healed"));
@@ -372,22 +470,16 @@ async fn run(options: SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
         verdict: Verdict::of(violations.clone()).and(verdict),
         cpu: Duration::ZERO,
     };
-    drop(sink);
-    let disks = ALL.map(|node| Arc::downgrade(&cluster.disk(node))).to_vec();
-    drop(cluster);
-    let trace = std::mem::take(&mut *trace.lock().expect("no panic while the trace is held"));
-    let locks_from = promise.locks_from;
-    let reached = kv::mutant::take_reached();
-    let outcome = SeedOutcome {
+    SeedOutcome {
         report,
-        trace,
+        trace: Vec::new(),
         histories,
         complaints: violations,
-        locks_from,
+        locks_from: promise.locks_from,
         availability,
-        reached,
-    };
-    (outcome, disks)
+        reached: 0,
+        paths: PathCounts::default(),
+    }
 }
 
 /// Writes the first rows. Returns where the ranges may be cut.

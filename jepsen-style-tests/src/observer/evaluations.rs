@@ -1,0 +1,292 @@
+//! Transaction events. What a request has read or locked is derived from the request and its
+//! response, and every value that it returns is compared with the model.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv::ids::NodeId;
+use kv::keys::successor;
+use txn::api::{
+    LockMode, PushTxn, RequestKind, Response, TXN_EXPIRY, TxnMeta, TxnStatus, WaitPolicy,
+};
+use txn::observer::{Evaluated, Outcome, TxnEvent};
+
+use super::model::{Fate, Model, TxnId, time, txn_id};
+use super::paths::Path;
+use super::span_map::{Span, bounds};
+use super::versions::{decide, fingerprint, surviving};
+use super::{Check, calm, locks};
+
+/// So many transactions that were given up are looked for in a new lease holder's memory.
+const GIVEN_UP_MAX: usize = 64;
+
+pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Check {
+    match event {
+        TxnEvent::Began(id) => model.txn(txn_id(id)).began = model.step,
+        TxnEvent::Evaluated(batch) => evaluated(model, node, batch)?,
+        TxnEvent::Glanced { txn, key, value } => {
+            let rows = value.iter().map(|value| (&key[..], &value[..])).collect();
+            read(model, txn, txn.read_ts, (key, &successor(key)), rows)?;
+        }
+        TxnEvent::Abandoned(id) => ended(model, txn_id(id)),
+        TxnEvent::Committed(id, ts) => {
+            let id = txn_id(id);
+            ended(model, id);
+            if model.txn(id).has_written {
+                decide(model, id, Fate::Committed(ts.raw()), "G1 of coordinator::stage")?;
+            }
+        }
+        TxnEvent::Failed { id, code, message } => {
+            if *code != calm::UNKNOWN_OUTCOME {
+                decide(model, txn_id(id), Fate::Aborted, "M3 of coordinator::commit")?;
+            }
+            calm::failed(model, node, txn_id(id), code, message)?;
+        }
+    }
+    Ok(())
+}
+
+fn ended(model: &mut Model, id: TxnId) {
+    let now = model.now;
+    let txn = model.txn(id);
+    txn.ended.get_or_insert(now);
+    txn.is_releasing = true;
+}
+
+/// A batch that was evaluated successfully.
+struct Batch<'a> {
+    node: NodeId,
+    txn: &'a TxnMeta,
+    read_ts: u64,
+    now: u64,
+    is_one_phase: bool,
+    /// No other lease or descriptor has been applied anywhere since it began.
+    is_current: bool,
+}
+
+fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
+    let (id, incarnation) = (evaluated.range.id(), model.process(node).incarnation);
+    let range = model.range(id)?;
+    require!(
+        !range.drained.contains(&incarnation),
+        "I3 of range::tracker",
+        "an evaluation was running on {id} after its holder had stopped waiting"
+    );
+    let is_current =
+        range.last().shape.version() == (evaluated.lease_sequence, evaluated.range.generation);
+    if is_current {
+        locks::check_memory(model, node, evaluated)?;
+    }
+    calm::evaluated(model, node, evaluated)?;
+    let Outcome::Answered(responses) = &evaluated.outcome else { return Ok(()) };
+    let kinds = evaluated.request.requests.iter().flat_map(|request| &request.kind);
+    let anonymous = TxnMeta::default();
+    let batch = Batch {
+        node,
+        txn: evaluated.request.txn.as_ref().unwrap_or(&anonymous),
+        read_ts: evaluated.read_ts.raw(),
+        now: evaluated.now.raw(),
+        is_one_phase: matches!(kinds.clone().next_back(), Some(RequestKind::EndTxn(end)) if end.one_phase),
+        is_current,
+    };
+    kinds.zip(responses).try_for_each(|(kind, response)| answered(model, &batch, kind, response))
+}
+
+fn answered(
+    model: &mut Model,
+    batch: &Batch<'_>,
+    kind: &RequestKind,
+    response: &Response,
+) -> Check {
+    let (id, ts) = (txn_id(&batch.txn.id), batch.read_ts);
+    let resume = Some(&response.resume[..]).filter(|key| !key.is_empty());
+    match kind {
+        RequestKind::Get(get) if resume.is_none() && !response.skipped => {
+            returned(model, batch, (&get.key, &successor(&get.key)), response, None)?;
+            if get.lock && batch.is_current {
+                locks::granted(model, &get.key, id, Some(get.mode.unwrap_or_default().strength()))?;
+            }
+        }
+        RequestKind::Scan(scan) => {
+            let (start, end) = (&scan.span.start[..], &scan.span.end[..]);
+            let span = match scan.reverse {
+                true => (resume.unwrap_or(start), end),
+                false => (start, resume.unwrap_or(end)),
+            };
+            // A scan with a mode and no lock promises nothing.
+            if scan.lock || scan.mode.is_none() {
+                let lock = scan.lock.then(|| scan.mode.unwrap_or_default());
+                returned(model, batch, span, response, lock)?;
+            }
+        }
+        RequestKind::Refresh(refresh) => {
+            let span = (&refresh.span.start[..], &refresh.span.end[..]);
+            for (key, state) in model.keys.range::<[u8], _>(bounds(span)) {
+                let newest = state.versions.range(..=ts).next_back();
+                require!(
+                    newest.is_none_or(|(written, _)| *written <= refresh.from_ts),
+                    "T2 of coordinator::state",
+                    "a refresh missed a write to {}",
+                    key.escape_ascii()
+                );
+            }
+            note_read(model, id, ts, span);
+        }
+        RequestKind::Changes(changes) => {
+            note_read(model, id, ts, (&changes.span.start, resume.unwrap_or(&changes.span.end)))
+        }
+        RequestKind::QueryWrites(query) if response.is_missing => {
+            for write in &query.writes {
+                if model.key(&write.key).intent.is_none() && batch.is_current {
+                    note_read(model, id, ts, (&write.key, &successor(&write.key)));
+                }
+            }
+            model.reach(batch.node, Path::RecoveredAborted);
+        }
+        RequestKind::QueryWrites(_) => model.reach(batch.node, Path::RecoveredCommitted),
+        RequestKind::Put(put) => {
+            let txn = model.txn(id);
+            txn.has_written = true;
+            // A repeated one-phase commit is answered without being evaluated.
+            if !txn.is_commit_evaluated && batch.is_current {
+                locks::granted(model, &put.key, id, None)?;
+            }
+            if batch.is_one_phase {
+                model.key(&put.key).one_phase.insert(ts, id);
+            }
+        }
+        RequestKind::Stage(_) => model.txn(id).ignored = batch.txn.ignored.clone(),
+        RequestKind::EndTxn(end) => {
+            if end.commit {
+                model.txn(id).ignored = batch.txn.ignored.clone();
+            }
+            releases(model, id, &end.resolve, end.commit);
+            if end.one_phase {
+                model.reach(batch.node, Path::OnePhaseEvaluated);
+            }
+        }
+        RequestKind::Recover(it) => releases(model, txn_id(&it.txn_id), &it.resolve, it.committed),
+        RequestKind::Resolve(it) => releases(model, txn_id(&it.txn_id), &it.keys, false),
+        RequestKind::PushTxn(push) => pushed(model, batch, push, response)?,
+        RequestKind::QueryTxn(_) => model.reach(batch.node, Path::CommitQueried),
+        _ => {}
+    }
+    Ok(())
+}
+
+fn releases(model: &mut Model, id: TxnId, resolved: &[Bytes], commits: bool) {
+    let txn = model.txn(id);
+    txn.is_releasing = true;
+    txn.is_commit_evaluated |= commits;
+    for key in resolved {
+        txn.unresolved.remove(&key[..]);
+    }
+}
+
+fn pushed(model: &mut Model, batch: &Batch<'_>, push: &PushTxn, response: &Response) -> Check {
+    const RULE: &str = "I1 of command::push_txn";
+    if response.record.as_ref().is_none_or(|record| record.status() != TxnStatus::Aborted) {
+        return Ok(());
+    }
+    let id = txn_id(&push.pushee.id);
+    let txn = model.txn(id);
+    txn.is_releasing = true;
+    if !batch.is_current {
+        return Ok(());
+    }
+    match txn.record.as_ref().map(|record| (record.status(), record.heartbeat_ts)) {
+        Some((TxnStatus::Aborted, _)) => {}
+        Some((status, heartbeat)) => {
+            require!(status == TxnStatus::Pending, RULE, "{status:?} {id:x} was reported aborted");
+            let is_expired = time(batch.now) > time(heartbeat).saturating_add(TXN_EXPIRY);
+            require!(is_expired, RULE, "{id:x} was aborted despite a recent heartbeat");
+            model.reach(batch.node, Path::AbandonedAborted);
+        }
+        None => {
+            txn.is_record_forbidden = true;
+            model.given_up.push_front(push.pushee.clone());
+            model.given_up.truncate(GIVEN_UP_MAX);
+        }
+    }
+    Ok(())
+}
+
+/// Checks the rows of a response, each of which is locked if `lock` is set.
+fn returned(
+    model: &mut Model,
+    batch: &Batch<'_>,
+    span: Span<'_>,
+    response: &Response,
+    lock: Option<LockMode>,
+) -> Check {
+    let rows = response.clone().into_rows().ok_or("a response has undecodable rows")?;
+    if let Some(lock) = lock.filter(|_| batch.is_current) {
+        for (key, _) in rows.iter() {
+            locks::granted(model, key, txn_id(&batch.txn.id), Some(lock.strength()))?;
+        }
+    }
+    if lock.is_some_and(|lock| lock.policy() == WaitPolicy::Skip) {
+        return Ok(());
+    }
+    read(model, batch.txn, batch.read_ts, span, rows.iter().collect())
+}
+
+/// A read of a span at `ts` returned exactly `rows`.
+fn read(
+    model: &mut Model,
+    reader: &TxnMeta,
+    ts: u64,
+    span: Span<'_>,
+    mut rows: BTreeMap<&[u8], &[u8]>,
+) -> Check {
+    let id = txn_id(&reader.id);
+    let began = model.txn(id).began;
+    let erasures: Vec<_> = model
+        .erasures
+        .iter()
+        .filter(|(at, start, end)| *at <= ts && &start[..] < span.1 && span.0 < &end[..])
+        .collect();
+    for (key, state) in model.keys.range::<[u8], _>(bounds(span)) {
+        let found = rows.remove(&key[..]).map(fingerprint);
+        if let Some(intent) = &state.intent {
+            let owner = model.txns.get_mut(&txn_id(&intent.txn.id)).expect("writers are known");
+            let may_be_visible =
+                owner.is_commit_evaluated && surviving(intent, &owner.ignored).is_some();
+            if intent.txn.id == reader.id || may_be_visible {
+                continue;
+            }
+            if intent.txn.write_ts <= ts && !owner.is_commit_evaluated {
+                owner.passed_over = owner.passed_over.max(ts);
+            }
+        }
+        let erased = erasures.iter().rfind(|(_, start, end)| start <= key && key < end);
+        let newest = state.versions.range(erased.map_or(0, |erased| erased.0)..=ts).next_back();
+        require!(
+            found == newest.and_then(|(_, version)| version.0),
+            "mvcc::read",
+            "a read of {} at {} did not return its version {:?}",
+            key.escape_ascii(),
+            time(ts),
+            newest.map(|(written, _)| time(*written))
+        );
+        let mut later =
+            state.versions.range(ts + 1..).take_while(|(at, _)| **at < reader.global_limit);
+        require!(
+            !later.any(|(_, (value, step))| *step < began && *value != found),
+            "I1 of mvcc::read",
+            "a read of {} missed a version written before its transaction began",
+            key.escape_ascii()
+        );
+    }
+    require!(rows.is_empty(), "mvcc::read", "a read returned keys that were never written");
+    note_read(model, id, ts, span);
+    Ok(())
+}
+
+fn note_read(model: &mut Model, id: TxnId, ts: u64, span: Span<'_>) {
+    model.reads.update(span, |(latest, reader)| match ts.cmp(&latest) {
+        std::cmp::Ordering::Greater => (ts, Some(id)),
+        std::cmp::Ordering::Equal => (ts, reader.filter(|reader| *reader == id)),
+        std::cmp::Ordering::Less => (latest, reader),
+    });
+}

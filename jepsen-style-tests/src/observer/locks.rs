@@ -1,0 +1,118 @@
+//! Locks exclude each other, and a new lease holder remembers what its predecessor promised.
+
+use bytes::Bytes;
+use kv::ids::NodeId;
+use txn::api::LockStrength;
+use txn::observer::Evaluated;
+
+use super::Check;
+use super::model::{Lock, Model, TxnId, time};
+use super::paths::Path;
+use super::span_map::bounds;
+
+/// PostgreSQL's table of conflicting row locks.
+fn conflicts(one: LockStrength, other: LockStrength) -> bool {
+    use LockStrength::{KeyShare, Share, Update};
+    match (one, other) {
+        (Update, _) | (_, Update) => true,
+        (KeyShare, _) | (_, KeyShare) | (Share, Share) => false,
+        _ => true,
+    }
+}
+
+/// A lock lasts until its owner starts to release it or the lease is lost without a transfer.
+fn is_held(model: &Model, key: &[u8], lock: &Lock) -> bool {
+    !model.txns[&lock.owner].is_releasing && lock.epoch == model.taken_over.get(key)
+}
+
+/// A transaction was granted a lock or, if `strength` is `None`, has written the key.
+pub(super) fn granted(
+    model: &mut Model,
+    key: &[u8],
+    owner: TxnId,
+    strength: Option<LockStrength>,
+) -> Check {
+    let mut locks = model.locks.remove(key).unwrap_or_default();
+    locks.retain(|lock| is_held(model, key, lock));
+    let wanted = strength.unwrap_or(LockStrength::NoKeyUpdate);
+    for lock in locks.iter().filter(|lock| lock.owner != owner) {
+        require!(
+            !conflicts(lock.strength, wanted),
+            "I6 of lock_table",
+            "{owner:x} was granted {} while {:x} held it",
+            key.escape_ascii(),
+            lock.owner
+        );
+    }
+    match strength {
+        Some(strength) => locks.push(Lock { owner, strength, epoch: model.taken_over.get(key) }),
+        // The intent protects the key from here on.
+        None => locks.retain(|lock| lock.owner != owner),
+    }
+    if !locks.is_empty() {
+        model.locks.insert(key.to_vec(), locks);
+    }
+    Ok(())
+}
+
+/// Compares a holder's memory with the model at its first evaluation under a new lease or bounds.
+pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
+    let Evaluated { range, memory, lease_sequence, .. } = evaluated;
+    let (id, version) = (range.id(), (*lease_sequence, range.generation));
+    let previous = model.process(node).probed.insert(id, version);
+    if previous == Some(version) {
+        return Ok(());
+    }
+    let span = (&range.start[..], &range.end[..]);
+    let is_inside = |key: &[u8]| span.0 <= key && key < span.1;
+    let is_locked = |key: &[u8], owner: TxnId| {
+        memory.is_locked_by(&Bytes::copy_from_slice(key), &owner.to_be_bytes().to_vec().into())
+    };
+    let mut paths = Vec::new();
+    for (key, (ts, _)) in model.reads.runs(span).filter(|(_, read)| read.0 > 0) {
+        require!(
+            memory.last_read(&Bytes::copy_from_slice(key)) >= time(ts),
+            "I3 of timestamp_cache",
+            "the holder of {id} does not know that {} was read at {}",
+            key.escape_ascii(),
+            time(ts)
+        );
+        paths.push(Path::ReadsCarriedOver);
+    }
+    for (key, locks) in model.locks.range::<[u8], _>(bounds(span)) {
+        for lock in locks.iter().filter(|lock| is_held(model, key, lock)) {
+            require!(
+                is_locked(key, lock.owner),
+                "I4 of server::summary",
+                "the holder of {id} does not know the lock on {}",
+                key.escape_ascii()
+            );
+            paths.push(Path::LocksCarriedOver);
+        }
+    }
+    for (key, owner) in &model.replicated_locks {
+        if is_inside(key) && model.txns.get(owner).is_some_and(|txn| !txn.is_releasing) {
+            require!(
+                is_locked(key, *owner),
+                "L1 of server::replicated",
+                "the holder of {id} does not know the replicated lock on {}",
+                key.escape_ascii()
+            );
+            paths.push(Path::LocksRestored);
+        }
+    }
+    let first = model.range(id)?.log[0].shape.lease().sequence;
+    if previous.map_or(first, |(sequence, _)| sequence) == *lease_sequence {
+        return Ok(());
+    }
+    for txn in model.given_up.iter().filter(|txn| is_inside(&txn.anchor)) {
+        require!(
+            !memory.may_create_record(txn),
+            "I1 of server::markers",
+            "the holder of {id} would create the record of an aborted transaction"
+        );
+    }
+    paths.dedup();
+    paths.into_iter().for_each(|path| model.reach(node, path));
+    Ok(())
+}

@@ -1,0 +1,90 @@
+//! Counters of the recovery and hand-over paths. Faults can be aimed at each of them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+macro_rules! paths {
+    ($($path:ident $name:literal,)+) => {
+        /// A protocol step or a recovery path, as the observer infers it.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Path {
+            $(#[doc = $name] $path,)+
+        }
+
+        const NAMES: &[(Path, &str)] = &[$((Path::$path, $name),)+];
+    };
+}
+
+paths! {
+    VoteGranted "vote granted",
+    VoteWithPromise "vote that carries an unexpired promise",
+    LogReplayed "log entry replayed after a crash",
+    LogOverwritten "uncommitted log tail overwritten",
+    SnapshotWritten "snapshot written to the engine",
+    SnapshotInstalled "log reset after a snapshot",
+    SnapshotResumed "snapshot finished after a restart",
+    LeaseTakenOver "expired lease taken over",
+    LeaseRetaken "lease acquired again after a restart",
+    TransferProposed "lease transfer proposed",
+    LeaseTransferred "lease transferred",
+    ReadsCarriedOver "reads carried over to a new lease",
+    LocksCarriedOver "locks carried over to a new lease",
+    LocksRestored "replicated locks restored under a new lease",
+    LeaseSupported "lease extended by support",
+    SupportedLeaseTakenOver "supported lease taken over",
+    FellAsleep "range fell asleep",
+    FollowerRead "follower read at a closed timestamp",
+    Split "range split",
+    MergePrepared "merge prepared",
+    FreezeProposed "freeze proposed",
+    Frozen "range frozen",
+    Merged "merge committed",
+    MergeResumed "merge committed by a new lease holder",
+    MergeRolledBack "merge rolled back",
+    LeftoverRemoved "replica removed after it missed a merge",
+    LearnerAdded "learner added",
+    JointEntered "joint configuration entered",
+    JointLeft "joint configuration left",
+    JointResumed "joint configuration left by a new lease holder",
+    ReplicaRemoved "replica removed",
+    OnePhaseEvaluated "one-phase commit evaluated",
+    CommitQueried "commit queried after a lost answer",
+    Staged "commit staged",
+    RecoveredCommitted "abandoned staged commit found complete",
+    RecoveredAborted "abandoned staged commit found incomplete",
+    AbandonedAborted "abandoned transaction aborted",
+    DeadlockBroken "deadlock broken",
+    CalmAbort "abort checked in a calm period",
+    CalmWait "lock wait checked in a calm period",
+}
+
+/// How often each [`Path`] ran.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PathCounts(BTreeMap<Path, u64>);
+
+impl PathCounts {
+    pub(super) fn count(&mut self, path: Path) {
+        *self.0.entry(path).or_default() += 1;
+    }
+
+    /// Adds the counts of another run.
+    pub fn add(&mut self, other: &PathCounts) {
+        for (path, count) in &other.0 {
+            *self.0.entry(*path).or_default() += count;
+        }
+    }
+
+    /// The names of the paths that never ran.
+    pub fn unreached(&self) -> Vec<&'static str> {
+        NAMES.iter().filter(|(path, _)| !self.0.contains_key(path)).map(|(_, name)| *name).collect()
+    }
+}
+
+impl fmt::Display for PathCounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>9}  path", "count")?;
+        NAMES.iter().try_for_each(|(path, name)| {
+            write!(f, "\n{:>9}  {name}", self.0.get(path).unwrap_or(&0))
+        })
+    }
+}

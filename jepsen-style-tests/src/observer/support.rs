@@ -1,0 +1,136 @@
+//! Leases on support and sleeping ranges, judged by the pledges and promises seen on the network.
+
+use kv::clock::{TimeSource, Timestamp};
+use kv::env::ReplicaStatus;
+use kv::ids::{NodeId, RangeId};
+use kv::rpc::{RaftMessage, SupportAnswer};
+
+use super::Check;
+use super::model::{Model, Pledge, is_quorum, time};
+use super::paths::Path;
+
+/// A leader that has a reason to wake does so within this many status reports.
+const WAKE_REPORTS: u32 = 3;
+
+pub(super) fn received(model: &mut Model, node: NodeId, from: NodeId, answer: SupportAnswer) {
+    let until = model.supports.entry(answer.number).or_default();
+    *until = answer.until.max(*until);
+    let latest = model.process(node).supported_by.entry(from).or_default();
+    if answer.until > latest.until {
+        *latest = answer;
+    }
+}
+
+/// Records the pledge, or the end of a call, that a message carries.
+pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage) {
+    let Some(said) = message.pledge else { return };
+    let incarnation = model.process(node).incarnation;
+    let Some(range) = model.ranges.get_mut(&RangeId(message.range_id)) else { return };
+    let (call, support) = ((message.term, said.call), said.support);
+    let is_known = |known: &Pledge| (known.call, known.support) == (call, support);
+    if said.is_over {
+        let is_ended = |p: &&mut Pledge| p.limit == u64::MAX && p.leader == node && p.call <= call;
+        for pledge in range.pledges.iter_mut().filter(is_ended) {
+            pledge.limit = model.supports.get(&pledge.support).copied().unwrap_or(0);
+        }
+    } else if support != 0 && !range.pledges.iter().rev().any(is_known) {
+        let leader = NodeId(message.to_node);
+        range.pledges.push(Pledge {
+            leader,
+            follower: node,
+            incarnation,
+            call,
+            support,
+            limit: u64::MAX,
+        });
+    }
+}
+
+/// A vote ends the voter's pledges at the time that it reports. That must cover the old lease.
+pub(super) fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, now: Timestamp) -> Check {
+    let (id, incarnation) = (RangeId(vote.range_id), model.process(node).incarnation);
+    if vote.promised > now.raw() {
+        model.reach(node, Path::VoteWithPromise);
+    }
+    let range = model.range(id)?;
+    for pledge in range.pledges.iter_mut().filter(|p| p.follower == node && p.call.0 < vote.term) {
+        // A restarted store reports the promises of its former process only until they expire.
+        let expired = if pledge.incarnation == incarnation { 0 } else { now.raw() };
+        pledge.limit = pledge.limit.min(vote.promised.max(expired));
+    }
+    let lease = range.last().shape.lease();
+    let Some(claim) = range.supported.filter(|(_, end)| *end > lease.expiration) else {
+        return Ok(());
+    };
+    let is_own = lease.incarnation == incarnation && range.at(claim.0)?.term < vote.term;
+    require!(
+        is_supported(model, id, claim)? && (!is_own || vote.promised >= claim.1),
+        "Q2, Q3 or Q5 of store::support",
+        "a vote in {id} reports {}, but the lease relies on this voter until {}",
+        time(vote.promised),
+        time(claim.1)
+    );
+    Ok(())
+}
+
+/// The holder of the lease at an index relies on it until a time beyond its logged expiration.
+pub(super) fn claimed(model: &mut Model, node: NodeId, id: RangeId, claim: (u64, u64)) -> Check {
+    let range = model.range(id)?;
+    if range.supported.is_some_and(|(_, end)| end >= claim.1) {
+        return Ok(());
+    }
+    range.supported = Some(claim);
+    require!(
+        is_supported(model, id, claim)?,
+        "Q1 of store::support",
+        "the lease on {id} lasts until {} without the support of a pledged majority",
+        time(claim.1)
+    );
+    model.reach(node, Path::LeaseSupported);
+    Ok(())
+}
+
+fn is_supported(model: &Model, id: RangeId, (index, end): (u64, u64)) -> Result<bool, String> {
+    let range = &model.ranges[&id];
+    let shape = &range.at(index)?.shape;
+    let holder = NodeId(shape.lease().node_id);
+    Ok(is_quorum(&shape.descriptor, |member| {
+        member.node() == holder
+            || range.pledges.iter().rev().any(|pledge| {
+                (pledge.leader, pledge.follower) == (holder, member.node())
+                    && pledge.limit >= end
+                    && model.supports.get(&pledge.support).is_some_and(|until| *until >= end)
+            })
+    }))
+}
+
+pub(super) fn fell_asleep(model: &mut Model, node: NodeId, id: RangeId) -> Check {
+    model.reach(node, Path::FellAsleep);
+    may_sleep(model, node, id)
+}
+
+pub(super) fn check_status(model: &mut Model, node: NodeId, status: &ReplicaStatus) -> Check {
+    let verdict = if status.is_asleep { may_sleep(model, node, status.range) } else { Ok(()) };
+    let reports = model.process(node).overslept.entry(status.range).or_default();
+    *reports = if verdict.is_ok() { 0 } else { *reports + 1 };
+    if *reports > WAKE_REPORTS { verdict } else { Ok(()) }
+}
+
+/// Every member whose node supports the leader must be pledged and have the whole log.
+fn may_sleep(model: &Model, node: NodeId, id: RangeId) -> Check {
+    const RULE: &str = "Q6 of store::support";
+    let (process, range) = (&model.processes[&node], &model.ranges[&id]);
+    let Some(&(index, _)) = process.applied.get(&id) else { return Ok(()) };
+    let last_index = |node| model.replicas.get(&(node, id)).map_or(0, |replica| replica.last_index);
+    require!(last_index(node) <= index, RULE, "{id} sleeps with unapplied entries");
+    let now = Timestamp::from_wall_ms(model.clocks[&node].wall_ms());
+    let is_live =
+        |answer: &&SupportAnswer| time(answer.until) > now.saturating_add(model.max_offset);
+    for member in range.at(index)?.shape.descriptor.replicas.iter().map(|member| member.node()) {
+        let Some(answer) = process.supported_by.get(&member).filter(is_live) else { continue };
+        let is_pledged = range.pledges.iter().rev().any(|pledge| pledge.support == answer.number);
+        require!(is_pledged, RULE, "{id} sleeps although {member} is live and not pledged");
+        require!(last_index(member) >= index, RULE, "{id} sleeps although {member} lacks entries");
+    }
+    Ok(())
+}
