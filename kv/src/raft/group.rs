@@ -325,6 +325,10 @@ impl<W> Group<W> {
             self.is_leader() && !raft.has_pending_conf() && raft.lead_transferee.is_none();
         let mut new = next.voters.iter().filter(|id| !now.voters.contains(id));
         let change = conf::change(now, next).filter(|_| is_free && new.all(has_learnt));
+        // A joint configuration can only be left. raft-rs would replace any other change with an
+        // empty entry and report success.
+        let is_joint = !now.voters_outgoing.is_empty();
+        let change = change.filter(|change| change.changes.is_empty() == is_joint);
         let Some(change) = change else { return Err(waiter) };
         if self.node.propose_conf_change(data.to_vec(), change).is_err() {
             return Err(waiter);
@@ -741,6 +745,18 @@ mod tests {
             self.hear(MessageType::MsgRequestVoteResponse, term, 0, Message::default());
             assert!(self.group.is_leader());
         }
+    }
+
+    #[test]
+    fn a_joint_configuration_refuses_every_change_except_leaving() {
+        let mut world = World::new();
+        world.win();
+        let settled = ConfState { voters: vec![1, 2], ..ConfState::default() };
+        let joint = ConfState { voters_outgoing: vec![1, 2, 3], ..settled.clone() };
+        world.group.change_members(joint.clone()).unwrap();
+        let mut propose = |next| world.group.propose_members("x".into(), &next, "change");
+        assert_eq!(propose(ConfState { learners: vec![4], ..joint }), Err("change"));
+        assert_eq!(propose(settled), Ok(12));
     }
 
     #[test]
