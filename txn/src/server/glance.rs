@@ -47,7 +47,7 @@ impl AtHand for Inner {
         }
         let findings = self.intents.findings();
         let eval = self.ranges.begin_here(&Access::read((key, &end), read_ts))?;
-        if self.unread.has(eval.descriptor.id()) {
+        if self.unread.has(&eval.descriptor) {
             return None;
         }
         let reader = Reader {

@@ -5,6 +5,8 @@
 //!   So it is noted when one is proposed, and again when it is settled, before its latches go: whoever gets its latches behind that
 //!   sees the note.
 //! - N2. Of a proposal with an unknown outcome nobody hears any more: the range does not count as free before its lease has changed hands.
+//! - N3. A scan proves nothing about other bounds, so its result holds only for evaluations with
+//!   the descriptor generation that it scanned.
 //!
 //! To look costs a walk over what the engine keeps of former intents: so it is done after many reads, and after twice as many each time.
 
@@ -42,7 +44,8 @@ struct State {
 struct Known {
     /// Of the last note on this range.
     number: u64,
-    is_free: bool,
+    /// The descriptor generation that is known to have no intents (N3).
+    free_generation: Option<u64>,
     /// See N2.
     is_lost: bool,
     /// Reads until the next look, and how many there were before the last.
@@ -66,11 +69,11 @@ impl Intents {
     }
 
     /// Somebody reads the range: has it no intent, for sure? If not, a number says that it is time to look.
-    fn is_free(&self, range: RangeId) -> (bool, Option<u64>) {
+    fn is_free(&self, range: RangeId, generation: u64) -> (bool, Option<u64>) {
         let mut state = self.state();
         let number = state.number;
         let known = state.ranges.entry(range).or_insert_with(|| Known::new(number, self.reads_min));
-        if known.is_free {
+        if known.free_generation == Some(generation) {
             return (true, None);
         }
         known.left = known.left.saturating_sub(1);
@@ -88,17 +91,17 @@ impl Intents {
         state.number += 1;
         let number = state.number;
         let known = state.ranges.entry(range).or_insert_with(|| Known::new(number, self.reads_min));
-        (known.number, known.is_free) = (number, false);
+        (known.number, known.free_generation) = (number, None);
         known.is_lost |= is_lost;
     }
 
     /// A snapshot had none that was taken after this number was said.
-    fn learn(&self, range: RangeId, number: u64) {
+    fn learn(&self, range: RangeId, generation: u64, number: u64) {
         if let Some(known) = self.state().ranges.get_mut(&range)
             && known.number == number
             && !known.is_lost
         {
-            known.is_free = true;
+            known.free_generation = Some(generation);
             self.findings.fetch_add(1, Ordering::SeqCst);
         }
     }
@@ -114,14 +117,14 @@ impl Intents {
 
 impl Known {
     fn new(number: u64, pause: u64) -> Known {
-        Known { number, is_free: false, is_lost: false, left: pause, pause }
+        Known { number, free_generation: None, is_lost: false, left: pause, pause }
     }
 }
 
 impl Inner {
     /// May there be intents on the range, for somebody who has latched what is looked at? Nobody resolves one there meanwhile.
     pub(super) fn may_have_intents(&self, range: &Arc<RangeDescriptor>) -> bool {
-        let (is_free, due) = self.intents.is_free(range.id());
+        let (is_free, due) = self.intents.is_free(range.id(), range.generation);
         if let Some(number) = due
             && let Some(inner) = self.own.upgrade()
         {
@@ -136,7 +139,7 @@ impl Inner {
         let Ok(snapshot) = self.look(range.id(), (&range.start, &range.end)) else { return };
         let mut found = intent::scan(&snapshot, &range.start, &range.end, Order::Ascending);
         if found.next().is_none() {
-            self.intents.learn(range.id(), number);
+            self.intents.learn(range.id(), range.generation, number);
         }
     }
 }
@@ -151,7 +154,7 @@ mod tests {
     /// Reads until it is time to look, and says with which number.
     fn wait(intents: &Intents) -> (u64, u64) {
         for reads in 1.. {
-            match intents.is_free(RANGE) {
+            match intents.is_free(RANGE, 1) {
                 (false, Some(number)) => return (reads, number),
                 (is_free, _) => assert!(!is_free),
             }
@@ -165,14 +168,14 @@ mod tests {
         let (reads, number) = wait(&intents);
         assert_eq!(reads, READS_MIN);
         intents.note(RANGE, false);
-        intents.learn(RANGE, number);
-        assert!(!intents.is_free(RANGE).0, "one was proposed meanwhile");
+        intents.learn(RANGE, 1, number);
+        assert!(!intents.is_free(RANGE, 1).0, "one was proposed meanwhile");
         let (reads, number) = wait(&intents);
         assert!(reads >= READS_MIN);
-        intents.learn(RANGE, number);
-        assert!(intents.is_free(RANGE).0);
+        intents.learn(RANGE, 1, number);
+        assert!(intents.is_free(RANGE, 1).0);
         intents.note(RANGE, false);
-        assert!(!intents.is_free(RANGE).0, "it was under way when it was looked");
+        assert!(!intents.is_free(RANGE, 1).0, "it was under way when it was looked");
     }
 
     #[test]
@@ -181,13 +184,13 @@ mod tests {
         let (_, number) = wait(&intents);
         intents.note(RANGE, true);
         for _ in 0..10 * READS_MIN {
-            assert_eq!(intents.is_free(RANGE), (false, None));
+            assert_eq!(intents.is_free(RANGE, 1), (false, None));
         }
         intents.forget(RANGE);
-        intents.learn(RANGE, number);
-        assert!(!intents.is_free(RANGE).0);
+        intents.learn(RANGE, 1, number);
+        assert!(!intents.is_free(RANGE, 1).0);
         let (_, number) = wait(&intents);
-        intents.learn(RANGE, number);
-        assert!(intents.is_free(RANGE).0);
+        intents.learn(RANGE, 1, number);
+        assert!(intents.is_free(RANGE, 1).0);
     }
 }

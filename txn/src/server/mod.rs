@@ -504,7 +504,7 @@ impl Inner {
             Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
         };
         self.env.preemption().await;
-        if self.unread.has(range) {
+        if self.unread.has(&eval.descriptor) {
             return Ok(Err(Stop::UnreadLocks));
         }
         let times = (now, attempt.read_ts, attempt.write_ts);

@@ -43,6 +43,9 @@ pub(super) struct Unread {
     ranges: Mutex<BTreeMap<RangeId, RangeDescriptor>>,
     /// How many there are: mostly none.
     count: AtomicUsize,
+    /// The generation at which a range was last split with unread locks. An evaluation with an
+    /// older descriptor may cover keys whose locks are now listed under the right side.
+    split_at: Mutex<BTreeMap<RangeId, u64>>,
 }
 
 impl Unread {
@@ -53,6 +56,10 @@ impl Unread {
         changed
     }
 
+    fn split_at(&self) -> MutexGuard<'_, BTreeMap<RangeId, u64>> {
+        self.split_at.lock().expect("no panic under this lock")
+    }
+
     /// A lease on the range begins.
     pub(super) fn began(&self, range: &RangeDescriptor) {
         self.change(|ranges| ranges.insert(range.id(), range.clone()));
@@ -61,12 +68,14 @@ impl Unread {
     /// The range is another's.
     pub(super) fn lost(&self, range: &RangeDescriptor) {
         self.change(|ranges| ranges.remove(&range.id()));
+        self.split_at().remove(&range.id());
     }
 
     /// A range is two.
     pub(super) fn divided(&self, left: &RangeDescriptor, right: &RangeDescriptor) {
         self.change(|ranges| {
             let Some(unread) = ranges.remove(&left.id()) else { return };
+            self.split_at().insert(left.id(), left.generation);
             for side in [left, right] {
                 let start = unread.start.clone().max(side.start.clone());
                 let end = unread.end.clone().min(side.end.clone());
@@ -79,6 +88,7 @@ impl Unread {
 
     /// A range has taken its right neighbour, whose locks are to be read if another node has served it.
     pub(super) fn merged(&self, merged: &RangeDescriptor, right: &RangeDescriptor, is_new: bool) {
+        self.split_at().remove(&right.id());
         self.change(|ranges| {
             let is_unread = ranges.remove(&right.id()).is_some() || is_new;
             match ranges.contains_key(&merged.id()) {
@@ -103,8 +113,9 @@ impl Unread {
     }
 
     /// Must the range's locks be read first?
-    pub(super) fn has(&self, range: RangeId) -> bool {
-        self.find(range).is_some()
+    pub(super) fn has(&self, range: &RangeDescriptor) -> bool {
+        let is_outdated = || self.split_at().get(&range.id()) > Some(&range.generation);
+        self.count.load(Ordering::SeqCst) > 0 && (self.find(range.id()).is_some() || is_outdated())
     }
 }
 
