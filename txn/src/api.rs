@@ -89,7 +89,8 @@ pub struct TxnMeta {
     /// The key that the record lives under: the first key locked or written. Empty before that.
     #[prost(bytes = "bytes", tag = "2")]
     pub anchor: Bytes,
-    /// Where the transaction began. A record must not be created where a tombstone at or above it exists.
+    /// When the anchor was chosen, which may be after `write_ts`. A marker at or above it prevents
+    /// the creation of the record.
     #[prost(fixed64, tag = "3")]
     pub min_ts: u64,
     /// All reads see exactly the versions at or below it.

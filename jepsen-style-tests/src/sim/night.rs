@@ -117,7 +117,8 @@ mod tests {
         let is_right = |kept: u64, history, age: u64| {
             let [kept, promised, age] =
                 [kept, 240, age].map(|minutes| Duration::from_secs(minutes * 60));
-            judge_garbage([kept, promised], Size { data: 80_000, history }, age).is_none()
+            judge_garbage([kept, promised], Size { data: 80_000, history, intents: 0 }, age)
+                .is_none()
         };
         assert!(is_right(250, 80_000, 300));
         assert!(!is_right(230, 0, 300), "somebody may read as of four hours ago");

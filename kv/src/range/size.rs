@@ -1,13 +1,14 @@
 //! How large a range is, and where its middle lies.
 //!
-//! What counts is versions: the keys, suffixes and values of [`Space::Data`] and [`Space::History`]. (Locks and records come
-//! and go, and of what is said of spans there is little.) Whoever changes them knows what was there, so each batch says by how much
-//! the range grows, and all replicas have the same sum.
+//! The size counts the keys, suffixes and values of versions ([`Space::Data`], [`Space::History`])
+//! and intents ([`Space::Lock`]). Records, replicated locks and span entries hold no row values and
+//! are left out. Each batch carries its own growth, so all replicas reach the same sum.
 //!
 //! - Z1. A size that is *counted* is what [`Measure`] finds at the same applied index, to the byte.
 //! - Z2. After a split it is not known what each side has: each has half, and neither is counted. Its lease holder goes through
 //!   it then, and says in the log by how much it was wrong (`range::command::Recount`); what was written meanwhile is in both numbers.
 
+use std::collections::BTreeMap;
 use std::ops::{AddAssign, ControlFlow, Range, Sub};
 use std::sync::Arc;
 
@@ -17,7 +18,7 @@ use crate::engine::{EngineError, EngineSnapshot};
 use crate::keys::{self, Space};
 use crate::range::descriptor::RangeDescriptor;
 
-/// Bytes of versions; or by how many bytes they grow.
+/// Bytes of versions and intents; or by how many bytes they grow.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Size {
     /// Of the newest versions of keys.
@@ -26,17 +27,25 @@ pub struct Size {
     /// Of older ones.
     #[prost(sint64, tag = "2")]
     pub history: i64,
+    /// Of intents.
+    #[prost(sint64, tag = "3")]
+    pub intents: i64,
 }
 
 impl Size {
     /// All of it.
     pub fn total(&self) -> u64 {
+        self.versions().saturating_add(u64::try_from(self.intents).unwrap_or(0))
+    }
+
+    /// The bytes of committed versions.
+    pub fn versions(&self) -> u64 {
         u64::try_from(self.data.saturating_add(self.history)).unwrap_or(0)
     }
 
     /// What one half has if nothing is known of it.
     pub(super) fn half(self) -> Size {
-        Size { data: self.data / 2, history: self.history / 2 }
+        Size { data: self.data / 2, history: self.history / 2, intents: self.intents / 2 }
     }
 
     /// Counts bytes of a space, if it is one that counts.
@@ -44,6 +53,7 @@ impl Size {
         match space {
             Space::Data => self.data = self.data.saturating_add(by),
             Space::History => self.history = self.history.saturating_add(by),
+            Space::Lock => self.intents = self.intents.saturating_add(by),
             _ => {}
         }
     }
@@ -53,6 +63,7 @@ impl AddAssign for Size {
     fn add_assign(&mut self, other: Size) {
         self.data = self.data.saturating_add(other.data);
         self.history = self.history.saturating_add(other.history);
+        self.intents = self.intents.saturating_add(other.intents);
     }
 }
 
@@ -63,11 +74,12 @@ impl Sub for Size {
         Size {
             data: self.data.saturating_sub(other.data),
             history: self.history.saturating_sub(other.history),
+            intents: self.intents.saturating_sub(other.intents),
         }
     }
 }
 
-/// A walk through all versions of a range, slice by slice.
+/// A walk through all versions and intents of a range, slice by slice.
 pub struct Measure {
     view: Arc<dyn EngineSnapshot>,
     /// What is left, the next last.
@@ -76,6 +88,8 @@ pub struct Measure {
     /// A part ends when it has so many bytes of newest versions.
     part_bytes: u64,
     parts: Vec<Part>,
+    /// Intents have separate parts, because a bulk load writes them where no versions exist.
+    intent_parts: Vec<Part>,
     /// The part of the last older version.
     at: usize,
 }
@@ -89,8 +103,9 @@ impl Measure {
     /// Of a range as the view has it. The middle is found to about `part_bytes`.
     pub fn new(view: Arc<dyn EngineSnapshot>, range: &RangeDescriptor, part_bytes: u64) -> Measure {
         let span = |space| (space, keys::engine_span(space, &range.start, &range.end));
-        let left = vec![span(Space::History), span(Space::Data)];
-        Measure { view, left, size: Size::default(), part_bytes, parts: Vec::new(), at: 0 }
+        let left = vec![span(Space::Lock), span(Space::History), span(Space::Data)];
+        let (parts, intent_parts) = (Vec::new(), Vec::new());
+        Measure { view, left, size: Size::default(), part_bytes, parts, intent_parts, at: 0 }
     }
 
     /// Goes through so many versions. False: these were the last.
@@ -116,6 +131,13 @@ impl Measure {
     fn add(&mut self, space: Space, key: &[u8], bytes: usize) {
         let bytes = bytes as u64;
         self.size.grow(space, bytes as i64);
+        if space == Space::Lock {
+            match self.intent_parts.last_mut().filter(|part| part.bytes < self.part_bytes) {
+                Some(part) => part.bytes += bytes,
+                None => self.intent_parts.push(Part { first: Bytes::copy_from_slice(key), bytes }),
+            }
+            return;
+        }
         let is_new = match space {
             Space::Data => self.parts.last().is_none_or(|part| part.bytes >= self.part_bytes),
             // A key with older versions has a newest one.
@@ -144,14 +166,18 @@ impl Measure {
 
     /// Where the range may be cut, the key nearest to its middle first.
     pub fn cuts(&self) -> Vec<Bytes> {
-        let all: u64 = self.parts.iter().map(|part| part.bytes).sum();
+        let mut parts: BTreeMap<&Bytes, u64> = BTreeMap::new();
+        for part in self.parts.iter().chain(&self.intent_parts) {
+            *parts.entry(&part.first).or_default() += part.bytes;
+        }
+        let all: u64 = parts.values().sum();
         let mut before = 0_u64;
-        let mut cuts = Vec::with_capacity(self.parts.len());
-        for part in &self.parts {
+        let mut cuts = Vec::with_capacity(parts.len());
+        for (first, bytes) in parts {
             if before > 0 {
-                cuts.push((before.abs_diff(all - before), part.first.clone()));
+                cuts.push((before.abs_diff(all - before), first.clone()));
             }
-            before += part.bytes;
+            before += bytes;
         }
         cuts.sort_by_key(|(difference, _)| *difference);
         cuts.into_iter().map(|(_, key)| key).collect()
@@ -190,7 +216,7 @@ mod tests {
         let rows = [&rows[..], &[("f", 80, 0), ("g", 10, 3), ("y", 900, 900)]].concat();
         for slice in [1, 2, 100] {
             let measure = measure(&rows, slice);
-            assert_eq!(measure.size(), Size { data: 130, history: 108 });
+            assert_eq!(measure.size(), Size { data: 130, history: 108, intents: 0 });
             // 25 before d, 135 before e, 145 before f, 225 before g; 10 before c.
             assert_eq!(measure.cuts(), ["e", "f", "d", "g", "c"].map(Bytes::from));
         }

@@ -48,11 +48,14 @@ pub struct AppliedState {
     /// Nothing that is applied from here on writes at or below it.
     #[prost(fixed64, tag = "5")]
     pub closed_ts: u64,
-    /// What the range's versions take.
+    /// What the range's versions and intents take.
     #[prost(message, required, tag = "6")]
     pub size: Size,
     /// The size is right, and not a guess: Z1 and Z2 of `range::size`.
-    #[prost(bool, tag = "7")]
+    ///
+    /// Tag 7 is reserved. Stores up to format 9 set it for a size without intents, so their ranges
+    /// load as uncounted and are measured again.
+    #[prost(bool, tag = "10")]
     pub is_counted: bool,
     /// The merge with a neighbour that is under way.
     #[prost(oneof = "Merging", tags = "8, 9")]

@@ -124,7 +124,8 @@ impl<P: Protocol> Service<P> {
         let difference = measure.size() - state.applied.size;
         if difference != Default::default() || !state.applied.is_counted {
             let generation = state.descriptor.generation;
-            let recount = CommandKind::Recount(Recount { difference, generation });
+            let recount =
+                CommandKind::Recount(Recount { difference, generation, includes_intents: true });
             self.propose(range, recount).await?;
         }
         let size = measure.size().total();

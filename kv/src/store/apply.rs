@@ -388,11 +388,11 @@ impl Applier {
         let mut created = Vec::new();
         for (entry, waiter) in task.entries {
             let state = self.states.get_mut(&range).expect("it was just there");
-            let before = state.applied.size.total();
+            let before = state.applied.size.versions();
             let outcome = state.apply(&entry, &mut pass.batch, &|bug| self.env.mutation(bug))?;
             let is_accepted = outcome.is_ok();
             self.env.observe(|| Event::Applied { entry: &entry, state, is_accepted });
-            let gone = before.saturating_sub(state.applied.size.total());
+            let gone = before.saturating_sub(state.applied.size.versions());
             if let Some(waiter) = waiter {
                 let result = match &outcome {
                     Ok(effects) => ProposalResult::Applied(effects.value),

@@ -82,10 +82,8 @@ impl Txn {
             return Ok(self.state.read_ts());
         }
         let first = self.buffer.first_written().or(self.erased.first().map(|span| &span.start));
-        if let Some(first) = first
-            && self.state.meta.anchor.is_empty()
-        {
-            self.state.meta.anchor = first.clone();
+        if let Some(first) = first {
+            self.state.anchor_at(first, &self.sender.env);
         }
         // Nothing goes back any more (G6).
         self.buffer.release_all();

@@ -635,9 +635,7 @@ impl Txn {
 
     /// Before the first request leaves that may lock something or lay an intent.
     fn hold(&mut self, anchor: &Bytes) {
-        if self.state.meta.anchor.is_empty() {
-            self.state.meta.anchor = anchor.clone();
-        }
+        self.state.anchor_at(anchor, &self.sender.env);
         if self.heartbeater.is_none() {
             self.heartbeater = Some(Heartbeater::start(&self.sender, self.state.meta.clone()));
         }

@@ -54,12 +54,19 @@ impl TxnState {
         TxnState { meta, reads: SpanSet::default(), is_past: false, observed }
     }
 
+    /// Chooses the anchor, unless there is one. No server can have left a marker for the
+    /// transaction before this, so markers that were forgotten earlier must not count against it.
+    pub(crate) fn anchor_at(&mut self, key: &Bytes, env: &Env) {
+        if self.meta.anchor.is_empty() {
+            (self.meta.anchor, self.meta.min_ts) = (key.clone(), env.clock.now().raw());
+        }
+    }
+
     /// The same transaction under another id, for who holds nothing by the old one and cannot commit by it: it counts as
     /// having begun now, and all that it has read stays as it is.
     pub(crate) fn renew(&mut self, env: &Env) {
         let now = env.clock.now();
         (self.meta.id, self.meta.min_ts) = (new_id(env), now.raw());
-        // What is remembered of its commit must not lie before its beginning.
         self.forward_writes(now);
     }
 

@@ -120,6 +120,11 @@ impl Intent {
         }
     }
 
+    /// The length of its stored value.
+    pub(crate) fn stored_len(&self) -> usize {
+        1 + self.encoded_len()
+    }
+
     pub(super) fn decode_stored(stored: Bytes) -> Result<Self, EngineError> {
         match stored.first() {
             Some(&FORMAT) => Intent::decode(stored.slice(1..))
@@ -164,17 +169,20 @@ pub(crate) fn scan_all<'s>(
     Box::new(rest.into_iter().flat_map(move |(from, to)| scan(snapshot, &from, &to, order)))
 }
 
-/// Writes an intent, over an earlier one of the same transaction if there is one.
-pub fn put(batch: &mut WriteBatch, key: Bytes, intent: &Intent) {
-    let mut out = BytesMut::with_capacity(1 + intent.encoded_len());
+/// Writes an intent. `replaced` is the stored length of the intent that the key already has.
+pub fn put(batch: &mut WriteBatch, key: Bytes, intent: &Intent, replaced: Option<usize>) {
+    let mut out = BytesMut::with_capacity(intent.stored_len());
     out.put_u8(FORMAT);
     intent.encode(&mut out).expect("a BytesMut grows");
-    batch.put(Space::Lock, key, Bytes::new(), out.freeze());
+    match replaced {
+        Some(old) => batch.replace(Space::Lock, key, Bytes::new(), out.freeze(), old),
+        None => batch.put(Space::Lock, key, Bytes::new(), out.freeze()),
+    }
 }
 
-/// Removes the intent on a key.
-pub fn remove(batch: &mut WriteBatch, key: Bytes) {
-    batch.delete(Space::Lock, key, Bytes::new());
+/// Removes the intent that is stored on a key.
+pub fn remove(batch: &mut WriteBatch, key: Bytes, intent: &Intent) {
+    batch.remove(Space::Lock, key, Bytes::new(), intent.stored_len());
 }
 
 #[cfg(test)]
@@ -206,7 +214,7 @@ mod tests {
         assert_eq!(pruned.visible_at(6, &[]), Some((4, value("four"))));
         let stored = {
             let mut batch = WriteBatch::default();
-            put(&mut batch, Bytes::from_static(b"k"), &intent);
+            put(&mut batch, Bytes::from_static(b"k"), &intent, None);
             batch.ops[0].value.clone().unwrap()
         };
         assert_eq!(Intent::decode_stored(stored.clone()).unwrap(), intent);

@@ -570,11 +570,11 @@ mod tests {
             let txn = |id: &'static [u8]| TxnMeta { id: id.into(), ..TxnMeta::default() };
             if n % 10 == 0 {
                 let intent = Intent::new(&txn(b"own"), ts(6), ts(6), 1, Some("new".into()));
-                intent::put(&mut batch, key(2 * n + 1), &intent);
+                intent::put(&mut batch, key(2 * n + 1), &intent, None);
             } else if n % 3 == 0 {
                 // Later than the reader.
                 let intent = Intent::new(&txn(b"other"), ts(90), ts(90), 1, None);
-                intent::put(&mut batch, key(2 * n), &intent);
+                intent::put(&mut batch, key(2 * n), &intent, None);
             }
         }
         let mut changes = EngineBatch::default();

@@ -310,7 +310,7 @@ impl World {
                 let id = if self.rng.below(2) == 0 { OWN } else { Bytes::from_static(b"other") };
                 let txn = TxnMeta { id, ..TxnMeta::default() };
                 let intent = Intent::new(&txn, ts, clock, 1, self.value());
-                intent::put(&mut batch, key.clone(), &intent);
+                intent::put(&mut batch, key.clone(), &intent, None);
                 self.model.intents.insert(key, intent);
             }
             7..10 => {

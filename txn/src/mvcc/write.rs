@@ -47,7 +47,7 @@ pub fn resolve(
             None => put_version(snapshot, batch, key.clone(), &version)?,
         }
     }
-    intent::remove(batch, key.clone());
+    intent::remove(batch, key.clone(), &found);
     Ok(true)
 }
 

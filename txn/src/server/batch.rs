@@ -56,7 +56,8 @@ impl Evaluation<'_> {
         for (key, intent) in std::mem::take(&mut self.intents) {
             // The command itself lies above what is closed, wherever the intent was written first.
             self.batch_ts = self.batch_ts.max(intent.ts()).max(self.write_ts);
-            intent::put(&mut self.batch, key, &intent);
+            let replaced = self.replaced_intents.remove(&key);
+            intent::put(&mut self.batch, key, &intent, replaced);
             self.fits()?;
         }
         self.fits()?;

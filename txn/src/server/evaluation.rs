@@ -114,7 +114,7 @@ pub(super) enum Effect {
     /// The transaction's record must not be created any more.
     Refuse { anchor: Bytes, id: Bytes, ts: Timestamp },
     /// The transaction committed in one phase.
-    Committed { anchor: Bytes, id: Bytes, ts: Timestamp },
+    Committed { anchor: Bytes, id: Bytes, ts: Timestamp, min_ts: Timestamp },
     /// The transaction has ended so.
     Finished { id: Bytes, finished: Finished },
     /// The transaction is over, and has no lock on the keys any more.
@@ -163,6 +163,8 @@ pub(super) struct Evaluation<'a> {
     pub(super) one_phase: bool,
     /// Intents of this batch, not yet in `batch`.
     pub(super) intents: BTreeMap<Bytes, Intent>,
+    /// The stored lengths of the intents that they replace.
+    pub(super) replaced_intents: BTreeMap<Bytes, usize>,
     /// Newest writes of a one-phase commit.
     pub(super) versions: BTreeMap<Bytes, NewVersion>,
     /// Spans that a one-phase commit deletes.
@@ -208,6 +210,7 @@ impl<'a> Evaluation<'a> {
             write_ts,
             one_phase: plan.one_phase,
             intents: BTreeMap::new(),
+            replaced_intents: BTreeMap::new(),
             versions: BTreeMap::new(),
             deleted: Vec::new(),
             ahead: Window::default(),

@@ -7,10 +7,11 @@
 //! - I1. A marker that blocks never unblocks: a later lease holder's low-water mark is the start of its lease,
 //!   above everything that was marked under the lease before; or it was told of them ([`super::summary`]). (A range's
 //!   first lease has none before it, and no mark.) So nobody marks but who serves.
-//! - I2. A blocking marker with an owner says that the transaction committed in one phase at that timestamp.
+//! - I2. A blocking marker with an owner says that the transaction committed in one phase. The
+//!   owner field holds the commit timestamp, which may be below the marker's own.
 //!   Without an owner it says nothing about what became of it, only that nothing more will.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use kv::clock::Timestamp;
 use kv::keys::{self, Space};
 
@@ -44,7 +45,9 @@ impl Markers {
     pub(super) fn creation(&self, anchor: &[u8], id: &[u8], min_ts: u64) -> Creation {
         match self.0.max(&record_key(anchor, id)) {
             (ts, _) if ts.raw() < min_ts => Creation::Allowed,
-            (ts, Some(owner)) if owner == id => Creation::Committed(ts),
+            (_, Some(mut owner)) if owner.len() == size_of::<u64>() => {
+                Creation::Committed(Timestamp::from_raw(owner.get_u64()))
+            }
             _ => Creation::Refused,
         }
     }
@@ -55,8 +58,9 @@ impl Markers {
     }
 
     /// The transaction committed in one phase at `ts`.
-    pub(super) fn committed(&self, anchor: &[u8], id: &Bytes, ts: Timestamp) {
-        self.0.add_key(&record_key(anchor, id), ts, Some(id));
+    pub(super) fn committed(&self, anchor: &[u8], id: &[u8], ts: Timestamp, min_ts: Timestamp) {
+        let commit_ts = Bytes::copy_from_slice(&ts.raw().to_be_bytes());
+        self.0.add_key(&record_key(anchor, id), ts.max(min_ts), Some(&commit_ts));
     }
 
     /// As the timestamp cache that they are.

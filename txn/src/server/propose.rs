@@ -106,7 +106,9 @@ impl Inner {
         for effect in effects {
             match effect {
                 Effect::Refuse { anchor, id, ts } => self.markers.refuse(&anchor, &id, ts),
-                Effect::Committed { anchor, id, ts } => self.markers.committed(&anchor, &id, ts),
+                Effect::Committed { anchor, id, ts, min_ts } => {
+                    self.markers.committed(&anchor, &id, ts, min_ts);
+                }
                 Effect::Finished { id, finished } => self.finished.learn(&id, &finished),
                 Effect::Release { id, keys } => {
                     self.ended.add(&id);
@@ -126,8 +128,9 @@ impl Inner {
     fn assume_applied(&self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
-                Effect::Refuse { anchor, id, ts } | Effect::Committed { anchor, id, ts } => {
-                    self.markers.refuse(&anchor, &id, ts);
+                Effect::Refuse { anchor, id, ts } => self.markers.refuse(&anchor, &id, ts),
+                Effect::Committed { anchor, id, ts, min_ts } => {
+                    self.markers.refuse(&anchor, &id, ts.max(min_ts));
                 }
                 Effect::Replicated { id, key } => self.locks.replicated(&key, &id),
                 Effect::Release { .. }

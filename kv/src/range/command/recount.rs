@@ -15,6 +15,9 @@ pub struct Recount {
     /// Of the descriptor then. Of other bounds nothing is said.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
+    /// False in log entries of stores up to format 9, which leave the range uncounted.
+    #[prost(bool, tag = "3")]
+    pub includes_intents: bool,
 }
 
 impl Kind for Recount {
@@ -33,7 +36,7 @@ impl Kind for Recount {
         _: &mut EngineBatch,
     ) -> Result<SideEffects, EngineError> {
         state.applied.size += recount.difference;
-        state.applied.is_counted = true;
+        state.applied.is_counted = recount.includes_intents;
         Ok(SideEffects::default())
     }
 }

@@ -118,7 +118,7 @@ impl goldenscript::Runner for World {
             }
             "size" => {
                 let applied = &self.state.applied;
-                let Size { data, history } = applied.size;
+                let Size { data, history, .. } = applied.size;
                 let counted = if applied.is_counted { "counted" } else { "not counted" };
                 return Ok(format!("{data} bytes, {history} older, {counted}\n"));
             }
@@ -190,8 +190,8 @@ impl goldenscript::Runner for World {
                 let generation = self.state.descriptor.generation;
                 let generation = args.take_key("generation").map_or(Ok(generation), str::parse)?;
                 let history = args.next_pos().unwrap_or("0").parse()?;
-                let difference = Size { data: first.parse()?, history };
-                CommandKind::Recount(Recount { difference, generation })
+                let difference = Size { data: first.parse()?, history, intents: 0 };
+                CommandKind::Recount(Recount { difference, generation, includes_intents: true })
             }
             // The range is to take the other side, which has this lease.
             "prepare" => {

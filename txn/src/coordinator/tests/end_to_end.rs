@@ -188,3 +188,37 @@ async fn everything_delivered_twice_happens_once() {
     }
     assert_eq!((get(&db, "a").await, get(&db, "z").await), (40, 40));
 }
+
+#[tokio::test(start_paused = true)]
+async fn markers_forgotten_before_the_first_lock_or_write_abort_no_transaction() {
+    let cluster = LocalCluster::with_splits(&["m"]);
+    let db = db(&cluster);
+    let [mut locker, mut writer] = [(); 2].map(|()| db.begin(TxnOptions::default()));
+    locker.get(b("a")).await.unwrap();
+    writer.get(b("a")).await.unwrap();
+    for n in 0..1_200 {
+        set(&db, format!("busy/{n}").into(), n).await;
+    }
+    cluster.take_over(b"a", cluster.hand_over(b"a").await);
+    locker.get_for_update(b("c")).await.unwrap();
+    locker.put(b("c"), bytes(1)).unwrap();
+    locker.commit().await.unwrap();
+    writer.put(b("d"), bytes(2)).unwrap();
+    writer.put(b("x"), bytes(3)).unwrap();
+    writer.commit().await.unwrap();
+    assert_eq!([get(&db, "c").await, get(&db, "d").await, get(&db, "x").await], [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_one_phase_commit_below_its_min_ts_is_applied_once_and_keeps_its_timestamp() {
+    let cluster = LocalCluster::new();
+    let mut txn = db(&cluster).begin(TxnOptions::default());
+    let began = txn.read_ts();
+    seconds(1).await;
+    txn.put(b("a"), bytes(1)).unwrap();
+    cluster.deliver_twice();
+    cluster.lose_answers(1);
+    assert_eq!(txn.commit().await, Ok(began));
+    seconds(1).await;
+    assert_eq!((cluster.count(Space::Data), cluster.count(Space::History)), (1, 0));
+}

@@ -91,7 +91,8 @@ impl Command for EndTxn {
         }
         let (anchor, id) = (txn.anchor.clone(), txn.id.clone());
         if !evaluation.server.env.mutation(Mutant::OnePhaseForgotten) {
-            evaluation.effects.push(Effect::Committed { anchor, id, ts: evaluation.write_ts });
+            let (ts, min_ts) = (evaluation.write_ts, Timestamp::from_raw(txn.min_ts));
+            evaluation.effects.push(Effect::Committed { anchor, id, ts, min_ts });
         }
         evaluation.effects.push(Effect::Release { id: txn.id.clone(), keys });
         Ok(answer(committed))

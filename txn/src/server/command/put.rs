@@ -64,6 +64,9 @@ impl Command for Put {
                 (intent, mvcc::newest(snapshot, &self.key)?)
             }
         };
+        if let Some(stored) = &stored {
+            evaluation.replaced_intents.insert(self.key.clone(), stored.stored_len());
+        }
         let mut existing = evaluation.intents.remove(&self.key).or(stored);
         if evaluation.server.env.mutation(Mutant::IntentsOverwritten) {
             existing = existing.filter(|intent| intent.txn.id == txn.id);
