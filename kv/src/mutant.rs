@@ -270,6 +270,10 @@ mutants! {
     /// Who finishes a merge for another node does not heed what that has served (breaks M5 of `range::merge`). It takes a node that dies
     /// between two rounds of the log, and a reader and a writer of the same key then: `txn/testdata/server/merged_range` has them.
     MergedReadsForgotten "merged-reads-forgotten" Nowhere 0;
+    /// A restarted store ignores its durable clock bound (breaks B2 of `store::clock_bound`).
+    ClockBoundIgnored "clock-bound-ignored" Keys 10;
+    /// A node reports its clock instead of its latest write (breaks H1 of `store::horizon`).
+    HorizonFromClocks "horizon-from-clocks" Keys 10;
     /// A feed does not keep others from writing beneath what it has told (breaks F1 of `command::changes`).
     FeedWithoutReads "feed-without-reads" Keys 60;
     /// Who hands a lease over does not wait for those whom it serves (breaks I3 of `range::tracker`). Hardly anything in an evaluation waits,

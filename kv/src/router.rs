@@ -44,6 +44,7 @@ use crate::rpc::{
 };
 use crate::seam::{Protocol, RangeService, Routing, SendError, Terms};
 use crate::shown::{list, with_addresses};
+use crate::store::horizon::HorizonPoller;
 use crate::store::{SharedRef, StoreHandle};
 
 /// Pause before asking again when nobody could answer; doubles up to the maximum.
@@ -78,6 +79,7 @@ struct Inner<P: Protocol> {
     /// The meta range as it was when the node started.
     first_meta: RangeDescriptor,
     state: Mutex<State>,
+    horizon: HorizonPoller,
 }
 
 #[derive(Default)]
@@ -163,7 +165,14 @@ impl<P: Protocol> Router<P> {
     /// its own node before [`Router::serve`].
     pub fn new(env: Env, store: &StoreHandle, first_meta: RangeDescriptor) -> Self {
         let (shared, own, state) = (store.shared(), OnceLock::new(), Mutex::default());
-        Router(Arc::new(Inner { env, shared, own, first_meta, state }))
+        Router(Arc::new(Inner {
+            env,
+            shared,
+            own,
+            first_meta,
+            state,
+            horizon: HorizonPoller::default(),
+        }))
     }
 
     /// The meta range, as far as it is known here.
@@ -661,6 +670,11 @@ impl<P: Protocol> Routing<P> for Router<P> {
         let router = self.clone();
         let request = NodesRequest { with_reports: true, ..NodesRequest::default() };
         Box::pin(async move { Router::nodes(&router, request).await })
+    }
+
+    fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
+        let (inner, meta) = (self.0.clone(), self.meta());
+        Box::pin(async move { inner.horizon.horizon(&inner.env, &inner.shared, &meta).await })
     }
 
     fn closed_here(&self) -> Option<Timestamp> {

@@ -184,7 +184,7 @@ pub struct RpcRequest {
     /// What is asked for. A request without a body comes from a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 50"
     )]
     pub body: Option<RequestBody>,
 }
@@ -249,6 +249,9 @@ pub enum RequestBody {
     /// To any node: ask another one, which the sender cannot reach.
     #[prost(message, tag = "33")]
     Relay(Relay),
+    /// To any node: report for the commit horizon.
+    #[prost(message, tag = "50")]
+    Horizon(()),
     /// To the gateway of a SQL session: cancel its statement. The node answers this, not kv.
     #[prost(message, tag = "40")]
     Cancel(CancelRequest),
@@ -639,7 +642,7 @@ pub struct NodesAnswer {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RpcResponse {
     /// What came of it. No body comes from a later version, and then nobody knows.
-    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33, 41")]
+    #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33, 41, 50")]
     pub body: Option<ResponseBody>,
 }
 
@@ -679,9 +682,29 @@ pub enum ResponseBody {
     /// The encoded [`RpcResponse`] of the node to which a request was passed on.
     #[prost(bytes = "bytes", tag = "33")]
     Relayed(Bytes),
+    /// A node's part of the commit horizon.
+    #[prost(message, tag = "50")]
+    Horizon(HorizonReport),
     /// How far the node's replicas have applied their logs.
     #[prost(message, tag = "41")]
     Progress(ProgressAnswer),
+}
+
+/// A node's part of the commit horizon: see `store::horizon`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct HorizonReport {
+    /// A timestamp at or above every write that the node has proposed.
+    #[prost(fixed64, tag = "1")]
+    pub latest: u64,
+    /// The nodes that it has heard from recently.
+    #[prost(uint64, repeated, tag = "2")]
+    pub heard: Vec<u64>,
+    /// The other nodes that it knows of.
+    #[prost(uint64, repeated, tag = "3")]
+    pub unheard: Vec<u64>,
+    /// The largest number of nodes that is a minority of every range, if known.
+    #[prost(uint64, optional, tag = "4")]
+    pub tolerated: Option<u64>,
 }
 
 /// A range as its lease holder has it.

@@ -351,6 +351,10 @@ pub trait Ranges: Send + Sync {
     fn shortage(&self, _range: &RangeDescriptor) -> Option<Shortage> {
         None
     }
+    /// True if the range has more than twice its maximum size and a split can be expected.
+    fn is_split_overdue(&self, _range: RangeId) -> bool {
+        false
+    }
     /// What was read makes no sense: this replica is damaged. The store stops, so that the others take over.
     fn damaged(&self, error: &EngineError);
     /// Replicates a batch that was evaluated under `eval`. `write_ts` is the highest timestamp in it; it must
@@ -516,6 +520,11 @@ pub trait Routing<P: Protocol>: Send + Sync {
     /// The latest time as of which the ranges with replicas on this node can be read here, all of them; none if there are no such.
     fn closed_here(&self) -> Option<Timestamp> {
         None
+    }
+    /// A timestamp at or above every commit that took effect before the call, or `None` if the
+    /// nodes that answer cannot vouch for one.
+    fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
+        Box::pin(std::future::ready(None))
     }
     /// The range that holds `key`, as its lease holder has it.
     fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>>;

@@ -213,6 +213,10 @@ impl<P: Protocol> Service<P> {
                 Ok(ResponseBody::Descriptors(Descriptors::default()))
             }
             Some(RequestBody::Nodes(request)) => self.nodes(request).await.map(ResponseBody::Nodes),
+            Some(RequestBody::Horizon(())) => {
+                let report = self.store.horizon_report().map(ResponseBody::Horizon);
+                report.ok_or_else(|| unknown("the node cannot bound its writes yet"))
+            }
             Some(RequestBody::Relay(relay)) => self.router.relay(relay).await,
             Some(RequestBody::Progress(request)) => {
                 Ok(ResponseBody::Progress(health::progress(&self.store, &request)))

@@ -76,8 +76,6 @@ pub trait AtHand: Send + Sync {
 pub struct Sight {
     /// The key's value, if it has one.
     pub value: Option<Bytes>,
-    /// Its range has no replica on another node.
-    pub is_only_here: bool,
 }
 
 /// A transaction as its requests carry it.
@@ -99,7 +97,8 @@ pub struct TxnMeta {
     /// Provisional commit timestamp; at least `read_ts`.
     #[prost(fixed64, tag = "5")]
     pub write_ts: u64,
-    /// End of the uncertainty interval: first `read_ts` plus the maximum offset; never moves.
+    /// End of the uncertainty interval: no commit above it was acknowledged before the
+    /// transaction (at READ COMMITTED, the statement) began.
     #[prost(fixed64, tag = "6")]
     pub global_limit: u64,
     /// Number of the last write; the first write has 1.

@@ -744,6 +744,10 @@ impl Ranges for LocalCluster {
 }
 
 impl Routing<Batches> for LocalCluster {
+    fn commit_horizon(&self) -> BoxFuture<'static, Option<Timestamp>> {
+        std::future::ready(Some(self.env.clock.latest_write())).boxed()
+    }
+
     fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>> {
         if self.range_of(&key).start != key {
             self.split_at(key);

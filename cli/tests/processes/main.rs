@@ -25,6 +25,7 @@ mod silence;
 mod sockets;
 mod startup;
 mod stores;
+mod under_load;
 mod zones;
 
 use harness::{Cluster, Node, eventually, free, readiness, run, text};

@@ -23,7 +23,7 @@ mod peers;
 mod source;
 mod timestamp;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
@@ -62,6 +62,10 @@ struct Inner {
     steady: Mutex<Steady>,
     /// A deliberate bug: see [`Clock::follow_anybody`].
     is_credulous: AtomicBool,
+    /// See [`Clock::restart_bound`].
+    restart_bound: AtomicU64,
+    /// See [`Clock::note_write`].
+    latest_write: AtomicU64,
     /// The generator's three steps (set physical time, update, read) must not interleave.
     hlc: Mutex<HlcGenerator<ManualClock>>,
 }
@@ -111,6 +115,8 @@ impl Clock {
             max_offset,
             steady,
             is_credulous: AtomicBool::new(false),
+            restart_bound: AtomicU64::new(0),
+            latest_write: AtomicU64::new(0),
             hlc,
         }))
     }
@@ -133,6 +139,41 @@ impl Clock {
                 Timestamp::from_raw(hlc.timestamp().as_u64())
             }
         }
+    }
+
+    /// The highest timestamp that a commit can have if it took effect before this clock read `now`.
+    pub fn uncertainty_limit(&self, now: Timestamp) -> Timestamp {
+        now.saturating_add(self.0.max_offset).max(self.restart_bound())
+    }
+
+    /// An upper bound of the timestamps in use before this process started (`store::clock_bound`).
+    pub(crate) fn restart_bound(&self) -> Timestamp {
+        Timestamp::from_raw(self.0.restart_bound.load(Ordering::SeqCst))
+    }
+
+    pub(crate) fn set_restart_bound(&self, bound: Timestamp) {
+        self.0.restart_bound.store(bound.raw(), Ordering::SeqCst);
+    }
+
+    /// Records that this node is about to propose a write at `ts`, which may be ahead of every
+    /// clock. The clock itself does not move.
+    pub fn note_write(&self, ts: Timestamp) {
+        self.0.latest_write.fetch_max(ts.raw(), Ordering::SeqCst);
+    }
+
+    /// The highest timestamp passed to [`Clock::note_write`].
+    pub fn latest_write(&self) -> Timestamp {
+        Timestamp::from_raw(self.0.latest_write.load(Ordering::SeqCst))
+    }
+
+    /// The peers from which a message has arrived within `period`.
+    pub(crate) fn heard_within(&self, period: Duration) -> Vec<NodeId> {
+        self.steady().peers.heard_since(self.monotonic().saturating_sub(period))
+    }
+
+    /// True if a recent message from a peer proves that this clock is not far ahead of the peer's.
+    pub(crate) fn is_corroborated(&self) -> bool {
+        self.steady().peers.corroborate(self.monotonic(), self.0.max_offset)
     }
 
     /// A time that the clocks of all nodes have left behind, if none is further off than the maximum offset.

@@ -98,6 +98,17 @@ impl Peers {
         self.seen.get(&peer).map_or((0, 0), |seen| (seen.ahead_ms, seen.course))
     }
 
+    pub(super) fn heard_since(&self, since: Duration) -> Vec<NodeId> {
+        self.seen.iter().filter(|(_, seen)| seen.at >= since).map(|(peer, _)| *peer).collect()
+    }
+
+    /// True if some peer's recent reading was at most two offsets behind the local clock. The
+    /// second offset allows for the delay of the message.
+    pub(super) fn corroborate(&self, now: Duration, max_offset: Duration) -> bool {
+        let lag_max = i64::try_from(2 * max_offset.as_millis()).unwrap_or(i64::MAX);
+        self.fresh(Duration::ZERO, now).any(|(_, seen)| seen.ahead_ms >= -lag_max)
+    }
+
     /// The own clock goes by another time now: P3.
     pub(super) fn forget(&mut self) {
         self.seen.clear();

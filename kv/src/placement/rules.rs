@@ -300,6 +300,11 @@ impl SpanRules {
         self.parts.get(behind.saturating_sub(1)).map_or(&self.base, |(_, terms)| terms)
     }
 
+    /// The lowest number of voters that any span asks for.
+    pub(crate) fn fewest_voters(&self) -> usize {
+        self.parts.iter().map(|(_, terms)| terms.votes()).min().unwrap_or(0)
+    }
+
     /// True iff terms are not the same for all keys.
     pub fn has_borders(&self) -> bool {
         self.parts.len() > 1

@@ -3,7 +3,7 @@
 //! Each request counts; of those since the last look a sample is kept, in which each has the same chance to be (reservoir sampling,
 //! Vitter's algorithm R, with the request's number in the place of a random one).
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -18,6 +18,8 @@ pub struct Load {
     /// Those of other nodes since the store was opened.
     foreign: AtomicU64,
     sample: Mutex<Vec<Asked>>,
+    /// The last attempt to split the range by size found no split key.
+    pub(crate) is_unsplittable: AtomicBool,
 }
 
 /// The half-open span of a request's keys.

@@ -11,6 +11,7 @@
 //! A range of one large row stays as it is, and is not gone through again before it has grown by an eighth.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -78,6 +79,10 @@ impl<P: Protocol> Service<P> {
                 let divided = some.iter().map(|(range, _, max)| self.divide(&env, *range, *max));
                 let divided = join_all(divided).await;
                 for ((range, ..), divided) in some.iter().zip(divided) {
+                    if let (Ok(divided), Some(shown)) = (&divided, shared.published(*range)) {
+                        let is_stuck = matches!(divided, Divided::Stuck(_));
+                        shown.load.is_unsplittable.store(is_stuck, Ordering::Relaxed);
+                    }
                     match divided {
                         Ok(Divided::Stuck(size)) => drop(stuck.insert(*range, size + size / 8)),
                         Ok(Divided::Done) => {}

@@ -209,6 +209,9 @@ impl StoreHandle {
         if let Some(distrust) = self.env.clock.distrust() {
             return Some(distrust);
         }
+        if let Some(wait) = super::clock_bound::trouble(&self.env.clock) {
+            return Some(wait);
+        }
         if self.shared.draining.load(Ordering::SeqCst) {
             return Some("the node is about to end: others serve in its place".into());
         }
@@ -784,6 +787,13 @@ impl Ranges for StoreHandle {
 
     fn shortage(&self, range: &RangeDescriptor) -> Option<Shortage> {
         self.least_room(range)
+    }
+
+    fn is_split_overdue(&self, range: RangeId) -> bool {
+        let Some(shown) = self.shared.published(range) else { return false };
+        let large = self.large_ranges(std::slice::from_ref(&shown));
+        large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
+            && !shown.load.is_unsplittable.load(Ordering::Relaxed)
     }
 
     fn damaged(&self, error: &EngineError) {

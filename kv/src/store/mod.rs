@@ -20,6 +20,8 @@
 //! - What lies far enough back any replica shows, and hears of it from the lease holder: [`closing`].
 //! - Whether the replicas hold the same is looked at now and then: [`check`].
 //! - A lease lasts as long as others hear of its node, and a range on which nothing happens sleeps: [`support`].
+//! - A durable [`clock_bound`] protects against clocks that are behind after a restart.
+//! - Readers ask all nodes for the commit [`horizon`] to end their uncertainty.
 //! - A replica whose leader has cut off what it lacks gets a [`snapshot`].
 //! - Two neighbours become one range: [`merges`], with what is left of the other in [`gone`].
 //! - A replica that was removed from its range ends: [`removal`]. What was removed leaves the disk: [`reclaim`].
@@ -37,6 +39,7 @@
 
 pub(crate) mod apply;
 mod check;
+mod clock_bound;
 mod closing;
 pub(crate) mod core;
 mod credit;
@@ -45,6 +48,7 @@ mod follow;
 mod gone;
 mod hand_over;
 mod handle;
+pub(crate) mod horizon;
 mod install_note;
 mod log_reset;
 mod looks;

@@ -16,6 +16,7 @@ use crate::range::lease::Holder;
 use crate::range::state::RangeState;
 use crate::seam::RangeObserver;
 use crate::store::apply::Applier;
+use crate::store::clock_bound::{ClockBehind, ClockBound};
 use crate::store::closing::closing_loop;
 use crate::store::core::{Core, Input};
 use crate::store::credit::{APPLY_TASKS_MAX, ORDERS_MAX};
@@ -55,6 +56,9 @@ pub enum OpenError {
     /// The store is another build's, or the engine failed.
     #[error(transparent)]
     Ident(#[from] IdentError),
+    /// The clock went far back while the node was down.
+    #[error(transparent)]
+    Clock(#[from] ClockBehind),
     /// The store was never bootstrapped.
     #[error("the store is empty")]
     Empty,
@@ -83,6 +87,7 @@ pub struct Store {
     holder: Holder,
     ident: StoreIdent,
     stages: mpsc::Receiver<Stage>,
+    clock_bound: ClockBound,
 }
 
 impl Store {
@@ -168,6 +173,10 @@ impl Store {
         }
         core.end_logs(gone);
         core.count_peers();
+        let clock_bound = ClockBound::load(&*engine, &env.clock, &config)?;
+        if !env.mutation(Mutant::ClockBoundIgnored) {
+            clock_bound.restore(&shared)?;
+        }
         let (sender, inputs) = mpsc::channel(INPUTS_MAX);
         let durations = (config.lease_duration, config.support_duration);
         let (parts, stages) = mpsc::channel(STAGES_MAX);
@@ -187,6 +196,7 @@ impl Store {
             holder,
             ident,
             stages,
+            clock_bound,
         })
     }
 
@@ -266,7 +276,14 @@ impl Store {
         let watch = watch_loop(self.env.clone(), shared.clone());
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let room = room_loop(self.env.clone(), self.engine.clone(), shared.clone());
-        let sync = sync_loop(self.env.clone(), self.engine, shared, self.config.sync_interval);
+        self.clock_bound.limit_support(&shared);
+        let sync = sync_loop(
+            self.env.clone(),
+            self.engine,
+            shared,
+            self.config.sync_interval,
+            self.clock_bound,
+        );
         self.env.tasks.spawn_blocking_loop("consensus", Box::pin(consensus));
         self.env.tasks.spawn_blocking_loop("log", Box::pin(writer));
         self.env.tasks.spawn_blocking_loop("apply", Box::pin(applier.run()));

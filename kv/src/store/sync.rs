@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use crate::engine::Engine;
 use crate::env::Env;
+use crate::store::clock_bound::ClockBound;
 use crate::store::shared::{Shared, SharedRef, Unsynced};
 use crate::store::stamps::sync_with_stamp;
 
@@ -14,16 +15,22 @@ pub(crate) async fn sync_loop(
     engine: Arc<dyn Engine>,
     shared: SharedRef,
     interval: Duration,
+    mut clock_bound: ClockBound,
 ) {
     while shared.failure.get().is_none() {
         // Somebody may wait for it.
         env.clock.timeout(interval, shared.sync_due.notified()).await;
+        if let Err(error) = clock_bound.advance(&*engine, &shared) {
+            shared.fail((&error).into());
+            return;
+        }
         // What is published is in the engine already, so the sync covers it.
         let unsynced = shared.take_unsynced();
         if let Err(error) = sync_with_stamp(&*engine, &shared).await {
             shared.fail((&error).into());
             return;
         }
+        clock_bound.limit_support(&shared);
         tell(&shared, unsynced);
     }
 }

@@ -69,6 +69,15 @@ impl Session {
         }
     }
 
+    /// Tells the transaction whether the session can restart the statement that begins now.
+    pub(super) fn note_restartable(&mut self) {
+        let State::Open(open) = &mut self.state else { return };
+        let repeats =
+            self.stretch.is_some_and(|stretch| stretch.commits == self.commits && !stretch.lasts);
+        let restarts = open.statements == 0 || open.is_read_committed();
+        open.txn.set_restartable(restarts || repeats && !open.explicit);
+    }
+
     /// What is done is not to be done again.
     pub(super) fn is_lasting(&mut self) {
         if let Some(stretch) = &mut self.stretch {

@@ -115,6 +115,9 @@ impl Session {
         if !matches!(parsed.statement, Statement::Control(_) | Statement::Fetch { .. }) {
             self.begin_statement(None).await?;
         }
+        if streams_rows(&parsed.statement) {
+            self.note_restartable();
+        }
         let mut attempt = 0;
         loop {
             let error = match self.attempt(parsed, mode, sink).await {
@@ -201,10 +204,15 @@ impl Session {
         if matches!(&self.state, State::Open(open) if open.is_read_committed()) {
             self.read_ahead_but(portal).await?;
         }
-        match &mut self.state {
-            State::Open(open) if open.is_read_committed() => Box::pin(open.begin_statement()).await,
-            _ => Ok(()),
+        if let State::Open(open) = &mut self.state
+            && open.is_read_committed()
+        {
+            Box::pin(open.begin_statement()).await?;
         }
+        if portal.is_some() {
+            self.note_restartable();
+        }
+        Ok(())
     }
 
     /// Before the first rows of a statement leave: it cannot begin anew any more, and must not have to.
@@ -233,6 +241,9 @@ impl Session {
                 self.state = State::Open(open);
             }
             _ => return Ok(false),
+        }
+        if !self.changing {
+            self.note_restartable();
         }
         Ok(true)
     }
@@ -291,6 +302,9 @@ impl Session {
         let longest = self.changing.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.number);
+        if open.read_only && open.explicit {
+            open.txn.require_stable_snapshot();
+        }
         open.catalog.set_lock_timeout(lock_timeout);
         open.catalog.know_gates(&self.gates);
         let temporary = self.temporary.as_ref().map(|schema| (schema.name().clone(), schema.oid()));
@@ -352,7 +366,12 @@ impl Session {
                 }
                 Box::pin(self.copy_out(copy, sink)).await?
             }
-            Statement::DeclareCursor(declare) => Box::pin(self.declare(declare, mode)).await?,
+            Statement::DeclareCursor(declare) => {
+                let tag = Box::pin(self.declare(declare, mode)).await?;
+                // A FETCH cannot be restarted.
+                self.make_certain().await?;
+                tag
+            }
             Statement::Fetch { name, direction, only_move } => {
                 Box::pin(self.fetch_cursor(name, *direction, *only_move, sink)).await?
             }
@@ -474,6 +493,15 @@ impl Session {
         let plan = work.plan(query, text, types).await?;
         work.check_needs(&plan).await?;
         Ok(sql_plan::explain::explain(&plan, sql_functions::registry()))
+    }
+}
+
+/// True if the statement may send rows to the client while it is still reading.
+fn streams_rows(statement: &Statement) -> bool {
+    match statement {
+        Statement::Query(_) | Statement::Execute { .. } | Statement::DeclareCursor(_) => true,
+        Statement::Copy(copy) => !copy.from,
+        _ => false,
     }
 }
 

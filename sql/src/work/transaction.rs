@@ -64,6 +64,10 @@ pub(crate) struct Past {
     pub(crate) ts: Timestamp,
 }
 
+/// After this many restarts any transaction takes a stable snapshot. This covers repeated texts and
+/// pipelines, for which the session does not know whether the failed attempt only read.
+const STABLE_AFTER_RESTARTS: u32 = 3;
+
 /// A savepoint, with what else there was.
 struct Mark {
     name: String,
@@ -165,7 +169,10 @@ impl OpenTxn {
             isolation: of_txn(isolation),
             ..TxnOptions::default()
         };
-        let txn = engine.db.begin(options);
+        let mut txn = engine.db.begin(options);
+        if restarts >= STABLE_AFTER_RESTARTS {
+            txn.require_stable_snapshot();
+        }
         Box::new(OpenTxn {
             txn,
             catalog: TxnCatalog::of_session(engine.leases.clone(), engine.presence.clone()),
@@ -201,6 +208,9 @@ impl OpenTxn {
     pub(crate) fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<OpenTxn> {
         let (modes, time) = (self.modes(), self.started);
         let mut open = Self::begin_again(engine, self.explicit, modes, time, attempt);
+        if self.txn.has_only_read() {
+            open.txn.require_stable_snapshot();
+        }
         if let Some(past) = self.past.clone() {
             // It has done nothing yet.
             let _ = open.look_back(past);
@@ -336,6 +346,7 @@ impl OpenTxn {
 
     /// The present statement has succeeded.
     pub(crate) fn end_statement(&mut self) {
+        self.txn.set_restartable(false);
         if let Some((mark, _)) = self.mark.take() {
             // A transaction that has ended has no savepoints.
             drop(self.txn.release(mark));

@@ -26,8 +26,6 @@
 //! What no row lock protects and a write is made of nevertheless (a table's descriptor; that there is nothing in a span), whoever
 //! reads it declares to be firm ([`Txn::rely`]).
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use kv::keys::successor;
 use kv::mutant::Mutant;
@@ -125,25 +123,6 @@ impl Txn {
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
         self.survives = false;
-        self.settle(moved)
-    }
-
-    /// Makes sure that what the present statement still reads cannot ask for another time than it has, so that its first rows
-    /// may leave. It waits for what is left of the maximum offset since the statement began, unless all that it reads is on
-    /// this node.
-    pub async fn make_certain(&mut self) -> Result<(), TxnError> {
-        if self.isolation != Isolation::ReadCommitted || self.reads_here {
-            return Ok(());
-        }
-        self.ensure_open()?;
-        let clock = &self.sender.env.clock;
-        let limit = self.state.global_limit();
-        let left = limit.wall_ms().saturating_sub(clock.now().wall_ms());
-        if left > 0 {
-            clock.sleep(Duration::from_millis(left + 1)).await;
-        }
-        let to = clock.now().max(limit);
-        let moved = self.refresh_reads(to, self.op_deadline()).await;
         self.settle(moved)
     }
 

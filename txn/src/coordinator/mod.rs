@@ -12,6 +12,7 @@
 //!    A locking read takes its locks at the lease holder, where contention waits (`wait`).
 //! 3. `refresh`: where a server finds that the read timestamp is too early, everything read so far (`spans`)
 //!    is checked to be the same at a later one, and the transaction moves there.
+//!    `certainty` spares read-only work these moves.
 //! 4. `erase`: the deletion of whole spans, which is all that its transaction writes.
 //! 5. `commit`: one phase on one range; otherwise intents, and the record at the anchor beside them (`stage`) or behind them. `heartbeat`
 //!    tells others meanwhile that the transaction lives; `cleanup` resolves what is left, after the answer. `commit_wait` holds the answer
@@ -40,6 +41,7 @@
 //! Not done: flushing the buffer for reads that are evaluated elsewhere.
 
 mod buffer;
+mod certainty;
 pub(crate) mod cleanup;
 mod commit;
 mod commit_wait;
@@ -92,6 +94,7 @@ use crate::mvcc::Order;
 use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
 use buffer::WriteBuffer;
+use certainty::Certainty;
 use cleanup::{Outcome, Unresolved};
 use heartbeat::{Heartbeater, aborted_error};
 use pipeline::Flight;
@@ -118,6 +121,7 @@ enum Phase {
 /// A transaction. Dropping it rolls it back.
 pub struct Txn {
     sender: Sender,
+    began: Timestamp,
     state: TxnState,
     buffer: WriteBuffer,
     /// Locked keys, with the numbers of their locks.
@@ -137,8 +141,7 @@ pub struct Txn {
     relies: bool,
     /// Locks are replicated.
     replicates: bool,
-    /// All that was read is on this node, which has no replicas elsewhere.
-    reads_here: bool,
+    certainty: Certainty,
     /// The last error was about the present statement alone.
     survives: bool,
     /// Locks are being released.
@@ -184,6 +187,7 @@ impl Txn {
         let config = &sender.config;
         let buffer = WriteBuffer::new(config.max_buffer_keys, config.max_buffer_bytes);
         Txn {
+            began: Timestamp::from_raw(state.meta.min_ts),
             state,
             buffer,
             locks: BTreeMap::new(),
@@ -196,7 +200,7 @@ impl Txn {
             firm_before: SpanSet::default(),
             relies: false,
             replicates: false,
-            reads_here: true,
+            certainty: Certainty::default(),
             survives: false,
             releasing: None,
             erased: Vec::new(),
@@ -242,6 +246,11 @@ impl Txn {
         &self.state.meta.id
     }
 
+    /// When the transaction began. Unlike its other timestamps, this never changes.
+    pub fn began(&self) -> Timestamp {
+        self.began
+    }
+
     /// The time that its reads see. Moves forward now and then, with all earlier reads still valid.
     pub fn read_ts(&self) -> Timestamp {
         self.state.read_ts()
@@ -257,9 +266,12 @@ impl Txn {
     pub async fn catch_up(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.refresh_reads(now, deadline).await;
+        let horizon = self.catch_up_horizon(now).await;
+        let moved = self.refresh_reads(now.max(horizon.unwrap_or(now)), deadline).await;
         self.settle(moved)?;
-        self.state.renew_uncertainty(&self.sender.env, now);
+        if horizon.is_none() {
+            self.state.renew_uncertainty(&self.sender.env, now);
+        }
         Ok(())
     }
 
@@ -268,9 +280,14 @@ impl Txn {
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.refresh_reads(now.max(self.state.write_ts()), deadline).await;
+        if self.is_pinned_by_unrecorded_reads() {
+            return Ok(false);
+        }
+        let horizon = self.catch_up_horizon(now).await;
+        let to = now.max(self.state.write_ts()).max(horizon.unwrap_or(now));
+        let moved = self.refresh_reads(to, deadline).await;
         self.survives = false;
-        if moved.is_ok() && self.isolation != Isolation::ReadCommitted {
+        if moved.is_ok() && horizon.is_none() && self.isolation != Isolation::ReadCommitted {
             self.state.renew_uncertainty(&self.sender.env, now);
         }
         match moved {

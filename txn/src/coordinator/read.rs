@@ -84,7 +84,7 @@ impl Txn {
 
     /// A key's value, if it is on this node and to be had at once. None: it takes a request.
     pub(super) fn glance(&mut self, key: &Bytes, to_write: bool) -> Option<Option<Bytes>> {
-        if self.state.is_past || self.is_in_flight(key) {
+        if self.state.is_past || self.is_in_flight(key) || self.must_end_uncertainty() {
             return None;
         }
         let observed = self.state.observed(self.sender.env.node_id);
@@ -93,7 +93,6 @@ impl Txn {
         if !self.has_its_intents() {
             return None;
         }
-        self.reads_here &= sight.is_only_here;
         self.note_read((key.clone(), successor(key)), None, std::iter::empty());
         Some(sight.value)
     }
@@ -277,6 +276,7 @@ impl Txn {
             let response = responses.pop().expect("the sender counts answers");
             let resume = response.resume.clone();
             let found = rows_of(response)?;
+            self.certainty.scanned_rows += found.len();
             let mut covered = clip(&range);
             match (resume, order) {
                 (none, _) if none.is_empty() => {}
@@ -330,6 +330,9 @@ impl Txn {
         lock: Option<RowLock>,
         read_on: impl Fn(&RangeDescriptor) -> Vec<RequestKind>,
     ) -> Result<(Vec<Response>, RangeDescriptor), TxnError> {
+        if self.must_end_uncertainty() {
+            Box::pin(self.end_uncertainty()).await?;
+        }
         let mut deadline = self.op_deadline();
         let mut wait = LockWait::default();
         let mut backoff = Backoff::new();
@@ -340,8 +343,6 @@ impl Txn {
                 At::Before(end, start) => self.sender.lookup_before(end, start, deadline).await,
             };
             let range = range.map_err(TxnError::from_send)?;
-            let node = self.sender.env.node_id;
-            self.reads_here &= range.replicas.iter().all(|replica| replica.node_id == node.0);
             let mut requests: Vec<_> = read_on(&range).into_iter().map(request).collect();
             // A transaction whose locks outlive lease holders must do so itself: its record is written with the first.
             let beats = lock.is_some() && self.replicates() && self.needs_record(&range);

@@ -1,6 +1,6 @@
 //! A transaction's place in time: its timestamps, what it read there, and what it knows of the nodes' clocks.
 //!
-//! - T1. `read_ts <= write_ts`; neither goes back; `min_ts` and the id never change once anything is held by them, and `global_limit` only where a
+//! - T1. `read_ts <= write_ts`; neither goes back; `min_ts` and the id never change once anything is held by them, and `global_limit` rises only where a
 //!   statement of READ COMMITTED begins, or the transaction catches up: to what is said here of transactions, that is a beginning.
 //! - T2. Everything in `reads` would read the same at `read_ts` as it did when it was read.
 //! - T3. `observed[n]` is the first reading of node n's own clock after the transaction began. It is never used
@@ -45,7 +45,7 @@ impl TxnState {
             min_ts: now.raw(),
             read_ts: now.raw(),
             write_ts: now.raw(),
-            global_limit: now.saturating_add(env.clock.max_offset()).raw(),
+            global_limit: env.clock.uncertainty_limit(now).raw(),
             priority,
             ..TxnMeta::default()
         };
@@ -100,8 +100,17 @@ impl TxnState {
         if self.is_past {
             return;
         }
-        self.meta.global_limit = now.saturating_add(env.clock.max_offset()).raw();
+        self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
         self.observed = BTreeMap::from([(env.node_id, now)]);
+    }
+
+    /// Ends the uncertainty interval at `horizon` (U1 of `coordinator::certainty`).
+    pub(crate) fn limit_uncertainty(&mut self, horizon: Timestamp) {
+        self.meta.global_limit = horizon.raw().max(self.meta.read_ts);
+    }
+
+    pub(crate) fn is_uncertain(&self) -> bool {
+        self.meta.read_ts < self.meta.global_limit
     }
 
     pub(crate) fn global_limit(&self) -> Timestamp {

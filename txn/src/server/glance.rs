@@ -71,8 +71,6 @@ impl AtHand for Inner {
         if is_late {
             self.reads.add_key(key, read_ts, Some(&txn.id));
         }
-        let own = self.env.node_id.0;
-        let is_only_here = eval.descriptor.replicas.iter().all(|replica| replica.node_id == own);
         let is_plain = outcome.conflicts.is_empty() && outcome.uncertain.is_none();
         if is_plain {
             observer::report(&self.env, || TxnEvent::Glanced {
@@ -81,7 +79,7 @@ impl AtHand for Inner {
                 value: value.clone(),
             });
         }
-        is_plain.then_some(Sight { value, is_only_here })
+        is_plain.then_some(Sight { value })
     }
 
     fn blockers(&self, connection: i32) -> BTreeSet<i32> {

@@ -26,6 +26,7 @@
 //! What reads the past needs little of all that ([`past`]), and no lease. A scan may get by with a part of its latches ([`near`]).
 
 mod ahead;
+mod backpressure;
 mod batch;
 mod command;
 mod evaluation;
@@ -219,6 +220,7 @@ impl RangeService<Batches> for Server {
             if request.encoded_len() > MAX_REQUEST_BYTES {
                 return Err(refusal(RefusalReason::Invalid, "the batch is too large"));
             }
+            backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
             inner.run(range, &request).await
         }
         .boxed()
@@ -539,6 +541,7 @@ impl Inner {
             drop(guards);
             return Ok(Ok((responses, None)));
         }
+        self.env.clock.note_write(write_ts.max(batch_ts));
         let proposal = self.propose(range, eval, batch, batch_ts, effects, guards);
         Ok(Ok((responses, Some(proposal))))
     }

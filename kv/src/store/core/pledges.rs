@@ -242,12 +242,13 @@ impl Core {
     /// How things stand for those who lead here.
     pub(super) fn outlook(&self, now: Timestamp) -> Outlook {
         let is_draining = self.shared.draining.load(std::sync::atomic::Ordering::SeqCst);
+        let own = self.shared.supports().limited(now.saturating_add(self.config.support_duration));
         Outlook {
             tick: self.ticks,
             now,
             holder: self.holder,
             had: self.shared.supports().had().clone(),
-            own: now.saturating_add(self.config.support_duration),
+            own,
             soon: now.saturating_add(self.runs_out()),
             calm_ticks: self.sleep_ticks,
             mutant: [
@@ -271,11 +272,13 @@ impl Core {
         if self.env.mutation(Mutant::RestartForgetsPromises) {
             return Timestamp::ZERO;
         }
-        match node == Some(self.own.node) || self.promised_before == Timestamp::ZERO {
+        let by_clock = match node == Some(self.own.node) || self.promised_before == Timestamp::ZERO
+        {
             true => self.promised_before,
             // It counts by its own clock.
             false => self.promised_before.saturating_add(self.env.clock.max_offset()),
-        }
+        };
+        by_clock.max(self.env.clock.restart_bound())
     }
 
     /// True iff the lease of a range that is led here is left to its pledges. Where they run out its log has to extend it; but not that of a

@@ -38,9 +38,20 @@ pub(crate) struct Supports {
     had: Had,
     /// What the core has not heard of.
     ended: Vec<Ended>,
+    /// No support extends beyond it (B1 of `store::clock_bound`). Set when the store starts.
+    limit: Option<Timestamp>,
 }
 
 impl Supports {
+    pub(crate) fn set_limit(&mut self, limit: Timestamp) {
+        self.limit = Some(limit);
+    }
+
+    /// Shortens a support to what this store may promise.
+    pub(crate) fn limited(&self, until: Timestamp) -> Timestamp {
+        self.limit.map_or(until, |limit| until.min(limit))
+    }
+
     /// These nodes have replicas of ranges here.
     pub(crate) fn set_neighbours(&mut self, neighbours: BTreeSet<NodeId>) {
         self.had.0.retain(|node, _| neighbours.contains(node));
@@ -60,6 +71,7 @@ impl Supports {
         until: Timestamp,
         (now, number): (Timestamp, u64),
     ) -> Promise {
+        let until = self.limited(until);
         let given = self.given.entry(node).or_default();
         let old = given.promise;
         if given.incarnation != incarnation || now >= old.until || old.number == 0 {
@@ -194,6 +206,15 @@ mod tests {
         assert_eq!(other, Promise { number: 9, until: at(60) });
         let ended = Ended { node: N1, promise: Promise { number: 5, until: at(60) } };
         assert_eq!(supports.ended(at(46)), [ended]);
+    }
+
+    #[test]
+    fn support_stops_at_the_limit() {
+        let mut supports = Supports::default();
+        supports.set_limit(at(15));
+        assert_eq!(supports.give(N1, 7, at(20), (at(0), 1)).until, at(15));
+        supports.set_limit(at(40));
+        assert_eq!(supports.give(N1, 7, at(30), (at(10), 3)), Promise { number: 1, until: at(30) });
     }
 
     #[test]

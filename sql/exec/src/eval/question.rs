@@ -93,8 +93,8 @@ impl Run<'_> {
                 Ok(Datum::text(""))
             }
             // No two of a gateway begin at the same time.
-            Question::Transaction { as_xid8: true } => Ok(Datum::xid8(self.txn.meta().min_ts)),
-            Question::Transaction { .. } => Ok(Datum::Int8(self.txn.meta().min_ts as i64)),
+            Question::Transaction { as_xid8: true } => Ok(Datum::xid8(self.txn.began().raw())),
+            Question::Transaction { .. } => Ok(Datum::Int8(self.txn.began().raw() as i64)),
             Question::Size(of) => Box::pin(self.size(of)).await,
             Question::Written(call) => {
                 let values = self.ctx.routines.call(self.txn, *call).await?;

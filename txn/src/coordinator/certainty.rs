@@ -1,0 +1,114 @@
+//! Ends a transaction's uncertainty, so that its reads cannot fail with a retry error.
+//!
+//! A read that meets an uncertain version must move the transaction, which fails if anything read
+//! earlier has changed. Under a steady write load a wide read fails this way on every attempt. A
+//! transaction that moves to the commit horizon (`kv::store::horizon`) has no uncertain versions
+//! left. If the horizon is unknown, it waits for the end of its uncertainty interval instead.
+//!
+//! - U1. The interval shrinks only to a timestamp that covers every commit acknowledged before the
+//!   interval began.
+//! - U2. The move refreshes earlier reads and can fail. It is therefore made before the first read,
+//!   or while the caller can still restart the statement.
+//!
+//! Short statements do not pay for the round trip unless their first attempt fails.
+
+use std::time::Duration;
+
+use kv::clock::Timestamp;
+
+use super::error::TxnError;
+use super::{Isolation, Txn};
+
+/// A restartable statement moves once it has scanned this many rows, while a refresh or a restart
+/// is still cheap.
+const LONG_SCAN_ROWS: usize = 1_000;
+
+/// Decides when a transaction ends its uncertainty.
+#[derive(Default)]
+pub(super) struct Certainty {
+    /// See [`Txn::require_stable_snapshot`].
+    is_required: bool,
+    /// See [`Txn::set_restartable`].
+    is_restartable: bool,
+    /// Rows that the current statement has scanned.
+    pub(super) scanned_rows: usize,
+}
+
+impl Txn {
+    /// Fixes the read timestamp at the first read, so that plain reads never ask for a retry. Has
+    /// no effect after the first read, lock or write, or at READ COMMITTED.
+    pub fn require_stable_snapshot(&mut self) {
+        self.certainty.is_required |= !self.has_read();
+    }
+
+    /// Declares whether the caller can restart the statement that begins now, until its first rows
+    /// are sent. It must call [`Txn::make_certain`] before it sends them.
+    pub fn set_restartable(&mut self, is_restartable: bool) {
+        (self.certainty.is_restartable, self.certainty.scanned_rows) = (is_restartable, 0);
+    }
+
+    /// True if the transaction has neither locked nor written anything.
+    pub fn has_only_read(&self) -> bool {
+        self.state.meta.anchor.is_empty() && self.buffer.is_empty()
+    }
+
+    /// Ensures that the remaining plain reads of a restartable statement cannot ask for a retry.
+    /// Above READ COMMITTED, this applies only to a transaction that has only read.
+    pub async fn make_certain(&mut self) -> Result<(), TxnError> {
+        let applies = self.isolation == Isolation::ReadCommitted || self.has_only_read();
+        if !(applies && self.certainty.is_restartable && self.state.is_uncertain()) {
+            return Ok(());
+        }
+        self.ensure_open()?;
+        let moved = self.end_uncertainty().await;
+        self.settle(moved)
+    }
+
+    /// True if [`Txn::end_uncertainty`] must precede the next read.
+    pub(super) fn must_end_uncertainty(&self) -> bool {
+        let Certainty { is_restartable, scanned_rows, .. } = self.certainty;
+        let is_long = is_restartable && scanned_rows >= LONG_SCAN_ROWS && self.has_only_read();
+        (is_long || self.is_stable()) && self.state.is_uncertain()
+    }
+
+    pub(super) async fn end_uncertainty(&mut self) -> Result<(), TxnError> {
+        let horizon = self.horizon(self.state.global_limit()).await;
+        // This holds even if the refresh fails, and the next attempt at READ COMMITTED keeps it.
+        self.state.limit_uncertainty(horizon);
+        self.refresh_reads(horizon, self.op_deadline()).await
+    }
+
+    /// The horizon to which a stable snapshot must catch up at `now` in order to stay stable.
+    pub(super) async fn catch_up_horizon(&self, now: Timestamp) -> Option<Timestamp> {
+        if !self.is_stable() || !self.has_read() || self.state.is_past {
+            return None;
+        }
+        Some(Box::pin(self.horizon(self.sender.env.clock.uncertainty_limit(now))).await)
+    }
+
+    /// True if a stable snapshot has served only reads that no refresh could validate.
+    pub(super) fn is_pinned_by_unrecorded_reads(&self) -> bool {
+        self.is_stable() && !self.state.is_past && !self.state.is_uncertain() && !self.has_read()
+    }
+
+    fn is_stable(&self) -> bool {
+        self.certainty.is_required
+            && self.isolation != Isolation::ReadCommitted
+            && self.has_only_read()
+    }
+
+    /// A timestamp that satisfies U1 for an interval that ends at `limit`.
+    async fn horizon(&self, limit: Timestamp) -> Timestamp {
+        let clock = &self.sender.env.clock;
+        let left = Duration::from_millis(limit.wall_ms().saturating_sub(clock.now().wall_ms()));
+        let poll = self.sender.routing().commit_horizon();
+        if !left.is_zero()
+            && let Some(horizon) = clock.timeout(left, poll).await.flatten()
+        {
+            return horizon.min(limit);
+        }
+        // Reading ahead of the clocks would push writers into the future.
+        clock.reach(limit).await;
+        limit
+    }
+}
