@@ -215,6 +215,7 @@ fn lasting(rng: &SeedRng, kind: FaultKind) -> Duration {
         }
         FaultKind::CrashAll | FaultKind::DiskShort => Duration::from_secs(3),
         FaultKind::ClockBeyond => OUT_OF_TIME,
+        FaultKind::RestoreStore => Duration::from_secs(4),
         FaultKind::Isolate | FaultKind::Partition | FaultKind::Pause | FaultKind::BlackHole
             if rng.percent(AGES_PERCENT) =>
         {
@@ -230,6 +231,8 @@ fn shortest(kind: FaultKind) -> Duration {
     match kind {
         // Within half of it every clock gets beyond the offset.
         FaultKind::ClockBeyond => OUT_OF_TIME / 2,
+        // The copy must become outdated first.
+        FaultKind::RestoreStore => Duration::from_secs(2),
         _ => SHORTEST,
     }
 }
@@ -304,6 +307,7 @@ fn draw(
         FaultKind::DiskRot => Fault::DiskRot(node),
         FaultKind::EngineStall => Fault::EngineStall(node),
         FaultKind::DiskStall => Fault::DiskStall(node),
+        FaultKind::RestoreStore => Fault::RestoreStore(node),
         FaultKind::Drain => Fault::Drain(node),
         FaultKind::MoveLeases => Fault::MoveLeases,
         FaultKind::MoveReplicas => Fault::MoveReplicas,

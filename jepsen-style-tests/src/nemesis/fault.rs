@@ -45,6 +45,8 @@ pub enum FaultKind {
     EngineStall,
     /// See [`Fault::DiskStall`].
     DiskStall,
+    /// See [`Fault::RestoreStore`].
+    RestoreStore,
     /// See [`Fault::Drain`].
     Drain,
     /// See [`Fault::MoveLeases`].
@@ -55,7 +57,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind.
-    pub const ALL: [FaultKind; 21] = [
+    pub const ALL: [FaultKind; 22] = [
         FaultKind::Crash,
         FaultKind::CrashAll,
         FaultKind::Isolate,
@@ -74,6 +76,7 @@ impl FaultKind {
         FaultKind::DiskRot,
         FaultKind::EngineStall,
         FaultKind::DiskStall,
+        FaultKind::RestoreStore,
         FaultKind::Drain,
         FaultKind::MoveLeases,
         FaultKind::MoveReplicas,
@@ -105,6 +108,7 @@ impl FaultKind {
             FaultKind::DiskRot => "disk-rot",
             FaultKind::EngineStall => "engine-stall",
             FaultKind::DiskStall => "disk-stall",
+            FaultKind::RestoreStore => "restore-store",
             FaultKind::Drain => "drain",
             FaultKind::MoveLeases => "move-leases",
             FaultKind::MoveReplicas => "move-replicas",
@@ -192,6 +196,9 @@ pub enum Fault {
     EngineStall(NodeId),
     /// Nothing that the node writes comes to an end. The rest as for [`Fault::EngineStall`].
     DiskStall(NodeId),
+    /// The node's disk is copied, and a little later the node restarts from the copy. Its peers
+    /// must refuse it. Healed by a restart from the real disk.
+    RestoreStore(NodeId),
     /// The node is told to end: it gives its leases to others, and ends. Healed by a restart.
     Drain(NodeId),
     /// Leases are handed over at random, again and again.
@@ -222,6 +229,7 @@ impl Fault {
             Fault::DiskRot(_) => FaultKind::DiskRot,
             Fault::EngineStall(_) => FaultKind::EngineStall,
             Fault::DiskStall(_) => FaultKind::DiskStall,
+            Fault::RestoreStore(_) => FaultKind::RestoreStore,
             Fault::Drain(_) => FaultKind::Drain,
             Fault::MoveLeases => FaultKind::MoveLeases,
             Fault::MoveReplicas => FaultKind::MoveReplicas,
@@ -257,6 +265,7 @@ impl Fault {
             | Fault::DiskRot(node)
             | Fault::EngineStall(node)
             | Fault::DiskStall(node)
+            | Fault::RestoreStore(node)
             | Fault::Drain(node) => std::slice::from_ref(node),
             Fault::Partition { minority } => minority,
             _ => &[],
@@ -334,6 +343,7 @@ impl Fault {
             | Fault::DiskRot(n)
             | Fault::EngineStall(n)
             | Fault::DiskStall(n)
+            | Fault::RestoreStore(n)
             | Fault::Drain(n) => node(n),
             Fault::CrashAll | Fault::MoveLeases | Fault::MoveReplicas => Value::Nil,
             Fault::CutOneWay { from, to } => Value::List(vec![node(from), node(to)]),

@@ -43,6 +43,7 @@ mod past;
 mod present;
 mod replicas;
 mod reshaped;
+mod restore;
 mod schema;
 mod seed;
 mod settings;

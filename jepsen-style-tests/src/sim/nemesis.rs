@@ -12,6 +12,7 @@ use crate::nemesis::{Action, Fault, FaultPlan};
 use crate::observer::{Observer, Path};
 use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
+use crate::sim::restore::Restore;
 use crate::sim::settings::ALL;
 
 /// How often somebody looks whether a node has stopped itself: as often as a real process does.
@@ -47,6 +48,7 @@ pub(super) async fn run(
     note: impl Fn(Duration, &Action),
 ) {
     let mut in_force = InForce::default();
+    let mut restore = Restore::default();
     let observer = cluster.observer.borrow().clone();
     let aims = SeedRng::stream(cluster.seed, "aims", cluster.age().as_secs());
     let mut steps = plan.steps.into_iter().peekable();
@@ -54,6 +56,7 @@ pub(super) async fn run(
         while Instant::now() < start + step.at {
             let soon = Instant::now() + FAILURE_POLL;
             tokio::time::sleep_until(soon.min(start + step.at)).await;
+            restore.advance(&cluster).await;
             cluster.end_failed().await;
             cluster.lose_when_due().await;
             if in_force.0.contains(&Fault::MoveLeases) {
@@ -84,6 +87,7 @@ pub(super) async fn run(
                 heal(&cluster, fault).await;
             }
         }
+        restore.follow(&cluster, &step.action).await;
         in_force.shape_network(&cluster);
         if let Some(observer) = &observer {
             observer.set_calm(in_force.0.iter().all(is_planned_change));

@@ -4,6 +4,7 @@
 
 mod costs;
 mod moves;
+mod restore;
 
 use std::cell::RefCell;
 use std::rc::Rc;
