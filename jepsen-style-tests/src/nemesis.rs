@@ -300,6 +300,11 @@ fn draw(
             let drift_ppm = if rng.percent(BEHIND_PERCENT) { -size } else { size };
             Fault::ClockBeyond { node, drift_ppm }
         }
+        FaultKind::ClockStep => {
+            let size = lasts.as_millis() as i64;
+            Fault::ClockStep { step_ms: if rng.percent(BEHIND_PERCENT) { -size } else { size } }
+        }
+        FaultKind::CommitsAhead => Fault::CommitsAhead,
         FaultKind::Pause => Fault::Pause(node),
         FaultKind::BlackHole => Fault::BlackHole(node),
         FaultKind::DiskFull => Fault::DiskFull(node),
@@ -328,7 +333,9 @@ fn fits(fault: &Fault, at: Duration, booked: &[Booked], nodes: usize) -> bool {
             }
             away.extend(other.away());
         }
-        let clocks = fault.clock_of().is_some() && other.clock_of().is_some();
+        let uses_offset =
+            |fault: &Fault| fault.clock_of().is_some() || *fault == Fault::CommitsAhead;
+        let clocks = uses_offset(fault) && uses_offset(other);
         let exact = fault.needs_true_clocks() || other.needs_true_clocks();
         let same_clock = clocks && (exact || fault.clock_of() == other.clock_of());
         let same_links =

@@ -31,6 +31,10 @@ pub enum FaultKind {
     ClockRate,
     /// See [`Fault::ClockBeyond`].
     ClockBeyond,
+    /// See [`Fault::ClockStep`].
+    ClockStep,
+    /// See [`Fault::CommitsAhead`].
+    CommitsAhead,
     /// See [`Fault::Pause`].
     Pause,
     /// See [`Fault::BlackHole`].
@@ -57,7 +61,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind.
-    pub const ALL: [FaultKind; 22] = [
+    pub const ALL: [FaultKind; 24] = [
         FaultKind::Crash,
         FaultKind::CrashAll,
         FaultKind::Isolate,
@@ -69,6 +73,8 @@ impl FaultKind {
         FaultKind::ClockOffset,
         FaultKind::ClockRate,
         FaultKind::ClockBeyond,
+        FaultKind::ClockStep,
+        FaultKind::CommitsAhead,
         FaultKind::Pause,
         FaultKind::BlackHole,
         FaultKind::DiskFull,
@@ -101,6 +107,8 @@ impl FaultKind {
             FaultKind::ClockOffset => "clock-offset",
             FaultKind::ClockRate => "clock-rate",
             FaultKind::ClockBeyond => "clock-beyond",
+            FaultKind::ClockStep => "clock-step",
+            FaultKind::CommitsAhead => "commits-ahead",
             FaultKind::Pause => "pause",
             FaultKind::BlackHole => "black-hole",
             FaultKind::DiskFull => "disk-full",
@@ -180,6 +188,14 @@ pub enum Fault {
         /// From -400,000 to -200,000, or from 200,000 to 400,000.
         drift_ppm: i64,
     },
+    /// Every node loses power and restarts at once, with all clocks moved by the same amount for
+    /// good. The fault lasts until clocks that went back have caught up.
+    ClockStep {
+        /// Milliseconds; negative is back.
+        step_ms: i64,
+    },
+    /// Writes commit at timestamps that no clock has reached, within the maximum offset.
+    CommitsAhead,
     /// The node's tasks stand still, as after SIGSTOP, while its clocks go on and messages to it queue up.
     Pause(NodeId),
     /// No message passes between this node and any other, and nothing says so: connections stay open.
@@ -222,6 +238,8 @@ impl Fault {
             Fault::ClockOffset { .. } => FaultKind::ClockOffset,
             Fault::ClockRate { .. } => FaultKind::ClockRate,
             Fault::ClockBeyond { .. } => FaultKind::ClockBeyond,
+            Fault::ClockStep { .. } => FaultKind::ClockStep,
+            Fault::CommitsAhead => FaultKind::CommitsAhead,
             Fault::Pause(_) => FaultKind::Pause,
             Fault::BlackHole(_) => FaultKind::BlackHole,
             Fault::DiskFull(_) => FaultKind::DiskFull,
@@ -298,6 +316,7 @@ impl Fault {
                 | Fault::DuplicateAndReorder { .. }
                 | Fault::ClockOffset { .. }
                 | Fault::ClockRate { .. }
+                | Fault::CommitsAhead
                 | Fault::DiskShort(_)
                 | Fault::MoveLeases
                 | Fault::MoveReplicas
@@ -317,7 +336,7 @@ impl Fault {
 
     /// True iff no other crash or cut may be at the same time.
     pub(super) fn is_exclusive(&self) -> bool {
-        matches!(self, Fault::CrashAll | Fault::MajorityRing { .. })
+        matches!(self, Fault::CrashAll | Fault::ClockStep { .. } | Fault::MajorityRing { .. })
     }
 
     /// Whose clock is wrong.
@@ -345,7 +364,10 @@ impl Fault {
             | Fault::DiskStall(n)
             | Fault::RestoreStore(n)
             | Fault::Drain(n) => node(n),
-            Fault::CrashAll | Fault::MoveLeases | Fault::MoveReplicas => Value::Nil,
+            Fault::ClockStep { step_ms } => Value::Int(*step_ms),
+            Fault::CrashAll | Fault::CommitsAhead | Fault::MoveLeases | Fault::MoveReplicas => {
+                Value::Nil
+            }
             Fault::CutOneWay { from, to } => Value::List(vec![node(from), node(to)]),
             Fault::Partition { minority: nodes } | Fault::MajorityRing { ring: nodes } => {
                 Value::List(nodes.iter().map(node).collect())

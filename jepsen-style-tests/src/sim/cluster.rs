@@ -36,7 +36,7 @@ use crate::sql_client::{Pipe, Servers};
 /// Largest difference between two clocks.
 pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// When the simulated world begins, in Unix milliseconds: 2026-01-01.
-const EPOCH_MS: u64 = 1_767_225_600_000;
+pub(super) const EPOCH_MS: u64 = 1_767_225_600_000;
 /// Bytes on their way between a client and its node, in either direction: as many as a socket holds.
 const PIPE_BYTES: usize = 64 << 10;
 /// What went wrong is kept up to this.
@@ -88,6 +88,8 @@ pub struct Cluster {
     seats: RefCell<Vec<Seat>>,
     /// How far apart the nodes are: see [`Cluster::shape_links`].
     pub(super) distances: Cell<Distances>,
+    /// The sum of the steps that all clocks have made together, in milliseconds.
+    pub(super) clock_steps_ms: Cell<i64>,
     /// Clients ask for commit wait.
     pub(super) strict: Cell<bool>,
     /// All clients are at this level.
@@ -169,6 +171,7 @@ impl Cluster {
             sink,
             seats: RefCell::new(seats),
             distances: Cell::default(),
+            clock_steps_ms: Cell::default(),
             strict: Cell::default(),
             level: Cell::default(),
             faults: RefCell::default(),
@@ -248,7 +251,7 @@ impl Cluster {
         let time = self.time(id);
         let node_ms = i64::try_from(time.monotonic().as_millis()).expect("a short simulation");
         let true_ms = i64::try_from(self.start.elapsed().as_millis()).expect("a short simulation");
-        time.set_offset_ms(true_ms - node_ms + error_ms);
+        time.set_offset_ms(true_ms + self.clock_steps_ms.get() - node_ms + error_ms);
     }
 
     /// The node's disk.

@@ -26,6 +26,7 @@
 )]
 
 mod changer;
+mod clock_faults;
 pub(crate) mod cluster;
 mod drills;
 mod feed;

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::nemesis::{Action, Fault, FaultPlan};
 use crate::observer::{Observer, Path};
 use crate::rng::SeedRng;
+use crate::sim::clock_faults;
 use crate::sim::cluster::Cluster;
 use crate::sim::restore::Restore;
 use crate::sim::settings::ALL;
@@ -59,6 +60,9 @@ pub(super) async fn run(
             restore.advance(&cluster).await;
             cluster.end_failed().await;
             cluster.lose_when_due().await;
+            if in_force.0.contains(&Fault::CommitsAhead) {
+                clock_faults::push_commits_ahead(&cluster);
+            }
             if in_force.0.contains(&Fault::MoveLeases) {
                 ALL.iter().for_each(|node| cluster.move_a_lease(*node));
             }
@@ -120,6 +124,7 @@ async fn inflict(cluster: &Cluster, fault: &Fault) {
                 cluster.crash(node).await;
             }
         }
+        Fault::ClockStep { step_ms } => clock_faults::step_across_restart(cluster, *step_ms).await,
         Fault::ClockOffset { node, offset_us } => {
             // From the true time: the node's own may have been left elsewhere by an earlier rate.
             cluster.set_clock_error(*node, offset_us / 1_000);

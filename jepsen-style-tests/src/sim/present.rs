@@ -231,6 +231,9 @@ impl Watch {
             Box::pin(async move {
                 let as_of = back.map(|back| clock.now().saturating_sub(back));
                 let mut txn = db.begin(TxnOptions { as_of, ..TxnOptions::default() });
+                if txn.id()[0].is_multiple_of(4) {
+                    txn.require_stable_snapshot();
+                }
                 let rows = txn.scan(first, end, usize::MAX).await?;
                 Ok((txn.commit().await?, rows))
             })

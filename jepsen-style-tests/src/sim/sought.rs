@@ -63,6 +63,8 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         Mutant::StagedTakenForFailed => vec![Isolate, BlackHole, SlowLinks],
         // A gateway that is cut off for longer than its leases on the schema last.
         Mutant::CommitPastSchemaLease => vec![Isolate, Partition],
+        Mutant::ClockBoundIgnored => vec![ClockStep],
+        Mutant::HorizonFromClocks => vec![CommitsAhead],
         Mutant::ToldTooSoon => vec![ClockOffset, CutOneWay, SlowLinks, Partition],
         _ => return None,
     })

@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
+mod bulk_load;
+mod clock_steps;
 mod costs;
 mod moves;
+mod read_only;
 mod restore;
 
 use std::cell::RefCell;

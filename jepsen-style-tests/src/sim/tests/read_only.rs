@@ -1,0 +1,155 @@
+//! Read-only work completes beside writers, sees every acknowledged commit, and starts quickly.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use futures::future::{join, join_all};
+use kv::ids::NodeId;
+use kv::range::bootstrap::FIRST_DATA_RANGE;
+use node::sim::LinkProfile;
+use tokio::time::{Instant, sleep};
+use txn::db::TxnOptions;
+
+use super::costs::plain_seed;
+use super::{KEY, holder, in_the_world};
+use crate::sim::cluster::{Cluster, MAX_OFFSET};
+use crate::sim::settings::NODES;
+use crate::sim::talk::{Heard, Talk};
+
+const ROWS: usize = 36;
+const WRITERS: usize = 6;
+const SUM: &str = "SELECT sum(v) FROM t";
+/// Its first rows are sent before the second scan begins.
+const STREAM: &str = "SELECT v, repeat('x', 4000) FROM t WHERE k < 12 \
+                      UNION ALL SELECT v, '' FROM t WHERE k >= 12";
+
+pub(super) async fn run(talk: &mut Talk, text: &str) -> Heard {
+    let heard = talk.query(text).await.unwrap();
+    assert_eq!(heard.error, None, "{text}");
+    heard
+}
+
+/// The sum of the first column.
+pub(super) fn total(heard: Heard) -> i64 {
+    assert_eq!(heard.error, None);
+    heard.rows.iter().map(|row| row[0].as_ref().unwrap().parse::<i64>().unwrap()).sum()
+}
+
+/// Creates a table of six ranges whose leases are spread over the nodes.
+async fn create_accounts(cluster: &Cluster, talk: &mut Talk) {
+    run(talk, "CREATE TABLE t (k INT PRIMARY KEY, v INT)").await;
+    run(talk, &format!("INSERT INTO t SELECT g - 1, 1 FROM generate_series(1, {ROWS}) g")).await;
+    run(talk, "ALTER TABLE t SPLIT AT VALUES (6), (12), (18), (24), (30)").await;
+    sleep(Duration::from_secs(2)).await;
+    let (node, _) = cluster.node(holder(cluster).await).unwrap();
+    let ranges = node.store().descriptors().into_iter().filter(|r| r.id() >= FIRST_DATA_RANGE);
+    for (at, range) in ranges.enumerate() {
+        node.router().give_lease(&range, NODES[at / 2 % NODES.len()]).await.unwrap();
+    }
+}
+
+/// Transfers between rows that no other writer uses, so that only a reader could make it fail.
+async fn transfer(cluster: &Cluster, writer: usize, is_done: &Cell<bool>) -> usize {
+    let mut talk = Talk::open(cluster, NODES[writer % NODES.len()]).await.unwrap();
+    let mut commits = 0;
+    while !is_done.get() {
+        let from = (writer + (writer + commits) * WRITERS) % ROWS;
+        let to = (from + ROWS / 2) % ROWS;
+        run(&mut talk, &format!("BEGIN; UPDATE t SET v = v - 1 WHERE k = {from}")).await;
+        run(&mut talk, &format!("UPDATE t SET v = v + 1 WHERE k = {to}; COMMIT")).await;
+        commits += 1;
+    }
+    commits
+}
+
+async fn read_in_every_way(talk: &mut Talk) {
+    let expected = ROWS as i64;
+    for text in [SUM, STREAM, &format!("SELECT 0; {STREAM}")] {
+        assert_eq!(total(run(talk, text).await), expected, "{text}");
+    }
+    talk.add(STREAM);
+    talk.say(b'S', &[]);
+    talk.send().await.unwrap();
+    assert_eq!(total(talk.hear(Heard::is_over).await.unwrap()), expected);
+    assert_eq!(
+        run(talk, &format!("COPY ({STREAM}) TO STDOUT")).await.done,
+        [format!("COPY {ROWS}")]
+    );
+    for begin in [
+        "BEGIN READ ONLY",
+        "BEGIN READ ONLY DEFERRABLE",
+        "BEGIN; SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY",
+    ] {
+        run(talk, begin).await;
+        let first = total(run(talk, &format!("{SUM} WHERE k < 12")).await);
+        sleep(Duration::from_millis(50)).await;
+        let rest = total(run(talk, &format!("{SUM} WHERE k >= 12")).await);
+        assert_eq!(first + rest, expected, "{begin}");
+        run(talk, "COMMIT").await;
+    }
+    run(talk, "BEGIN ISOLATION LEVEL READ COMMITTED READ ONLY").await;
+    assert_eq!(total(run(talk, STREAM).await), expected);
+    run(talk, &format!("DECLARE c CURSOR FOR {STREAM}")).await;
+    let first = total(run(talk, "FETCH 1 FROM c").await);
+    assert_eq!(first + total(run(talk, "FETCH ALL FROM c").await), expected);
+    run(talk, "COMMIT").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_only_work_completes_beside_transfers() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let mut talk = Talk::open(&cluster, NODES[0]).await.unwrap();
+        create_accounts(&cluster, &mut talk).await;
+        cluster.shape_links(LinkProfile { base: Duration::from_millis(5), ..LinkProfile::LAN });
+        let is_done = Cell::new(false);
+        let writers = join_all((0..WRITERS).map(|writer| transfer(&cluster, writer, &is_done)));
+        let reader = async {
+            sleep(Duration::from_millis(500)).await;
+            read_in_every_way(&mut talk).await;
+            cluster.set_clock_error(NODES[0], -300);
+            read_in_every_way(&mut talk).await;
+            is_done.set(true);
+        };
+        let (commits, ()) = join(writers, reader).await;
+        assert!(commits.iter().all(|commits| *commits > 20), "{commits:?}");
+        cluster.stop().await;
+    })
+    .await;
+}
+
+/// Commits ahead of all clocks at one node and reads the value from a stable snapshot at another.
+/// Returns the simulated duration of the read.
+async fn write_then_read(
+    cluster: &Cluster,
+    [writer, reader]: [NodeId; 2],
+    value: &'static str,
+) -> Duration {
+    let begin = |id| cluster.node(id).unwrap().0.db().begin(TxnOptions::default());
+    let mut txn = begin(writer);
+    txn.put(KEY.into(), value.into()).unwrap();
+    txn.commit_after(txn.read_ts().saturating_add(MAX_OFFSET / 2));
+    txn.commit().await.unwrap();
+    let (mut txn, start) = (begin(reader), Instant::now());
+    txn.require_stable_snapshot();
+    assert_eq!(txn.get(KEY.into()).await, Ok(Some(value.into())));
+    start.elapsed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stable_snapshot_is_current_and_waits_only_just_after_a_failure() {
+    in_the_world(async {
+        let cluster = Cluster::start(plain_seed(), None, None).await;
+        let writer = holder(&cluster).await;
+        let others: Vec<_> = NODES.into_iter().filter(|id| *id != writer).collect();
+        let nodes = [writer, others[0]];
+        sleep(Duration::from_secs(3)).await;
+        assert!(write_then_read(&cluster, nodes, "all up").await < MAX_OFFSET / 10);
+        cluster.crash(others[1]).await;
+        assert!(write_then_read(&cluster, nodes, "just failed").await >= MAX_OFFSET);
+        sleep(Duration::from_secs(4)).await;
+        assert!(write_then_read(&cluster, nodes, "one down").await < MAX_OFFSET / 10);
+        cluster.stop().await;
+    })
+    .await;
+}
