@@ -14,7 +14,8 @@ use crate::keys::{self, Space};
 use crate::range::batch::WriteBatch;
 use crate::range::bootstrap::{FIRST_DATA_RANGE, initial_ranges};
 use crate::range::command::{
-    CommitMerge, Freeze, LeaseChange, PrepareMerge, Recount, RollbackMerge, Split, Truncate,
+    CommandKind, CommitMerge, Freeze, LeaseChange, PrepareMerge, Recount, RollbackMerge, Split,
+    Truncate,
 };
 use crate::range::descriptor::RangeDescriptor;
 use crate::range::lease::{Lease, ReadSummary};
