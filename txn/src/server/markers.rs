@@ -10,6 +10,11 @@
 //! - I2. A blocking marker with an owner says that the transaction committed in one phase. The
 //!   owner field holds the commit timestamp, which may be below the marker's own.
 //!   Without an owner it says nothing about what became of it, only that nothing more will.
+//! - I3. A hand-over raises the low-water mark to the markers that its summary has room for. Lock
+//!   holders without a marker are exempt from that mark until they get one or the lease ends.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::{Buf, Bytes};
 use kv::clock::Timestamp;
@@ -18,12 +23,19 @@ use kv::keys::{self, Space};
 use super::plan::record_key;
 use crate::api::{TxnRecord, TxnStatus};
 use crate::concurrency::TimestampCache;
+use crate::sync::Mutex;
 
 const CAPACITY: usize = 100_000;
 
 /// The markers of a node.
 #[derive(Debug)]
-pub(super) struct Markers(TimestampCache);
+pub(super) struct Markers {
+    cache: TimestampCache,
+    /// The record keys of exempt transactions (I3).
+    exempt: Mutex<BTreeSet<Bytes>>,
+    /// Lets commits skip the lock while the set is empty, as it nearly always is.
+    has_exempt: AtomicBool,
+}
 
 /// May a record be created?
 #[derive(Debug, PartialEq)]
@@ -38,40 +50,69 @@ pub(super) enum Creation {
 
 impl Markers {
     pub(super) fn new() -> Self {
-        Markers(TimestampCache::new(CAPACITY))
+        let cache = TimestampCache::new(CAPACITY);
+        Markers { cache, exempt: Mutex::default(), has_exempt: AtomicBool::new(false) }
     }
 
     /// May the record be created?
     pub(super) fn creation(&self, anchor: &[u8], id: &[u8], min_ts: u64) -> Creation {
-        match self.0.max(&record_key(anchor, id)) {
+        let key = record_key(anchor, id);
+        match self.cache.max(&key) {
             (ts, _) if ts.raw() < min_ts => Creation::Allowed,
             (_, Some(mut owner)) if owner.len() == size_of::<u64>() => {
                 Creation::Committed(Timestamp::from_raw(owner.get_u64()))
             }
+            _ if self.with_exempt(|exempt| exempt.contains(&key)) => Creation::Allowed,
             _ => Creation::Refused,
         }
     }
 
     /// The record must never be created, provided that `ts` is at least the transaction's `min_ts`.
     pub(super) fn refuse(&self, anchor: &[u8], id: &[u8], ts: Timestamp) {
-        self.0.add_key(&record_key(anchor, id), ts, None);
+        self.mark(&record_key(anchor, id), ts, None);
     }
 
     /// The transaction committed in one phase at `ts`.
     pub(super) fn committed(&self, anchor: &[u8], id: &[u8], ts: Timestamp, min_ts: Timestamp) {
         let commit_ts = Bytes::copy_from_slice(&ts.raw().to_be_bytes());
-        self.0.add_key(&record_key(anchor, id), ts.max(min_ts), Some(&commit_ts));
+        self.mark(&record_key(anchor, id), ts.max(min_ts), Some(&commit_ts));
+    }
+
+    fn mark(&self, key: &Bytes, ts: Timestamp, owner: Option<&Bytes>) {
+        let was_exempt =
+            self.has_exempt.load(Ordering::SeqCst) && self.with_exempt(|exempt| exempt.remove(key));
+        // The low-water mark would hide the owner of a marker below it.
+        let ts = if was_exempt { ts.max(self.cache.max(key).0.next()) } else { ts };
+        self.cache.add_key(key, ts, owner);
+    }
+
+    /// The previous lease holder had no marker under these record keys.
+    pub(super) fn exempt(&self, keys: Vec<Bytes>) {
+        self.with_exempt(|exempt| exempt.extend(keys));
+    }
+
+    /// Ends the exemptions of transactions anchored in the span, which another node may mark.
+    pub(super) fn end_exemptions(&self, start: &[u8], end: &[u8]) {
+        let span = keys::engine_span(Space::RangeLocal, start, end);
+        self.with_exempt(|exempt| exempt.retain(|key| !span.contains(key)));
+    }
+
+    fn with_exempt<T>(&self, work: impl FnOnce(&mut BTreeSet<Bytes>) -> T) -> T {
+        let mut exempt = self.exempt.lock().expect("no panic under this lock");
+        let result = work(&mut exempt);
+        self.has_exempt.store(!exempt.is_empty(), Ordering::SeqCst);
+        result
     }
 
     /// As the timestamp cache that they are.
     pub(super) fn cache(&self) -> &TimestampCache {
-        &self.0
+        &self.cache
     }
 
     /// A lease on the span began at `ts`: what was marked before is not known.
     pub(super) fn lease_began(&self, start: &[u8], end: &[u8], ts: Timestamp) {
         let span = keys::engine_span(Space::RangeLocal, start, end);
-        self.0.add(&span.start, &span.end, ts, None);
+        self.cache.add(&span.start, &span.end, ts, None);
     }
 }
 

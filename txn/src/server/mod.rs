@@ -250,6 +250,7 @@ impl RangeObserver for Server {
             RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
                 let began = lease.start_ts();
+                inner.markers.end_exemptions(start, end);
                 let mut locks = Vec::new();
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
@@ -277,6 +278,7 @@ impl RangeObserver for Server {
             }
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
                 inner.dead.forget(&descriptor.start, &descriptor.end);
+                inner.markers.end_exemptions(&descriptor.start, &descriptor.end);
                 inner.unread.lost(descriptor);
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
@@ -290,6 +292,7 @@ impl RangeObserver for Server {
                 let (start, end) = (&right.start, &right.end);
                 // What this node has served of it, it remembers by key.
                 if let Some(until) = *served_until {
+                    inner.markers.end_exemptions(start, end);
                     if !inner.env.mutation(Mutant::MergedReadsForgotten) {
                         inner.reads.add(start, end, until, None);
                         inner.markers.lease_began(start, end, until);

@@ -16,7 +16,8 @@ use kv::range::descriptor::RangeDescriptor;
 use kv::seam::ReadSummary;
 use prost::Message;
 
-use super::markers::Markers;
+use super::markers::{Creation, Markers};
+use super::plan::record_key;
 use crate::concurrency::{LockTable, Marked, TimestampCache, TxnLocks};
 
 const VERSION: u8 = 1;
@@ -34,6 +35,10 @@ struct Summary {
     /// Those that the range does not have.
     #[prost(message, repeated, tag = "3")]
     locks: Vec<TxnLocks>,
+    /// Record keys of lock holders that only the low-water mark of `markers` would block (I3 of
+    /// `server::markers`).
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    exempt: Vec<Bytes>,
 }
 
 /// Of a timestamp cache.
@@ -69,11 +74,20 @@ pub(super) fn of_range(
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
     let locks = locks.hand_over(&range.start, &range.end, LOCK_BYTES_MAX);
     let is_whole = locks.is_some();
-    let summary = Summary {
+    let mut summary = Summary {
         reads: memory(reads, &range.start, &range.end),
         markers: memory(markers.cache(), &records.start, &records.end),
         locks: locks.unwrap_or_default(),
+        exempt: Vec::new(),
     };
+    for TxnLocks { txn, .. } in &summary.locks {
+        if txn.min_ts <= summary.markers.low_water
+            && range.contains_key(&txn.anchor)
+            && markers.creation(&txn.anchor, &txn.id, txn.min_ts) == Creation::Allowed
+        {
+            summary.exempt.push(record_key(&txn.anchor, &txn.id));
+        }
+    }
     let mut out = vec![VERSION];
     summary.encode(&mut out).expect("the buffer grows");
     (ReadSummary(out.into()), is_whole)
@@ -96,6 +110,7 @@ pub(super) fn learn(
     let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
     remember(reads, summary.reads, &range.start, &range.end);
     remember(markers.cache(), summary.markers, &records.start, &records.end);
+    markers.exempt(summary.exempt);
     Ok(summary.locks)
 }
 

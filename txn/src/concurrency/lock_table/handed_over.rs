@@ -24,7 +24,7 @@ const LOCK_BYTES: usize = 10;
 pub struct TxnLocks {
     /// Whose they are.
     #[prost(message, required, tag = "1")]
-    txn: TxnMeta,
+    pub(crate) txn: TxnMeta,
     /// When the transaction was certainly alive.
     #[prost(fixed64, tag = "2")]
     last_active: u64,

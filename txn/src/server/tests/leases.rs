@@ -60,3 +60,29 @@ async fn an_evaluation_from_before_a_split_does_not_skip_the_right_sides_locks()
     assert!(!unread.has(&cluster.range_of(b"a")));
     assert!(unread.has(&whole));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lock_holder_without_a_record_survives_a_hand_over_that_forgets_markers() {
+    let cluster = LocalCluster::new();
+    let [mut commits, mut aborts, mut outlives] = [1, 2, 3].map(|id| Txn::new(&cluster, id));
+    for (txn, at) in [(&mut commits, "a"), (&mut aborts, "b"), (&mut outlives, "c")] {
+        txn.anchor(at);
+        txn.lock(at).await.unwrap();
+    }
+    let markers = &cluster.server().0.markers;
+    for other in 0..2_000_u128 {
+        markers.refuse(b"busy", &other.to_be_bytes(), cluster.env.clock.now());
+    }
+    for _ in 0..2 {
+        cluster.take_over(b"a", cluster.hand_over(b"a").await);
+    }
+    let commit = |at: &str| vec![put(at, "v", 1), end(true, true, &[at])];
+    for _delivery in 0..2 {
+        commits.send("a", commit("a")).await.unwrap();
+    }
+    assert_eq!(cluster.count(kv::keys::Space::History), 0);
+    aborts.send("b", vec![end(false, false, &[])]).await.unwrap();
+    assert_eq!(kind_of(aborts.send("b", commit("b")).await), ErrorKind::Aborted);
+    cluster.change_lease(b"c");
+    assert_eq!(kind_of(outlives.send("c", commit("c")).await), ErrorKind::Aborted);
+}
