@@ -106,6 +106,8 @@ async fn explained<T>(
 ) -> Result<T, Status> {
     let status = match result {
         Ok(response) => return Ok(response.into_inner()),
+        // An HTTP/2 server that is not a node answers 404.
+        Err(status) if status.code() == Code::Unimplemented => status,
         Err(status) if status.source().is_none() => return Err(status),
         Err(status) => status,
     };
