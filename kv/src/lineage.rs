@@ -94,6 +94,10 @@ pub enum Mismatch {
     /// The peer's store is behind what this node has seen of it.
     #[error("{0} runs on an outdated or cloned store")]
     Peer(NodeId),
+    /// A later message of the same run overtook the handshake, or the peer's memory was restored
+    /// with its disk. Only the peer can tell which (G3).
+    #[error("the handshake of {0} is older than its last message")]
+    Overtaken(NodeId),
     /// The peer has accepted a clone of this node's store (G4).
     #[error("{0} has accepted a clone of this node's store: stop the clone, and replace {0}")]
     Cloned(NodeId),
@@ -179,7 +183,8 @@ impl Lineage {
         let peer = self.peers.entry(node).or_default();
         // First, because a copy of a whole cluster must not stop the nodes of the original.
         if !theirs.history.includes(&theirs.current, &peer.seen) {
-            return Err(Mismatch::Peer(node));
+            let is_same_run = theirs.current.run == peer.seen.run;
+            return Err(if is_same_run { Mismatch::Overtaken(node) } else { Mismatch::Peer(node) });
         }
         peer.accepts = Some(own.is_ok());
         peer.admitted = own.is_ok().then_some(theirs.current);

@@ -32,6 +32,9 @@ pub(crate) fn run(runtime: &Runtime, debug: &Debug) -> anyhow::Result<ExitCode> 
         DebugCommand::AcceptOutdated => {
             runtime.block_on(accept_outdated(&debug.store))?;
             eprintln!("Peers will accept this store, and then refuse every other copy of it.");
+            eprintln!(
+                "Start the most recent stores first: the first majority decides what is kept."
+            );
         }
     }
     match written.and_then(|()| out.flush()) {

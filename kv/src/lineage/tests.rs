@@ -134,7 +134,7 @@ fn a_delayed_handshake_does_not_stop_its_sender() {
     let [mut node, mut peer, _] = cluster();
     let delayed = node.lineage.handshake(peer.id);
     node.advance(&mut peer);
-    assert!(peer.lineage.admit(node.id, &delayed).is_err());
+    assert_eq!(peer.lineage.admit(node.id, &delayed), Err(Mismatch::Overtaken(node.id)));
     assert!(peer.hear(&node));
     node.advance(&mut peer);
 }

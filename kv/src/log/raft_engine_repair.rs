@@ -8,7 +8,7 @@
 //! - P1. If the valid batches of a queue end before its synced position (`raft_engine_synced`), the
 //!   log is damaged. It is refused, and no file is changed.
 //! - P2. Otherwise the newest file of each queue is cut at its first invalid batch, and a copy of
-//!   the tail is kept. A tail without a recognisable batch is left for raft-engine to cut: it holds
+//!   the tail is kept. A tail without a recognisable batch is dropped without a warning: it holds
 //!   zeros or the old contents of a recycled file.
 //! - P3. Older files are left alone: a file is fsynced before the next one is begun. Damage in them is an error
 //!   at recovery or, for entries, when they are read.
@@ -67,13 +67,17 @@ pub(super) fn repair(dir: &Path) -> Result<(), LogError> {
                 synced.offset
             )));
         }
-        files.push((path, bytes, is_torn.then_some(valid)));
+        files.push((path, bytes, valid, is_torn));
     }
-    for (path, bytes, torn_at) in files {
-        if let Some(valid) = torn_at {
+    for (path, bytes, valid, is_torn) in files {
+        // raft-engine itself resets a file without a valid header.
+        let valid = if valid == 0 { bytes.len() } else { valid };
+        if is_torn {
             cut(&path, &bytes, valid)?;
+        } else if valid < bytes.len() {
+            fs::File::options().write(true).open(&path)?.set_len(valid as u64)?;
         }
-        make_certain(&path, &bytes[..torn_at.unwrap_or(bytes.len())])?;
+        make_certain(&path, &bytes[..valid])?;
     }
     Ok(())
 }

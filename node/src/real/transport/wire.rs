@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kv::clock::{ClockReading, Timestamp};
 use kv::ids::NodeId;
-use kv::lineage::{Handshake, Stamp};
+use kv::lineage::{Handshake, Mismatch, Stamp};
 use kv::rpc::RaftMessage;
 use kv::store::StoreHandle;
 use prost::Message;
@@ -128,10 +128,14 @@ impl Shared {
     /// Checks that neither the peer's store nor this node's is outdated.
     pub(super) fn check_store(&self, peer: NodeId, hello: &Hello) -> Result<(), LinkError> {
         let check = |store: &StoreHandle| {
-            let handshake = Handshake::decode(&hello.lineage[..]).map_err(|why| why.to_string())?;
-            store.admit_peer(peer, &handshake).map_err(|why| why.to_string())
+            let handshake = Handshake::decode(&hello.lineage[..])
+                .map_err(|why| LinkError::Refused(why.to_string()))?;
+            store.admit_peer(peer, &handshake).map_err(|why| match why {
+                Mismatch::Overtaken(_) => LinkError::Down(why.to_string()),
+                _ => LinkError::Refused(why.to_string()),
+            })
         };
-        self.slot.with_store(check).unwrap_or(Ok(())).map_err(LinkError::Refused)
+        self.slot.with_store(check).unwrap_or(Ok(()))
     }
 
     /// Notes what the first message of a peer says of its clock. An error is why they must not talk.
