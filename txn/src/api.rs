@@ -118,6 +118,9 @@ pub struct TxnMeta {
     /// The number of the client's connection, for people; zero if nobody has said.
     #[prost(int32, tag = "11")]
     pub connection: i32,
+    /// When the transaction began; never changes. Zero in intents and locks of older stores.
+    #[prost(fixed64, tag = "12")]
+    pub began: u64,
 }
 
 /// Writes of a transaction, by their numbers.

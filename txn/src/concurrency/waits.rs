@@ -38,7 +38,7 @@ const MAX_STEPS: usize = 10_000;
 /// restarted the earlier it comes, then the older: by its gateway's clock, so that of two which began on different nodes within a
 /// millisecond, or within the offset of their clocks, either may be that. All nodes agree on which.
 pub fn order(txn: &TxnMeta) -> impl Ord + use<> {
-    (Reverse(txn.priority), txn.min_ts, txn.id.clone())
+    (Reverse(txn.priority), txn.began, txn.min_ts, txn.id.clone())
 }
 
 /// The waits of a node. Cheap to clone; clones share the state.

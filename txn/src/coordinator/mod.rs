@@ -121,7 +121,6 @@ enum Phase {
 /// A transaction. Dropping it rolls it back.
 pub struct Txn {
     sender: Sender,
-    began: Timestamp,
     state: TxnState,
     buffer: WriteBuffer,
     /// Locked keys, with the numbers of their locks.
@@ -187,7 +186,6 @@ impl Txn {
         let config = &sender.config;
         let buffer = WriteBuffer::new(config.max_buffer_keys, config.max_buffer_bytes);
         Txn {
-            began: Timestamp::from_raw(state.meta.min_ts),
             state,
             buffer,
             locks: BTreeMap::new(),
@@ -248,7 +246,7 @@ impl Txn {
 
     /// When the transaction began. Unlike its other timestamps, this never changes.
     pub fn began(&self) -> Timestamp {
-        self.began
+        Timestamp::from_raw(self.state.meta.began)
     }
 
     /// The time that its reads see. Moves forward now and then, with all earlier reads still valid.

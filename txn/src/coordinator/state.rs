@@ -42,6 +42,7 @@ impl TxnState {
         let meta = TxnMeta {
             id: new_id(env),
             anchor: Bytes::new(),
+            began: now.raw(),
             min_ts: now.raw(),
             read_ts: now.raw(),
             write_ts: now.raw(),

@@ -56,6 +56,7 @@ impl Intent {
         let txn = TxnMeta {
             id: txn.id.clone(),
             anchor: txn.anchor.clone(),
+            began: txn.began,
             min_ts: txn.min_ts,
             write_ts: ts.raw(),
             priority: txn.priority,

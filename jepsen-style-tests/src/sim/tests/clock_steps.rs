@@ -10,7 +10,7 @@ use super::costs::plain_seed;
 use super::{KEY, holder, in_the_world};
 use crate::sim::clock_faults::step_across_restart;
 use crate::sim::cluster::Cluster;
-use crate::sim::settings::{self, ALL, Growth, NODES};
+use crate::sim::settings::{self, ALL, NODES};
 
 /// Enough writes for the lease to outlive its expiration in the log.
 const WRITES: u8 = 80;
@@ -97,7 +97,8 @@ async fn one_start_with_a_clock_in_the_future_does_not_block_the_next() {
 #[tokio::test(start_paused = true)]
 async fn a_single_node_continues_from_its_bound_without_waiting() {
     in_the_world(async {
-        let growth = Growth { founders: &NODES[..1], ..settings::growth_of(1) };
+        let mut growth = settings::growth_of(1);
+        growth.founders = &NODES[..1];
         let cluster = Cluster::start_with(plain_seed(), None, None, Some(growth)).await;
         for id in &ALL[1..] {
             cluster.lose(*id);
