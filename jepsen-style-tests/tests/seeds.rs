@@ -89,6 +89,30 @@ fn later_writes_are_seen_without_earlier_ones_unless_commits_wait() {
     }
 }
 
+/// The rule in the violation shows that the observer found the cause, and not a consequence.
+#[test]
+fn the_observer_names_the_rule_that_a_mutant_breaks() {
+    for (mutant, rule) in [
+        (Mutant::VotesUnsynced, "I1 of kv::raft"),
+        (Mutant::LeasesOverlap, "I1 of range::lease"),
+        (Mutant::SupportOfMinority, "Q1 of store::support"),
+        (Mutant::SleepsBeforeCatchUp, "Q6 of store::support"),
+        (Mutant::LocksStayBehind, "I4 of server::summary"),
+        (Mutant::ClosedBeforeApplied, "P1 of store::closing"),
+        (Mutant::MergeWithoutAll, "M2 of range::merge"),
+        (Mutant::MergedLogGoesEarly, "M6 of range::merge"),
+        (Mutant::JointConfigurationSkipped, "M1 of range::members"),
+        (Mutant::RemovalForgetsId, "R2 of store::removal"),
+    ] {
+        let options =
+            SeedOptions { mutant: Some(mutant), parts: Parts::Drills, ..SeedOptions::default() };
+        let first_complaint =
+            |seed| run_seed(&SeedOptions { seed, ..options.clone() }).complaints.into_iter().next();
+        let violation = (1..=10).find_map(first_complaint).unwrap_or_default();
+        assert!(violation.starts_with(rule), "{mutant:?}: {violation:?}");
+    }
+}
+
 /// Deliberate bugs of one kind each, that any seed finds. `sim --mutants` looks for all, as optimised as a release.
 const QUICK: [Mutant; 5] = [
     Mutant::IntentsPassedOver,

@@ -18,7 +18,7 @@ use crate::ids::NodeId;
 use crate::mutant::Mutant;
 use crate::rpc::{RaftMessage, RpcRequest, RpcResponse};
 
-pub use observer::{Admission, Event, Observer, ReplicaStatus};
+pub use observer::{Admission, Event, Observer, ReplicaStatus, WriteId};
 
 /// Random numbers. Each purpose gets its own stream so that one consumer does not shift another.
 pub trait Rng: Send + Sync {

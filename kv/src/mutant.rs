@@ -63,41 +63,39 @@ mutants! {
     /// Versions inside the uncertainty interval are treated as not yet written (breaks I1 of `mvcc::read`).
     IgnoreUncertainty "ignore-uncertainty" Keys 30;
     /// A new lease holder starts with an empty timestamp cache (breaks I3 of `timestamp_cache`).
-    TimestampCacheLostOnLeaseChange "timestamp-cache-lost-on-lease-change" Keys 60;
+    TimestampCacheLostOnLeaseChange "timestamp-cache-lost-on-lease-change" Keys 10;
     /// A replica serves without a valid lease (breaks I1 of `kv::seam`).
-    StaleLeaseRead "stale-lease-read" Keys 30;
+    StaleLeaseRead "stale-lease-read" Keys 10;
     /// A commit does not heed the end of the schema leases that it relies on (breaks L1 of `sql::catalog::lease`).
     CommitPastSchemaLease "commit-past-schema-lease" Sql 60;
     /// Who gets a lease handed over does not heed what was served under it (breaks I1 of `server::summary`).
-    ReadSummaryLost "read-summary-lost" Keys 60;
-    /// Who gets a lease handed over forgets what is locked (breaks I4 of `server::summary`). Seeds look at locks once the last fault is over,
-    /// when leases hardly move: six did not see it. `txn/testdata/server/locks_handed_over` does.
-    LocksStayBehind "locks-stay-behind" Nowhere 0;
+    ReadSummaryLost "read-summary-lost" Keys 10;
+    /// Who gets a lease handed over forgets what is locked (breaks I4 of `server::summary`).
+    LocksStayBehind "locks-stay-behind" Keys 10;
     /// A lease holder closes timestamps over those who still write (breaks I1 of `range::tracker`).
-    CloseOverWriters "close-over-writers" Keys 30;
+    CloseOverWriters "close-over-writers" Keys 10;
     /// A node goes on with a clock that agrees with nobody's (breaks C2 and C3 of `kv::clock`).
     TrustWrongClock "trust-wrong-clock" Keys 60;
-    /// Who leads does not heed what its voters have promised to a leader before it (breaks Q2 of `store::support`). It takes two
-    /// faults at once, and those of seeds leave a majority alone: `kv/testdata/store/range_sleeps_by_former_promises` has them.
-    PromisesForgotten "promises-forgotten" Nowhere 0;
-    /// Who is pledged votes for whoever was told to take over (breaks Q2 of `store::support`). It takes a message that comes seconds too late, over a
-    /// link beside a broken one: `kv/testdata/store/range_sleeps_by_its_vote` has it.
-    SleepersForced "sleepers-forced" Nowhere 0;
-    /// A range is split under a lease that rests on support, and its right side has what the log says (breaks Q4 of `store::support`). To be
-    /// seen, the right side has to elect another leader than the holder at once: `kv/testdata/store/range_sleeps_and_is_changed` shows its lease.
-    LeaseLeftResting "lease-left-resting" Nowhere 0;
+    /// Who leads does not heed what its voters have promised to a leader before it (breaks Q2 of
+    /// `store::support`).
+    PromisesForgotten "promises-forgotten" Keys 10;
+    /// Who is pledged votes for whoever was told to take over (breaks Q2 of `store::support`).
+    SleepersForced "sleepers-forced" Keys 10;
+    /// A range is split under a lease that rests on support, and its right side has what the log
+    /// says (breaks Q4 of `store::support`).
+    LeaseLeftResting "lease-left-resting" Keys 10;
     /// A replica shows a time that is not closed (breaks P1 of `store::closing`).
-    ReadAboveClosed "read-above-closed" Keys 30;
+    ReadAboveClosed "read-above-closed" Keys 10;
     /// Versions are collected that somebody may still read (breaks X1 of `server::garbage`).
     CollectVisible "collect-visible" Keys 30;
     /// One node's disk or memory makes other values of what is written (breaks V1 of `store::check`).
     ValuesFlipped "values-flipped" Keys 10;
     /// A replica that nobody answers takes itself for removed (breaks R1 of `store::removal`).
-    RemovalWithoutProof "removal-without-proof" Keys 30;
+    RemovalWithoutProof "removal-without-proof" Keys 10;
     /// A log is reset before the engine is durable with the snapshot (breaks S4 of `store::snapshot`).
     LogResetBeforeSync "log-reset-before-sync" Keys 60;
     /// A node that starts anew serves under the lease of its former life (breaks I2 of `range::lease`).
-    LeaseOfFormerLife "lease-of-former-life" Keys 30;
+    LeaseOfFormerLife "lease-of-former-life" Keys 10;
     /// A request of unknown outcome is sent again, though it may not be repeated (breaks M3 of `coordinator::commit`).
     UnknownSentAgain "unknown-sent-again" Keys 30;
     /// A reader does not wait for intents (breaks I2 of `mvcc::read`).
@@ -136,24 +134,21 @@ mutants! {
     AnswerWhenProposed "answer-when-proposed" Keys 30;
     /// A committed batch counts as applied, whatever is applied before it (breaks I5 of `store::core`).
     CertainTooSoon "certain-too-soon" Keys 60;
-    /// Terms and votes are written, and not synced (breaks I1 of `kv::raft`). To vote twice takes a loss of power and a new start within one
-    /// election: `kv/testdata/store/vote_survives_the_power` has the loss.
-    VotesUnsynced "votes-unsynced" Nowhere 0;
+    /// Terms and votes are written, and not synced (breaks I1 of `kv::raft`).
+    VotesUnsynced "votes-unsynced" Keys 10;
     /// Whoever stands deposes a leader, and one that hears nobody leads on (breaks I4 of `store::core`). It costs time and no truth:
     /// `kv/testdata/store/snapshot_brings_back` shows the terms.
     ElectionsUnchecked "elections-unchecked" Nowhere 0;
-    /// A command is applied under another lease than it was proposed under (breaks I2 of `kv::range::machine`). The core has made the same check a
-    /// moment before, and twelve seeds saw nothing: `kv/testdata/machine/lease_sequence` does.
-    LeaseSequenceUnchecked "lease-sequence-unchecked" Nowhere 0;
-    /// A command is applied although a later one was (breaks I3 of `kv::range::machine`). Nothing proposes a command twice:
-    /// `kv/testdata/machine/lease_index` does.
-    LeaseIndexUnchecked "lease-index-unchecked" Nowhere 0;
-    /// A batch is applied to keys that a split has taken away meanwhile (breaks I5 of `kv::range::machine`). It takes a right side whose log
-    /// overtakes the left one's, and twelve seeds had none: `kv/testdata/machine/split` shows it.
-    BoundsUnchecked "bounds-unchecked" Nowhere 0;
-    /// The right side of a split begins without a lease (breaks I2 of `store::core`). Its first election takes longer than clocks may differ:
-    /// `kv/testdata/store/split_serves_at_once` shows that.
-    SplitWithoutLease "split-without-lease" Nowhere 0;
+    /// A command is applied under another lease than it was proposed under (breaks I2 of
+    /// `kv::range::machine`).
+    LeaseSequenceUnchecked "lease-sequence-unchecked" Keys 10;
+    /// A command is applied although a later one was (breaks I3 of `kv::range::machine`).
+    LeaseIndexUnchecked "lease-index-unchecked" Keys 10;
+    /// A batch is applied to keys that a split has taken away meanwhile (breaks I5 of
+    /// `kv::range::machine`).
+    BoundsUnchecked "bounds-unchecked" Keys 10;
+    /// The right side of a split begins without a lease (breaks I2 of `store::core`).
+    SplitWithoutLease "split-without-lease" Keys 10;
     /// A range serves under a lease before the observer has heard of that (breaks I2 of `kv::store`). It takes threads, and a seed has one: the
     /// observer of `kv/testdata/store` looks.
     ServedBeforeTold "served-before-told" Nowhere 0;
@@ -175,7 +170,7 @@ mutants! {
     /// What became of a command is unknown, and it is said that it was refused (breaks I3 of `kv::raft`).
     UnknownTakenForRefused "unknown-taken-for-refused" Keys 60;
     /// A lease is given away by who goes on serving (breaks I1 of `store::hand_over`).
-    HandOverWhileServing "hand-over-while-serving" Keys 60;
+    HandOverWhileServing "hand-over-while-serving" Keys 10;
     /// A later write moves the intent on its key up, and the gateway may not hear of it (breaks I1 of `command::put`). It takes a
     /// statement that is cancelled while its writes are sent: `txn/testdata/transactions/cancelled_flush` has one.
     IntentsMoveUp "intents-move-up" Nowhere 0;
@@ -183,7 +178,7 @@ mutants! {
     /// collection: `server::tests::erase` has it.
     ErasuresGoFirst "erasures-go-first" Nowhere 0;
     /// A lease is used to its very end, whatever other clocks show (breaks I1 of `kv::range::lease`).
-    LeaseToItsEnd "lease-to-its-end" Keys 60;
+    LeaseToItsEnd "lease-to-its-end" Keys 10;
     /// A range is asked for keys that it has no more, and answers (breaks I1 of `kv::seam`).
     ServedBeyondRange "served-beyond-range" Keys 30;
     /// A commit is at the time of the writes, and its reads stay where they were (breaks M2 of `coordinator::commit`).
@@ -266,22 +261,22 @@ mutants! {
     /// `txn/testdata/transactions/reads_of_the_aborted` does.
     AbortedReadsOn "aborted-reads-on" Nowhere 0;
     /// Two ranges become one before all replicas have the right one's keys (breaks M2 of `range::merge`).
-    MergeWithoutAll "merge-without-all" Keys 60;
-    /// Who finishes a merge for another node does not heed what that has served (breaks M5 of `range::merge`). It takes a node that dies
-    /// between two rounds of the log, and a reader and a writer of the same key then: `txn/testdata/server/merged_range` has them.
-    MergedReadsForgotten "merged-reads-forgotten" Nowhere 0;
+    MergeWithoutAll "merge-without-all" Keys 10;
+    /// Who finishes a merge for another node does not heed what that has served (breaks M5 of
+    /// `range::merge`).
+    MergedReadsForgotten "merged-reads-forgotten" Keys 10;
     /// A restarted store ignores its durable clock bound (breaks B2 of `store::clock_bound`).
     ClockBoundIgnored "clock-bound-ignored" Keys 10;
     /// A node reports its clock instead of its latest write (breaks H1 of `store::horizon`).
     HorizonFromClocks "horizon-from-clocks" Keys 10;
     /// A feed does not keep others from writing beneath what it has told (breaks F1 of `command::changes`).
     FeedWithoutReads "feed-without-reads" Keys 60;
-    /// Who hands a lease over does not wait for those whom it serves (breaks I3 of `range::tracker`). Hardly anything in an evaluation waits,
-    /// and whoever asks for the summary waits for latches: twenty seeds did not see it. `kv/testdata/store/lease_hand_over` does.
-    HandOverWithoutWaiting "hand-over-without-waiting" Nowhere 0;
-    /// What was evaluated under one lease is proposed under the next (breaks I2 of `kv::range::machine`). Nothing in an evaluation waits
-    /// for long enough that a lease goes and comes back meanwhile: `kv/testdata/store/lease_of_before` does.
-    WriteOfFormerLease "write-of-former-lease" Nowhere 0;
+    /// Who hands a lease over does not wait for those whom it serves (breaks I3 of
+    /// `range::tracker`).
+    HandOverWithoutWaiting "hand-over-without-waiting" Keys 10;
+    /// What was evaluated under one lease is proposed under the next (breaks I2 of
+    /// `kv::range::machine`).
+    WriteOfFormerLease "write-of-former-lease" Keys 10;
     /// Scans go on passing over a span in which something was written again (breaks D2 of `concurrency::dead_spans`).
     DeadSpansStay "dead-spans-stay" Sql 60;
     /// Who reads the past does not wait for intents (breaks H1 of `server::past`).

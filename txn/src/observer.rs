@@ -15,6 +15,8 @@ pub enum TxnEvent {
     Began(Bytes),
     /// A lease holder evaluated a batch. It still holds the latches and has proposed nothing.
     Evaluated(Box<Evaluated>),
+    /// A replica answered a batch at a closed timestamp.
+    ReadPast(Box<BatchRequest>, Vec<Response>),
     /// A lease holder read one key without latches.
     Glanced {
         /// The reader.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kv::env::WriteId;
 use kv::ids::{NodeId, RangeId};
 use kv::log::INITIAL_TERM;
 use kv::range::command::{Command, CommandKind, Freeze};
@@ -11,10 +12,7 @@ use raft::eraftpb::{Entry, EntryType};
 
 use super::model::{Model, Position, Range, Shape};
 use super::paths::Path;
-use super::{Check, closed, guards, leases, transitions, versions};
-
-/// A leader commits under the configuration that it has applied, which may be two behind.
-const COMMITTING_CONFIGURATIONS: usize = 3;
+use super::{Check, closed, guards, leases, proposals, transitions, versions};
 
 pub(super) fn applied(
     model: &mut Model,
@@ -69,10 +67,9 @@ fn extend(
 ) -> Check {
     let (id, index, now) = (state.descriptor.id(), entry.index, model.now);
     let range = model.range(id)?;
-    let copies = range.copies.remove(&(index, entry.term)).unwrap_or_default();
-    let first = range.configurations.len().saturating_sub(COMMITTING_CONFIGURATIONS);
+    let copies = range.copies.remove(&(index, entry.term)).unwrap_or_default().nodes;
     require!(
-        range.has_quorum(first, |member| copies.contains(&member.node())),
+        range.is_committed(&copies),
         "I1 of kv::store",
         "index {index} of {id} was applied when only {copies:?} had synced it"
     );
@@ -98,8 +95,12 @@ fn extend(
     if is_reshaped {
         leases::check_logged(model, old)?;
     }
+    let write = WriteId::of(id, &command);
     match command.kind.filter(|_| is_accepted) {
-        Some(CommandKind::Batch(batch)) => versions::written(model, node, &batch.ops)?,
+        Some(CommandKind::Batch(batch)) => {
+            proposals::applied(model, write)?;
+            versions::written(model, node, &batch.ops)?;
+        }
         Some(CommandKind::Lease(change)) => leases::changed(model, node, &change, &after)?,
         Some(CommandKind::Split(split)) => {
             let right = split.right.id();

@@ -263,6 +263,8 @@ pub(super) fn log_synced(model: &mut Model, node: NodeId, step: u64) -> Check {
 fn add_copies<'a>(range: &mut Range, node: NodeId, entries: impl Iterator<Item = &'a Entry>) {
     let applied = range.last_index();
     for entry in entries.filter(|entry| entry.index > applied) {
-        range.copies.entry((entry.index, entry.term)).or_default().insert(node);
+        let copies = range.copies.entry((entry.index, entry.term)).or_default();
+        copies.data = entry.data.clone();
+        copies.nodes.insert(node);
     }
 }

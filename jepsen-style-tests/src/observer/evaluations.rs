@@ -1,8 +1,6 @@
 //! Transaction events. What a request has read or locked is derived from the request and its
 //! response, and every value that it returns is compared with the model.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use kv::ids::NodeId;
 use kv::keys::successor;
@@ -25,8 +23,26 @@ pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Chec
         TxnEvent::Began(id) => model.txn(txn_id(id)).began = model.step,
         TxnEvent::Evaluated(batch) => evaluated(model, node, batch)?,
         TxnEvent::Glanced { txn, key, value } => {
-            let rows = value.iter().map(|value| (&key[..], &value[..])).collect();
-            read(model, txn, txn.read_ts, (key, &successor(key)), rows)?;
+            let row = value.as_ref().map(|value| (&key[..], &value[..]));
+            let end = successor(key);
+            check_rows(model, txn, txn.read_ts, (key, &end), row.as_slice())?;
+            note_read(model, txn_id(&txn.id), txn.read_ts, (key, &end));
+        }
+        TxnEvent::ReadPast(request, responses) => {
+            let txn = request.txn.as_ref().ok_or("a read has no transaction")?;
+            let batch = Batch {
+                node,
+                txn,
+                read_ts: txn.read_ts,
+                now: 0,
+                is_one_phase: false,
+                is_current: false,
+                is_closed: true,
+            };
+            let kinds = request.requests.iter().flat_map(|request| &request.kind);
+            for (kind, response) in kinds.zip(responses) {
+                answered(model, &batch, kind, response)?;
+            }
         }
         TxnEvent::Abandoned(id) => ended(model, txn_id(id)),
         TxnEvent::Committed(id, ts) => {
@@ -62,6 +78,8 @@ struct Batch<'a> {
     is_one_phase: bool,
     /// No other lease or descriptor has been applied anywhere since it began.
     is_current: bool,
+    /// It read a closed timestamp, which no lease holder needs to remember.
+    is_closed: bool,
 }
 
 fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
@@ -88,6 +106,7 @@ fn evaluated(model: &mut Model, node: NodeId, evaluated: &Evaluated) -> Check {
         now: evaluated.now.raw(),
         is_one_phase: matches!(kinds.clone().next_back(), Some(RequestKind::EndTxn(end)) if end.one_phase),
         is_current,
+        is_closed: false,
     };
     kinds.zip(responses).try_for_each(|(kind, response)| answered(model, &batch, kind, response))
 }
@@ -132,7 +151,7 @@ fn answered(
             }
             note_read(model, id, ts, span);
         }
-        RequestKind::Changes(changes) => {
+        RequestKind::Changes(changes) if !batch.is_closed => {
             note_read(model, id, ts, (&changes.span.start, resume.unwrap_or(&changes.span.end)))
         }
         RequestKind::QueryWrites(query) if response.is_missing => {
@@ -228,26 +247,32 @@ fn returned(
     if lock.is_some_and(|lock| lock.policy() == WaitPolicy::Skip) {
         return Ok(());
     }
-    read(model, batch.txn, batch.read_ts, span, rows.iter().collect())
+    let mut sorted: Vec<_> = rows.iter().collect();
+    sorted.sort_unstable_by_key(|row| row.0);
+    check_rows(model, batch.txn, batch.read_ts, span, &sorted)?;
+    if !batch.is_closed {
+        note_read(model, txn_id(&batch.txn.id), batch.read_ts, span);
+    }
+    Ok(())
 }
 
-/// A read of a span at `ts` returned exactly `rows`.
-fn read(
+/// A read of a span at `ts` returned exactly `rows`, which are in key order.
+fn check_rows(
     model: &mut Model,
     reader: &TxnMeta,
     ts: u64,
     span: Span<'_>,
-    mut rows: BTreeMap<&[u8], &[u8]>,
+    rows: &[(&[u8], &[u8])],
 ) -> Check {
-    let id = txn_id(&reader.id);
-    let began = model.txn(id).began;
+    let began = model.txn(txn_id(&reader.id)).began;
+    let mut rows = rows.iter().peekable();
     let erasures: Vec<_> = model
         .erasures
         .iter()
         .filter(|(at, start, end)| *at <= ts && &start[..] < span.1 && span.0 < &end[..])
         .collect();
     for (key, state) in model.keys.range::<[u8], _>(bounds(span)) {
-        let found = rows.remove(&key[..]).map(fingerprint);
+        let found = rows.next_if(|row| row.0 == key.as_slice()).map(|row| fingerprint(row.1));
         if let Some(intent) = &state.intent {
             let owner = model.txns.get_mut(&txn_id(&intent.txn.id)).expect("writers are known");
             let may_be_visible =
@@ -278,8 +303,7 @@ fn read(
             key.escape_ascii()
         );
     }
-    require!(rows.is_empty(), "mvcc::read", "a read returned keys that were never written");
-    note_read(model, id, ts, span);
+    require!(rows.next().is_none(), "mvcc::read", "a read returned keys that were never written");
     Ok(())
 }
 

@@ -140,8 +140,9 @@ pub(super) fn changed(
     }
     let relied = time(model.leased.max(shape.span()));
     let is_restart = old.node_id == next.node_id && old.incarnation != next.incarnation;
-    // The last maximum offset of a lease serves no timestamp, and the old process is gone.
-    let earliest = if is_restart { relied.saturating_sub(model.max_offset) } else { relied };
+    // The last maximum offset of a lease serves no timestamp. Only a running holder needs it.
+    let is_gone = model.process(NodeId(old.node_id)).incarnation != old.incarnation;
+    let earliest = if is_gone { relied.saturating_sub(model.max_offset) } else { relied };
     require!(
         start >= earliest,
         "Q2 of store::support",

@@ -33,6 +33,7 @@ mod leases;
 mod locks;
 mod model;
 mod paths;
+mod proposals;
 mod span_map;
 mod support;
 mod taps;

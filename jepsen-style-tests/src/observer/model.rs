@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
+use kv::env::WriteId;
 use kv::ids::{NodeId, RangeId};
 use kv::log::{GroupWrite, INITIAL_INDEX};
 use kv::mutant::Mutant;
@@ -21,6 +22,9 @@ use txn::mvcc::Intent;
 
 use super::paths::{Path, PathCounts};
 use super::span_map::{Span, SpanMap};
+
+/// A leader commits under the configuration that it has applied, which may be two behind.
+const COMMITTING_CONFIGURATIONS: usize = 3;
 
 #[derive(Default)]
 pub(super) struct Model {
@@ -42,6 +46,7 @@ pub(super) struct Model {
     pub(super) incarnations: BTreeMap<u64, NodeId>,
     pub(super) replicas: BTreeMap<(NodeId, RangeId), Replica>,
     pub(super) ranges: BTreeMap<RangeId, Range>,
+    pub(super) writes: BTreeMap<WriteId, WriteCounts>,
     /// The end of each support, by its number, as far as the supported node has been told.
     pub(super) supports: BTreeMap<u64, u64>,
     /// The latest lease expiration that any holder has relied on.
@@ -141,8 +146,8 @@ pub(super) struct Range {
     pub(super) log: Vec<Position>,
     /// The indexes at which the members changed, starting with `INITIAL_INDEX`.
     pub(super) configurations: Vec<u64>,
-    /// The nodes that have synced each unapplied entry, by index and term.
-    pub(super) copies: BTreeMap<(u64, u64), BTreeSet<NodeId>>,
+    /// Synced entries that no replica has applied, by index and term.
+    pub(super) copies: BTreeMap<(u64, u64), Unapplied>,
     pub(super) elections: BTreeMap<u64, Election>,
     pub(super) pledges: Vec<Pledge>,
     /// The index and the expiration of the latest claim beyond the lease in the log.
@@ -156,6 +161,20 @@ pub(super) struct Range {
     /// When the descriptor or the merge state last changed.
     pub(super) reshaped_at: Duration,
     pub(super) is_merged_away: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Unapplied {
+    pub(super) data: Bytes,
+    /// The nodes that have synced the entry.
+    pub(super) nodes: BTreeSet<NodeId>,
+}
+
+/// How many proposals with one id were not refused, and how many were applied.
+#[derive(Default)]
+pub(super) struct WriteCounts {
+    pub(super) unrefused: u32,
+    pub(super) applied: u32,
 }
 
 #[derive(Default)]
@@ -282,6 +301,12 @@ impl Range {
         let position = index.checked_sub(INITIAL_INDEX).and_then(|at| self.log.get(at as usize));
         let id = self.last().shape.descriptor.id();
         position.ok_or_else(|| format!("no replica has applied index {index} of {id}"))
+    }
+
+    /// Whether copies on these nodes are enough to commit an entry.
+    pub(super) fn is_committed(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        let first = self.configurations.len().saturating_sub(COMMITTING_CONFIGURATIONS);
+        self.has_quorum(first, |member| nodes.contains(&member.node()))
     }
 
     /// Whether `agrees` holds for a quorum in any configuration from number `first` on.

@@ -88,3 +88,19 @@ impl fmt::Display for PathCounts {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_unreached_until_some_run_counts_it() {
+        let (mut batch, mut run) = (PathCounts::default(), PathCounts::default());
+        NAMES.iter().filter(|named| named.0 != Path::Frozen).for_each(|named| batch.count(named.0));
+        assert_eq!(batch.unreached(), ["range frozen"]);
+        assert!(batch.to_string().contains(" 0  range frozen"));
+        run.count(Path::Frozen);
+        batch.add(&run);
+        assert!(batch.unreached().is_empty());
+    }
+}

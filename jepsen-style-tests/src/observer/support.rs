@@ -10,7 +10,7 @@ use super::model::{Model, Pledge, is_quorum, time};
 use super::paths::Path;
 
 /// A leader that has a reason to wake does so within this many status reports.
-const WAKE_REPORTS: u32 = 3;
+const WAKE_REPORTS: u32 = 1;
 
 pub(super) fn received(model: &mut Model, node: NodeId, from: NodeId, answer: SupportAnswer) {
     let until = model.supports.entry(answer.number).or_default();
@@ -52,11 +52,13 @@ pub(super) fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, now: Ti
     if vote.promised > now.raw() {
         model.reach(node, Path::VoteWithPromise);
     }
+    // A restarted store reports its clock bound until that has passed. The bound omits the last
+    // maximum offset of a lease, which serves no timestamp (B1 of `store::clock_bound`).
+    let after_restart = time(vote.promised).max(now).saturating_add(model.max_offset).raw();
     let range = model.range(id)?;
     for pledge in range.pledges.iter_mut().filter(|p| p.follower == node && p.call.0 < vote.term) {
-        // A restarted store reports the promises of its former process only until they expire.
-        let expired = if pledge.incarnation == incarnation { 0 } else { now.raw() };
-        pledge.limit = pledge.limit.min(vote.promised.max(expired));
+        let is_restarted = pledge.incarnation != incarnation;
+        pledge.limit = pledge.limit.min(if is_restarted { after_restart } else { vote.promised });
     }
     let lease = range.last().shape.lease();
     let Some(claim) = range.supported.filter(|(_, end)| *end > lease.expiration) else {

@@ -17,7 +17,8 @@ use raft::eraftpb::Entry;
 use super::model::Model;
 use super::paths::Path;
 use super::{
-    Check, Observer, application, calm, closed, durability, elections, evaluations, leases, support,
+    Check, Observer, application, calm, closed, durability, elections, evaluations, leases,
+    proposals, support,
 };
 
 /// The observer's connection to one process.
@@ -105,6 +106,12 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
             let floor = admission.closed.min(below_write).raw();
             closed::check_holder(model, admission.range, admission.index, floor)
         }
+        Event::Proposed(write) => {
+            proposals::proposed(model, write);
+            Ok(())
+        }
+        Event::Acknowledged(write) => proposals::acknowledged(model, write),
+        Event::Refused(write) => proposals::refused(model, write),
         Event::ReadClosed { range, index, ts } => {
             if model.range(range)?.last().shape.lease().node_id != node.0 {
                 model.reach(node, Path::FollowerRead);
@@ -284,6 +291,10 @@ impl RaftLog for Tapped<dyn RaftLog> {
             self.append(batch)?;
             self.flush(sync).await
         })
+    }
+
+    fn purge(&self) -> Result<(), LogError> {
+        self.inner.purge()
     }
 
     fn groups(&self) -> Vec<RangeId> {

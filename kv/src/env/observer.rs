@@ -9,6 +9,7 @@ use raft::eraftpb::Entry;
 
 use crate::clock::Timestamp;
 use crate::ids::RangeId;
+use crate::range::command::Command;
 use crate::range::lease::Lease;
 use crate::range::state::RangeState;
 
@@ -36,6 +37,12 @@ pub enum Event<'a> {
     },
     /// A replica admitted an evaluation under its lease.
     Admitted(Admission<'a>),
+    /// An evaluation proposed a write.
+    Proposed(WriteId),
+    /// The proposer was told that the write takes effect.
+    Acknowledged(WriteId),
+    /// The proposer was told that the write never takes effect.
+    Refused(WriteId),
     /// A replica served a read at a closed timestamp, without a lease.
     ReadClosed {
         /// The range.
@@ -53,6 +60,22 @@ pub enum Event<'a> {
     Status(ReplicaStatus),
     /// An event of the layer above, whose types this crate does not know.
     Upper(&'a dyn Any),
+}
+
+/// Identifies a proposed write. Retries and concurrent writes of one transaction may share an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WriteId {
+    /// The range.
+    pub range: RangeId,
+    lease_sequence: u64,
+    ts: u64,
+}
+
+impl WriteId {
+    /// The id of a command in a range's log.
+    pub fn of(range: RangeId, command: &Command) -> Self {
+        WriteId { range, lease_sequence: command.lease_sequence, ts: command.write_ts }
+    }
 }
 
 /// The terms on which an evaluation was admitted.

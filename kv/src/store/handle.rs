@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
-use crate::env::{Admission, Env, Event};
+use crate::env::{Admission, Env, Event, WriteId};
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::keys;
@@ -837,7 +837,15 @@ impl Ranges for StoreHandle {
                     reason,
                 )));
             }
-            handle.replicate(range, command, slot, Some(consequences)).await.map(|_| ())
+            let write = WriteId::of(range, &command);
+            handle.env.observe(|| Event::Proposed(write));
+            let result = handle.replicate(range, command, slot, Some(consequences)).await;
+            match &result {
+                Ok(_) => handle.env.observe(|| Event::Acknowledged(write)),
+                Err(ProposeError::Rejected(_)) => handle.env.observe(|| Event::Refused(write)),
+                Err(ProposeError::Unknown) => {}
+            }
+            result.map(|_| ())
         })
     }
 }

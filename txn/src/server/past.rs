@@ -23,6 +23,7 @@ use super::plan::Plan;
 use super::read::answer;
 use crate::api::{BatchRequest, Changes, RequestKind, Response, TxnMeta};
 use crate::mvcc::{Order, Outcome, Reader, Uncertainty};
+use crate::observer::{self, TxnEvent};
 
 impl Inner {
     /// The answers to a batch that reads the past, if all of it can be read here without asking anybody.
@@ -66,6 +67,9 @@ impl Inner {
                 _ => return Ok(None),
             }
         }
+        observer::report(&self.env, || {
+            TxnEvent::ReadPast(Box::new(request.clone()), answers.clone())
+        });
         Ok(Some(answers))
     }
 }

@@ -11,7 +11,8 @@ use raft::eraftpb::MessageType;
 use tokio::time::timeout;
 use txn::db::TxnOptions;
 
-use super::stage::{RIGHT, Stage, key, update};
+use super::stage::{EXTRA, RIGHT, Stage, key, update};
+use crate::observer::Path;
 
 /// A lease rests on one follower alone. That follower restarts as the holder is cut off, so only
 /// its vote can tell the next leader how long the old lease lasts.
@@ -68,6 +69,37 @@ pub(super) async fn lagging_follower(stage: &Stage) {
         });
     }
     stage.pause(50, 100).await;
+}
+
+/// A range is written, perhaps split, and falls asleep while a follower is cut off. The follower
+/// must keep its replica, and its return must wake the leader.
+pub(super) async fn absent_follower(stage: &Stage) {
+    let (_, holder) = stage.range(RIGHT);
+    let [absent, _] = stage.others(holder);
+    stage.isolate(absent);
+    if stage.rng.percent(50) {
+        stage.start(holder, |node| async move { node.router().split(key(EXTRA, "")).await });
+    }
+    stage.start(holder, |node| update(node, vec![key(RIGHT, "a")]));
+    // The longer absences outlast the follower's attempt to ask whether it was removed.
+    stage.pause(5_000, 25_000).await;
+    if stage.rng.percent(50) {
+        stage.cluster.crash(absent).await;
+    }
+}
+
+/// A new leader cannot apply its log for a while, so it does not know the current lease.
+pub(super) async fn slow_new_leader(stage: &Stage) {
+    stage.idle().await;
+    let (_, holder) = stage.range(RIGHT);
+    let survivors = stage.others(holder);
+    stage.cluster.crash(holder).await;
+    let _ = timeout(Duration::from_secs(5), stage.observer.trap(&[Path::VoteGranted], &survivors))
+        .await;
+    for node in survivors {
+        stage.cluster.disk(node).set_stalled(Some(Stall::Engine));
+    }
+    stage.pause(500, 1_500).await;
 }
 
 /// A write's evaluation stalls. It must hold up a transfer, and must fail under a later lease.

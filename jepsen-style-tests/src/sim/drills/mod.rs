@@ -22,6 +22,8 @@ enum Drill {
     LeaseOnOneFollower,
     LateLeaderTransfer,
     LaggingFollower,
+    AbsentFollower,
+    SlowNewLeader,
     SlowEvaluation,
     Calm,
 }
@@ -30,8 +32,15 @@ enum Drill {
 pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), String> {
     use Drill::*;
     let stage = Stage::new(cluster, observer);
-    let mut drills =
-        vec![LeaseOnOneFollower, LateLeaderTransfer, LaggingFollower, SlowEvaluation, Calm];
+    let mut drills = vec![
+        LeaseOnOneFollower,
+        LateLeaderTransfer,
+        LaggingFollower,
+        AbsentFollower,
+        SlowNewLeader,
+        SlowEvaluation,
+        Calm,
+    ];
     drills.extend(steps::aims(&stage.rng).into_iter().map(AtStep));
     stage.rng.shuffle(&mut drills);
     stage.recover().await?;
@@ -43,6 +52,8 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
                 LeaseOnOneFollower => leases::on_one_follower(&stage).await,
                 LateLeaderTransfer => leases::late_leader_transfer(&stage).await,
                 LaggingFollower => leases::lagging_follower(&stage).await,
+                AbsentFollower => leases::absent_follower(&stage).await,
+                SlowNewLeader => leases::slow_new_leader(&stage).await,
                 SlowEvaluation => leases::slow_evaluation(&stage).await?,
                 Calm => calm::run(&stage).await?,
             }

@@ -1,0 +1,52 @@
+//! A write is acknowledged only once it is committed, and refused only if it is never applied.
+//!
+//! A retry can have the same id as its first attempt, so the checks compare counts.
+
+use kv::env::WriteId;
+use kv::range::command::Command;
+
+use super::Check;
+use super::model::{Model, Unapplied};
+
+pub(super) fn proposed(model: &mut Model, write: WriteId) {
+    model.writes.entry(write).or_default().unrefused += 1;
+}
+
+pub(super) fn applied(model: &mut Model, write: WriteId) -> Check {
+    model.writes.entry(write).or_default().applied += 1;
+    check_refusals(model, write)
+}
+
+pub(super) fn refused(model: &mut Model, write: WriteId) -> Check {
+    model.writes.entry(write).or_default().unrefused -= 1;
+    check_refusals(model, write)
+}
+
+fn check_refusals(model: &Model, write: WriteId) -> Check {
+    let counts = &model.writes[&write];
+    require!(
+        counts.applied <= counts.unrefused,
+        "I3 of kv::raft",
+        "{write:?} was applied although it was refused or never proposed"
+    );
+    Ok(())
+}
+
+pub(super) fn acknowledged(model: &mut Model, write: WriteId) -> Check {
+    if model.writes.entry(write).or_default().applied > 0 {
+        return Ok(());
+    }
+    let range = &*model.range(write.range)?;
+    let is_write = |entry: &&Unapplied| {
+        Command::from_entry_data(&entry.data)
+            .is_some_and(|command| WriteId::of(write.range, &command) == write)
+    };
+    let unapplied = range.copies.range((range.last_index() + 1, 0)..).map(|(_, entry)| entry);
+    let is_committed = unapplied.filter(is_write).any(|entry| range.is_committed(&entry.nodes));
+    require!(
+        is_committed,
+        "I1 of kv::store",
+        "{write:?} was acknowledged but is neither applied nor synced by a quorum"
+    );
+    Ok(())
+}
