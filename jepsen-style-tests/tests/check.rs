@@ -71,7 +71,7 @@ fn a_short_run_warns_and_its_model_follows_the_isolation_level() {
     for expected in ["model: snapshot-isolation", "only 0 of 2 requested", "few operations of"] {
         assert!(said.contains(expected), "{said}");
     }
-    let said = run("--time 1s --isolation read-committed --model serializable");
+    let said = run("--time 1s --through kv --model serializable");
     assert!(said.contains("model: serializable") && !said.contains("injected"), "{said}");
 }
 

@@ -31,7 +31,8 @@ pub(super) fn warnings(histories: &[(Workload, History)], requested: &[FaultKind
         let (name, counts) = (workload.name(), history.counts());
         let (ok, all) = (counts.ok, counts.total());
         if ok < SUCCESSES_MIN || ok * 2 < all {
-            warnings.push(format!("few operations of {name} succeeded: {ok} of {all}"));
+            warnings.push(format!("few operations of {name} succeeded: {ok} of {all}; expected at least {SUCCESSES_MIN}, \
+                 and at least half"));
         }
     }
     warnings

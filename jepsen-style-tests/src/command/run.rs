@@ -16,6 +16,9 @@ use jepsen_style_tests::{live, shapes};
 
 use super::{Said, coverage};
 
+/// The simulator requires a fixed number of operations in the last fifth of a run.
+const SHORT_RUN: Duration = Duration::from_secs(30);
+
 /// Where the database is.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum World {
@@ -125,6 +128,12 @@ impl Run {
             World::Sim | World::Url => self.faults(&FaultKind::ALL)?,
         };
         let mut warnings = coverage::warnings(&outcome.histories, &requested);
+        if self.world == World::Sim && self.time < SHORT_RUN && !outcome.complaints.is_empty() {
+            warnings.push(format!(
+                "a run under {} s may fail the check for progress only because it is short",
+                SHORT_RUN.as_secs()
+            ));
+        }
         for workload in &self.workloads {
             let needed = Level::needed_by(*workload);
             if needed > self.level() {

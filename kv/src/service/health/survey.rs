@@ -135,7 +135,8 @@ impl ReplicaProgress {
         })
     }
 
-    /// True if placement should add voters in a cluster of `members` nodes. It keeps their number odd.
+    /// True if placement should add voters in a cluster of `members` nodes. It keeps their number
+    /// odd.
     pub(super) fn lacks_voters(&self, members: usize) -> bool {
         let possible = members.min(self.wanted_voters as usize);
         self.voters.len() + usize::from(possible.is_multiple_of(2)) < possible
