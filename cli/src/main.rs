@@ -9,6 +9,7 @@
 mod args;
 mod client;
 mod command;
+mod library_log;
 mod shell;
 
 use std::process::ExitCode;
@@ -28,12 +29,13 @@ fn main() -> ExitCode {
         .with_writer(std::io::stderr)
         .with_ansi(false)
         .init();
+    library_log::install(args.log());
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => return fail(&error.into()),
     };
     let outcome = match args.command {
-        Command::Debug(debug) => command::debug::run(&debug),
+        Command::Debug(debug) => command::debug::run(&runtime, &debug),
         Command::Demo(demo) => command::demo::run(&runtime, demo),
         Command::Start(start) => command::start::run(&runtime, start),
         Command::StartSingleNode(start) => command::start::run_alone(&runtime, start),

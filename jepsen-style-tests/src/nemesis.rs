@@ -215,6 +215,7 @@ fn lasting(rng: &SeedRng, kind: FaultKind) -> Duration {
         }
         FaultKind::CrashAll | FaultKind::DiskShort => Duration::from_secs(3),
         FaultKind::ClockBeyond => OUT_OF_TIME,
+        FaultKind::RestoreStore => Duration::from_secs(4),
         FaultKind::Isolate | FaultKind::Partition | FaultKind::Pause | FaultKind::BlackHole
             if rng.percent(AGES_PERCENT) =>
         {
@@ -230,6 +231,8 @@ fn shortest(kind: FaultKind) -> Duration {
     match kind {
         // Within half of it every clock gets beyond the offset.
         FaultKind::ClockBeyond => OUT_OF_TIME / 2,
+        // The copy must become outdated first.
+        FaultKind::RestoreStore => Duration::from_secs(2),
         _ => SHORTEST,
     }
 }
@@ -297,6 +300,11 @@ fn draw(
             let drift_ppm = if rng.percent(BEHIND_PERCENT) { -size } else { size };
             Fault::ClockBeyond { node, drift_ppm }
         }
+        FaultKind::ClockStep => {
+            let size = lasts.as_millis() as i64;
+            Fault::ClockStep { step_ms: if rng.percent(BEHIND_PERCENT) { -size } else { size } }
+        }
+        FaultKind::CommitsAhead => Fault::CommitsAhead,
         FaultKind::Pause => Fault::Pause(node),
         FaultKind::BlackHole => Fault::BlackHole(node),
         FaultKind::DiskFull => Fault::DiskFull(node),
@@ -304,6 +312,7 @@ fn draw(
         FaultKind::DiskRot => Fault::DiskRot(node),
         FaultKind::EngineStall => Fault::EngineStall(node),
         FaultKind::DiskStall => Fault::DiskStall(node),
+        FaultKind::RestoreStore => Fault::RestoreStore(node),
         FaultKind::Drain => Fault::Drain(node),
         FaultKind::MoveLeases => Fault::MoveLeases,
         FaultKind::MoveReplicas => Fault::MoveReplicas,
@@ -324,7 +333,9 @@ fn fits(fault: &Fault, at: Duration, booked: &[Booked], nodes: usize) -> bool {
             }
             away.extend(other.away());
         }
-        let clocks = fault.clock_of().is_some() && other.clock_of().is_some();
+        let uses_offset =
+            |fault: &Fault| fault.clock_of().is_some() || *fault == Fault::CommitsAhead;
+        let clocks = uses_offset(fault) && uses_offset(other);
         let exact = fault.needs_true_clocks() || other.needs_true_clocks();
         let same_clock = clocks && (exact || fault.clock_of() == other.clock_of());
         let same_links =

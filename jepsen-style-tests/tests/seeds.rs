@@ -10,7 +10,7 @@ use jepsen_style_tests::checker::transactions::{self, Model};
 use jepsen_style_tests::client::{Through, Workload};
 use jepsen_style_tests::level::Level;
 use jepsen_style_tests::nemesis::FaultKind;
-use jepsen_style_tests::sim::{Hunts, SeedOptions, run_seed};
+use jepsen_style_tests::sim::{Hunts, Parts, SeedOptions, run_seed};
 use kv::mutant::Mutant;
 
 /// An odd seed speaks SQL, an even one speaks to keys: here as on the command line.
@@ -89,6 +89,30 @@ fn later_writes_are_seen_without_earlier_ones_unless_commits_wait() {
     }
 }
 
+/// The rule in the violation shows that the observer found the cause, and not a consequence.
+#[test]
+fn the_observer_names_the_rule_that_a_mutant_breaks() {
+    for (mutant, rule) in [
+        (Mutant::VotesUnsynced, "I1 of kv::raft"),
+        (Mutant::LeasesOverlap, "I1 of range::lease"),
+        (Mutant::SupportOfMinority, "Q1 of store::support"),
+        (Mutant::SleepsBeforeCatchUp, "Q6 of store::support"),
+        (Mutant::LocksStayBehind, "I4 of server::summary"),
+        (Mutant::ClosedBeforeApplied, "P1 of store::closing"),
+        (Mutant::MergeWithoutAll, "M2 of range::merge"),
+        (Mutant::MergedLogGoesEarly, "M6 of range::merge"),
+        (Mutant::JointConfigurationSkipped, "M1 of range::members"),
+        (Mutant::RemovalForgetsId, "R2 of store::removal"),
+    ] {
+        let options =
+            SeedOptions { mutant: Some(mutant), parts: Parts::Drills, ..SeedOptions::default() };
+        let first_complaint =
+            |seed| run_seed(&SeedOptions { seed, ..options.clone() }).complaints.into_iter().next();
+        let violation = (1..=10).find_map(first_complaint).unwrap_or_default();
+        assert!(violation.starts_with(rule), "{mutant:?}: {violation:?}");
+    }
+}
+
 /// Deliberate bugs of one kind each, that any seed finds. `sim --mutants` looks for all, as optimised as a release.
 const QUICK: [Mutant; 5] = [
     Mutant::IntentsPassedOver,
@@ -98,7 +122,7 @@ const QUICK: [Mutant; 5] = [
     Mutant::PipelineGoesOn,
 ];
 
-/// The proof kit is not blind.
+/// The history checkers find them without the observer.
 #[test]
 fn deliberate_bugs_are_found() {
     let hunts = Mutex::new(Hunts::new(&QUICK, 1));
@@ -106,6 +130,7 @@ fn deliberate_bugs_are_found() {
         loop {
             let next = hunts.lock().unwrap().next_seed();
             let Some(options) = next else { return };
+            let options = SeedOptions { parts: Parts::Unobserved, ..options };
             let outcome = run_seed(&options);
             hunts.lock().unwrap().note(options.mutant, &outcome);
         }

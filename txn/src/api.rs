@@ -76,8 +76,6 @@ pub trait AtHand: Send + Sync {
 pub struct Sight {
     /// The key's value, if it has one.
     pub value: Option<Bytes>,
-    /// Its range has no replica on another node.
-    pub is_only_here: bool,
 }
 
 /// A transaction as its requests carry it.
@@ -89,7 +87,8 @@ pub struct TxnMeta {
     /// The key that the record lives under: the first key locked or written. Empty before that.
     #[prost(bytes = "bytes", tag = "2")]
     pub anchor: Bytes,
-    /// Where the transaction began. A record must not be created where a tombstone at or above it exists.
+    /// When the anchor was chosen, which may be after `write_ts`. A marker at or above it prevents
+    /// the creation of the record.
     #[prost(fixed64, tag = "3")]
     pub min_ts: u64,
     /// All reads see exactly the versions at or below it.
@@ -98,7 +97,8 @@ pub struct TxnMeta {
     /// Provisional commit timestamp; at least `read_ts`.
     #[prost(fixed64, tag = "5")]
     pub write_ts: u64,
-    /// End of the uncertainty interval: first `read_ts` plus the maximum offset; never moves.
+    /// End of the uncertainty interval: no commit above it was acknowledged before the
+    /// transaction (at READ COMMITTED, the statement) began.
     #[prost(fixed64, tag = "6")]
     pub global_limit: u64,
     /// Number of the last write; the first write has 1.
@@ -118,6 +118,9 @@ pub struct TxnMeta {
     /// The number of the client's connection, for people; zero if nobody has said.
     #[prost(int32, tag = "11")]
     pub connection: i32,
+    /// When the transaction began; never changes. Zero in intents and locks of older stores.
+    #[prost(fixed64, tag = "12")]
+    pub began: u64,
 }
 
 /// Writes of a transaction, by their numbers.

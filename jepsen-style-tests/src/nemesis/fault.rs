@@ -31,6 +31,10 @@ pub enum FaultKind {
     ClockRate,
     /// See [`Fault::ClockBeyond`].
     ClockBeyond,
+    /// See [`Fault::ClockStep`].
+    ClockStep,
+    /// See [`Fault::CommitsAhead`].
+    CommitsAhead,
     /// See [`Fault::Pause`].
     Pause,
     /// See [`Fault::BlackHole`].
@@ -45,6 +49,8 @@ pub enum FaultKind {
     EngineStall,
     /// See [`Fault::DiskStall`].
     DiskStall,
+    /// See [`Fault::RestoreStore`].
+    RestoreStore,
     /// See [`Fault::Drain`].
     Drain,
     /// See [`Fault::MoveLeases`].
@@ -55,7 +61,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind.
-    pub const ALL: [FaultKind; 21] = [
+    pub const ALL: [FaultKind; 24] = [
         FaultKind::Crash,
         FaultKind::CrashAll,
         FaultKind::Isolate,
@@ -67,6 +73,8 @@ impl FaultKind {
         FaultKind::ClockOffset,
         FaultKind::ClockRate,
         FaultKind::ClockBeyond,
+        FaultKind::ClockStep,
+        FaultKind::CommitsAhead,
         FaultKind::Pause,
         FaultKind::BlackHole,
         FaultKind::DiskFull,
@@ -74,6 +82,7 @@ impl FaultKind {
         FaultKind::DiskRot,
         FaultKind::EngineStall,
         FaultKind::DiskStall,
+        FaultKind::RestoreStore,
         FaultKind::Drain,
         FaultKind::MoveLeases,
         FaultKind::MoveReplicas,
@@ -98,6 +107,8 @@ impl FaultKind {
             FaultKind::ClockOffset => "clock-offset",
             FaultKind::ClockRate => "clock-rate",
             FaultKind::ClockBeyond => "clock-beyond",
+            FaultKind::ClockStep => "clock-step",
+            FaultKind::CommitsAhead => "commits-ahead",
             FaultKind::Pause => "pause",
             FaultKind::BlackHole => "black-hole",
             FaultKind::DiskFull => "disk-full",
@@ -105,6 +116,7 @@ impl FaultKind {
             FaultKind::DiskRot => "disk-rot",
             FaultKind::EngineStall => "engine-stall",
             FaultKind::DiskStall => "disk-stall",
+            FaultKind::RestoreStore => "restore-store",
             FaultKind::Drain => "drain",
             FaultKind::MoveLeases => "move-leases",
             FaultKind::MoveReplicas => "move-replicas",
@@ -176,6 +188,14 @@ pub enum Fault {
         /// From -400,000 to -200,000, or from 200,000 to 400,000.
         drift_ppm: i64,
     },
+    /// Every node loses power and restarts at once, with all clocks moved by the same amount for
+    /// good. The fault lasts until clocks that went back have caught up.
+    ClockStep {
+        /// Milliseconds; negative is back.
+        step_ms: i64,
+    },
+    /// Writes commit at timestamps that no clock has reached, within the maximum offset.
+    CommitsAhead,
     /// The node's tasks stand still, as after SIGSTOP, while its clocks go on and messages to it queue up.
     Pause(NodeId),
     /// No message passes between this node and any other, and nothing says so: connections stay open.
@@ -192,6 +212,9 @@ pub enum Fault {
     EngineStall(NodeId),
     /// Nothing that the node writes comes to an end. The rest as for [`Fault::EngineStall`].
     DiskStall(NodeId),
+    /// The node's disk is copied, and a little later the node restarts from the copy. Its peers
+    /// must refuse it. Healed by a restart from the real disk.
+    RestoreStore(NodeId),
     /// The node is told to end: it gives its leases to others, and ends. Healed by a restart.
     Drain(NodeId),
     /// Leases are handed over at random, again and again.
@@ -215,6 +238,8 @@ impl Fault {
             Fault::ClockOffset { .. } => FaultKind::ClockOffset,
             Fault::ClockRate { .. } => FaultKind::ClockRate,
             Fault::ClockBeyond { .. } => FaultKind::ClockBeyond,
+            Fault::ClockStep { .. } => FaultKind::ClockStep,
+            Fault::CommitsAhead => FaultKind::CommitsAhead,
             Fault::Pause(_) => FaultKind::Pause,
             Fault::BlackHole(_) => FaultKind::BlackHole,
             Fault::DiskFull(_) => FaultKind::DiskFull,
@@ -222,6 +247,7 @@ impl Fault {
             Fault::DiskRot(_) => FaultKind::DiskRot,
             Fault::EngineStall(_) => FaultKind::EngineStall,
             Fault::DiskStall(_) => FaultKind::DiskStall,
+            Fault::RestoreStore(_) => FaultKind::RestoreStore,
             Fault::Drain(_) => FaultKind::Drain,
             Fault::MoveLeases => FaultKind::MoveLeases,
             Fault::MoveReplicas => FaultKind::MoveReplicas,
@@ -257,6 +283,7 @@ impl Fault {
             | Fault::DiskRot(node)
             | Fault::EngineStall(node)
             | Fault::DiskStall(node)
+            | Fault::RestoreStore(node)
             | Fault::Drain(node) => std::slice::from_ref(node),
             Fault::Partition { minority } => minority,
             _ => &[],
@@ -289,6 +316,7 @@ impl Fault {
                 | Fault::DuplicateAndReorder { .. }
                 | Fault::ClockOffset { .. }
                 | Fault::ClockRate { .. }
+                | Fault::CommitsAhead
                 | Fault::DiskShort(_)
                 | Fault::MoveLeases
                 | Fault::MoveReplicas
@@ -308,7 +336,7 @@ impl Fault {
 
     /// True iff no other crash or cut may be at the same time.
     pub(super) fn is_exclusive(&self) -> bool {
-        matches!(self, Fault::CrashAll | Fault::MajorityRing { .. })
+        matches!(self, Fault::CrashAll | Fault::ClockStep { .. } | Fault::MajorityRing { .. })
     }
 
     /// Whose clock is wrong.
@@ -334,8 +362,12 @@ impl Fault {
             | Fault::DiskRot(n)
             | Fault::EngineStall(n)
             | Fault::DiskStall(n)
+            | Fault::RestoreStore(n)
             | Fault::Drain(n) => node(n),
-            Fault::CrashAll | Fault::MoveLeases | Fault::MoveReplicas => Value::Nil,
+            Fault::ClockStep { step_ms } => Value::Int(*step_ms),
+            Fault::CrashAll | Fault::CommitsAhead | Fault::MoveLeases | Fault::MoveReplicas => {
+                Value::Nil
+            }
             Fault::CutOneWay { from, to } => Value::List(vec![node(from), node(to)]),
             Fault::Partition { minority: nodes } | Fault::MajorityRing { ring: nodes } => {
                 Value::List(nodes.iter().map(node).collect())

@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use txn::db::Db;
 
 use crate::level::Level;
+use crate::observer::{Observer, Tap};
 use crate::rng::SeedRng;
 use crate::sim::settings::{self, ALL, Distances, Growth, NODES};
 use crate::sim::sought;
@@ -35,7 +36,7 @@ use crate::sql_client::{Pipe, Servers};
 /// Largest difference between two clocks.
 pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// When the simulated world begins, in Unix milliseconds: 2026-01-01.
-const EPOCH_MS: u64 = 1_767_225_600_000;
+pub(super) const EPOCH_MS: u64 = 1_767_225_600_000;
 /// Bytes on their way between a client and its node, in either direction: as many as a socket holds.
 const PIPE_BYTES: usize = 64 << 10;
 /// What went wrong is kept up to this.
@@ -71,6 +72,8 @@ struct Life {
 pub struct Cluster {
     pub(super) seed: u64,
     mutant: Option<Mutant>,
+    /// Checks the protocol rules in every process that starts while it is set.
+    pub(super) observer: RefCell<Option<Observer>>,
     /// The network between them.
     pub network: Arc<SimNetwork>,
     chaos: Arc<SeedRng>,
@@ -85,6 +88,8 @@ pub struct Cluster {
     seats: RefCell<Vec<Seat>>,
     /// How far apart the nodes are: see [`Cluster::shape_links`].
     pub(super) distances: Cell<Distances>,
+    /// The sum of the steps that all clocks have made together, in milliseconds.
+    pub(super) clock_steps_ms: Cell<i64>,
     /// Clients ask for commit wait.
     pub(super) strict: Cell<bool>,
     /// All clients are at this level.
@@ -107,6 +112,17 @@ impl Cluster {
         mutant: Option<Mutant>,
         sink: Option<TraceSink>,
         growth: Option<Growth>,
+    ) -> Cluster {
+        Cluster::start_observed(seed, mutant, sink, growth, None).await
+    }
+
+    /// As [`Cluster::start_with`], under an observer.
+    pub(super) async fn start_observed(
+        seed: u64,
+        mutant: Option<Mutant>,
+        sink: Option<TraceSink>,
+        growth: Option<Growth>,
+        observer: Option<Observer>,
     ) -> Cluster {
         let rng = Arc::new(SeedRng::stream(seed, "network", 0));
         let network = SimNetwork::new(rng, sink.clone());
@@ -145,6 +161,7 @@ impl Cluster {
         let cluster = Cluster {
             seed,
             mutant,
+            observer: RefCell::new(observer),
             network,
             chaos: Arc::new(SeedRng::stream(seed, "crash", 0)),
             moves: SeedRng::stream(seed, "moves", 0),
@@ -154,6 +171,7 @@ impl Cluster {
             sink,
             seats: RefCell::new(seats),
             distances: Cell::default(),
+            clock_steps_ms: Cell::default(),
             strict: Cell::default(),
             level: Cell::default(),
             faults: RefCell::default(),
@@ -233,7 +251,7 @@ impl Cluster {
         let time = self.time(id);
         let node_ms = i64::try_from(time.monotonic().as_millis()).expect("a short simulation");
         let true_ms = i64::try_from(self.start.elapsed().as_millis()).expect("a short simulation");
-        time.set_offset_ms(true_ms - node_ms + error_ms);
+        time.set_offset_ms(true_ms + self.clock_steps_ms.get() - node_ms + error_ms);
     }
 
     /// The node's disk.
@@ -335,7 +353,8 @@ impl Cluster {
             return;
         }
         seat.lives += 1;
-        match live((self.seed, self.mutant), &self.network, seat, self.growth.as_ref()) {
+        let observer = self.observer.borrow().clone();
+        match live((self.seed, self.mutant), &self.network, seat, self.growth.as_ref(), observer) {
             Ok(life) => seat.life = Some(life),
             Err(why) => self.complain(format!("{id} does not start: {why}")),
         }
@@ -444,6 +463,7 @@ fn live(
     network: &Arc<SimNetwork>,
     seat: &Seat,
     growth: Option<&Growth>,
+    observer: Option<Observer>,
 ) -> Result<Life, String> {
     let unsafe_log = mutant == Some(Mutant::AckBeforeFsync);
     let engine = Arc::new(SimEngine::open(seat.disk.clone()).map_err(|error| error.to_string())?);
@@ -452,7 +472,7 @@ fn live(
     let scope = SimScope::new().preempted(Arc::new(rng), settings::preemptions_per_mille(seed));
     let clock = Clock::new(Arc::new(seat.time.clone()), MAX_OFFSET);
     let transport = SimTransport::connect(network, seat.id, clock.clone(), Arc::new(scope.clone()));
-    let env = Env {
+    let mut env = Env {
         node_id: seat.id,
         clock: clock.clone(),
         // Every life has its own stream: incarnations and transaction ids must not repeat.
@@ -461,7 +481,10 @@ fn live(
         tasks: Arc::new(scope.clone()),
         mutant,
     };
-    let log: Arc<dyn RaftLog> = Arc::new(log);
+    let mut log: Arc<dyn RaftLog> = Arc::new(log);
+    let mut store_engine: Arc<dyn Engine> = engine.clone();
+    let tap = observer
+        .map(|observer| Tap::attach(&observer, &seat.time, &mut env, &mut store_engine, &mut log));
     let mut store = settings::store_config(seed);
     if growth.is_some_and(|growth| growth.has_slow_snapshots) {
         (store.snapshot_part_bytes, store.snapshot_bytes_per_second) = (1_000, 1_000);
@@ -478,8 +501,10 @@ fn live(
         },
         placement: growth.map(|growth| growth.policy.clone()),
     };
-    let node = Node::start(env, config, engine.clone() as Arc<dyn Engine>, log)
-        .map_err(|error| error.to_string())?;
+    let node = Node::start(env, config, store_engine, log).map_err(|error| error.to_string())?;
+    if let Some(tap) = tap {
+        tap.started(node.store());
+    }
     transport.register(node.inbound());
     let (rng, limits) = (node.env().rng.clone(), Limits::recommended());
     let server =

@@ -9,7 +9,11 @@ use node::sim::{LinkProfile, RATE_TRUE_PPM};
 use tokio::time::Instant;
 
 use crate::nemesis::{Action, Fault, FaultPlan};
+use crate::observer::{Observer, Path};
+use crate::rng::SeedRng;
+use crate::sim::clock_faults;
 use crate::sim::cluster::Cluster;
+use crate::sim::restore::Restore;
 use crate::sim::settings::ALL;
 
 /// How often somebody looks whether a node has stopped itself: as often as a real process does.
@@ -17,6 +21,21 @@ const FAILURE_POLL: Duration = Duration::from_millis(100);
 
 /// What is free of a disk that is nearly full: half of its reserve.
 const SHORT_BYTES: u64 = 512 << 20;
+
+/// The steps at which a node is struck, if it reaches one soon after its fault is due.
+const TARGETS: [Path; 9] = [
+    Path::VoteGranted,
+    Path::TransferProposed,
+    Path::Split,
+    Path::MergePrepared,
+    Path::FreezeProposed,
+    Path::Frozen,
+    Path::JointEntered,
+    Path::JointLeft,
+    Path::SnapshotWritten,
+];
+/// The longest time that a fault waits for such a step.
+const AIM_MAX: Duration = Duration::from_secs(1);
 
 /// The faults in force, from which links and profiles are computed anew after every step.
 #[derive(Default)]
@@ -30,12 +49,20 @@ pub(super) async fn run(
     note: impl Fn(Duration, &Action),
 ) {
     let mut in_force = InForce::default();
-    for step in plan.steps {
+    let mut restore = Restore::default();
+    let observer = cluster.observer.borrow().clone();
+    let aims = SeedRng::stream(cluster.seed, "aims", cluster.age().as_secs());
+    let mut steps = plan.steps.into_iter().peekable();
+    while let Some(step) = steps.next() {
         while Instant::now() < start + step.at {
             let soon = Instant::now() + FAILURE_POLL;
             tokio::time::sleep_until(soon.min(start + step.at)).await;
+            restore.advance(&cluster).await;
             cluster.end_failed().await;
             cluster.lose_when_due().await;
+            if in_force.0.contains(&Fault::CommitsAhead) {
+                clock_faults::push_commits_ahead(&cluster);
+            }
             if in_force.0.contains(&Fault::MoveLeases) {
                 ALL.iter().for_each(|node| cluster.move_a_lease(*node));
             }
@@ -43,6 +70,14 @@ pub(super) async fn run(
                 cluster.move_replicas();
             } else if cluster.growth.is_none() {
                 cluster.bring_home();
+            }
+        }
+        if let (Some(observer), Action::Inflict(fault)) = (&observer, &step.action) {
+            if let Some(next) = steps.peek().filter(|_| aims.percent(50)) {
+                aim(observer, fault, (next.at - step.at) / 2).await;
+            }
+            if !is_planned_change(fault) {
+                observer.set_calm(false);
             }
         }
         note(start.elapsed(), &step.action);
@@ -56,8 +91,29 @@ pub(super) async fn run(
                 heal(&cluster, fault).await;
             }
         }
+        restore.follow(&cluster, &step.action).await;
         in_force.shape_network(&cluster);
+        if let Some(observer) = &observer {
+            observer.set_calm(in_force.0.iter().all(is_planned_change));
+        }
     }
+}
+
+/// Whether a healthy cluster does this by itself, so that it must not abort any transaction.
+fn is_planned_change(fault: &Fault) -> bool {
+    matches!(fault, Fault::MoveLeases | Fault::MoveReplicas)
+}
+
+/// Delays a sudden fault until its victim reaches a protocol step, for at most `limit`.
+async fn aim(observer: &Observer, fault: &Fault, limit: Duration) {
+    let victims = match fault {
+        Fault::CrashAll => &ALL[..],
+        Fault::Crash(_) | Fault::Isolate(_) | Fault::BlackHole(_) | Fault::Pause(_) => {
+            fault.struck()
+        }
+        _ => return,
+    };
+    let _ = tokio::time::timeout(limit.min(AIM_MAX), observer.trap(&TARGETS, victims)).await;
 }
 
 async fn inflict(cluster: &Cluster, fault: &Fault) {
@@ -68,6 +124,7 @@ async fn inflict(cluster: &Cluster, fault: &Fault) {
                 cluster.crash(node).await;
             }
         }
+        Fault::ClockStep { step_ms } => clock_faults::step_across_restart(cluster, *step_ms).await,
         Fault::ClockOffset { node, offset_us } => {
             // From the true time: the node's own may have been left elsewhere by an earlier rate.
             cluster.set_clock_error(*node, offset_us / 1_000);

@@ -14,9 +14,12 @@
 mod batch;
 pub mod fjall;
 mod fjall_hot;
+mod fjall_journal;
+mod fjall_pressure;
 mod fjall_reclaim;
 mod fjall_repair;
 mod fjall_rows;
+mod read_pool;
 
 use std::io;
 use std::ops::{ControlFlow, Range};
@@ -26,6 +29,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 
 pub use batch::{EngineBatch, EngineOp};
+pub use read_pool::ReadPool;
 
 /// Longest key. fjall's journal holds a key's length in 16 bits and cuts what is longer without a word, so both
 /// engines refuse it; since a batch is replicated, whoever makes keys has to bound them long before.
@@ -113,7 +117,7 @@ pub trait Engine: Send + Sync {
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }
-    /// Applies a batch atomically and makes it visible. Called from one task only, in order. May stall when
+    /// Applies a batch atomically and makes it visible. Each key has one writing task. May stall when
     /// the engine is behind with compactions, so nothing that keeps a lease or a vote alive waits for it.
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError>;
     /// A view of all batches applied so far.

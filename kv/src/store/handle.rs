@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::clock::{Clock, Timestamp};
 use crate::engine::{Engine, EngineError, EngineSnapshot};
-use crate::env::Env;
+use crate::env::{Admission, Env, Event, WriteId};
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId};
 use crate::keys;
@@ -96,6 +96,7 @@ impl StoreHandle {
         holder: Holder,
         (lease_duration, support_duration): (Duration, Duration),
     ) -> Self {
+        env.observe(|| Event::Opened { incarnation: holder.incarnation });
         StoreHandle(Arc::new(Running {
             env,
             engine,
@@ -207,6 +208,9 @@ impl StoreHandle {
         }
         if let Some(distrust) = self.env.clock.distrust() {
             return Some(distrust);
+        }
+        if let Some(wait) = super::clock_bound::trouble(&self.env.clock) {
+            return Some(wait);
         }
         if self.shared.draining.load(Ordering::SeqCst) {
             return Some("the node is about to end: others serve in its place".into());
@@ -628,6 +632,18 @@ impl StoreHandle {
             return Err(self.refuse_span(range, Some(&published), (start, end)));
         }
         published.load.note(start, end);
+        self.env.observe(|| {
+            Event::Admitted(Admission {
+                range,
+                index: published.applied_index,
+                lease: &lease,
+                span: access.span,
+                ts: access.ts,
+                now: self.env.clock.now(),
+                min_write_ts: slot.min_write_ts(),
+                closed: published.tracker.close(Timestamp::ZERO),
+            })
+        });
         Ok(Admitted { published, hidden, lease, slot })
     }
 
@@ -773,6 +789,13 @@ impl Ranges for StoreHandle {
         self.least_room(range)
     }
 
+    fn is_split_overdue(&self, range: RangeId) -> bool {
+        let Some(shown) = self.shared.published(range) else { return false };
+        let large = self.large_ranges(std::slice::from_ref(&shown));
+        large.iter().any(|(_, bytes, bytes_max)| bytes / 2 > *bytes_max)
+            && !shown.load.is_unsplittable.load(Ordering::Relaxed)
+    }
+
     fn damaged(&self, error: &EngineError) {
         self.shared.fail(error.into());
     }
@@ -814,7 +837,15 @@ impl Ranges for StoreHandle {
                     reason,
                 )));
             }
-            handle.replicate(range, command, slot, Some(consequences)).await.map(|_| ())
+            let write = WriteId::of(range, &command);
+            handle.env.observe(|| Event::Proposed(write));
+            let result = handle.replicate(range, command, slot, Some(consequences)).await;
+            match &result {
+                Ok(_) => handle.env.observe(|| Event::Acknowledged(write)),
+                Err(ProposeError::Rejected(_)) => handle.env.observe(|| Event::Refused(write)),
+                Err(ProposeError::Unknown) => {}
+            }
+            result.map(|_| ())
         })
     }
 }

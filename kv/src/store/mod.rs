@@ -20,9 +20,13 @@
 //! - What lies far enough back any replica shows, and hears of it from the lease holder: [`closing`].
 //! - Whether the replicas hold the same is looked at now and then: [`check`].
 //! - A lease lasts as long as others hear of its node, and a range on which nothing happens sleeps: [`support`].
+//! - A durable [`clock_bound`] protects against clocks that are behind after a restart.
+//! - Readers ask all nodes for the commit [`horizon`] to end their uncertainty.
 //! - A replica whose leader has cut off what it lacks gets a [`snapshot`].
 //! - Two neighbours become one range: [`merges`], with what is left of the other in [`gone`].
 //! - A replica that was removed from its range ends: [`removal`]. What was removed leaves the disk: [`reclaim`].
+//! - Old log files are deleted by [`purge`]; a damaged log is restarted by [`log_reset`].
+//! - Peers refuse an outdated copy of a store by its [`stamps`].
 //! - A disk that is nearly full takes no more rows: [`room`].
 //! - [`StoreHandle`] is what everybody else holds: [`crate::seam::Ranges`] for the transaction server, and
 //!   administration for the node.
@@ -35,6 +39,7 @@
 
 pub(crate) mod apply;
 mod check;
+mod clock_bound;
 mod closing;
 pub(crate) mod core;
 mod credit;
@@ -43,12 +48,15 @@ mod follow;
 mod gone;
 mod hand_over;
 mod handle;
+pub(crate) mod horizon;
 mod install_note;
+mod log_reset;
 mod looks;
 mod merges;
 mod moves;
 mod open;
 pub(crate) mod proposal;
+mod purge;
 mod reclaim;
 mod removal;
 mod room;
@@ -57,6 +65,7 @@ mod scripts;
 mod shared;
 mod snapshot;
 mod stall;
+mod stamps;
 mod support;
 mod sync;
 #[cfg(test)]
@@ -73,6 +82,7 @@ pub use credit::QueuedBytes;
 pub use hand_over::Kept;
 pub(crate) use handle::Counts;
 pub use handle::StoreHandle;
+pub use log_reset::LogReset;
 pub(crate) use looks::Looks;
 pub(crate) use merges::{Apart, Pair};
 pub use open::{OpenError, Store};

@@ -8,6 +8,7 @@ use tokio::sync::mpsc;
 use crate::engine::{Engine, EngineError};
 use crate::env::Env;
 use crate::ids::RangeId;
+use crate::lineage::Lineage;
 use crate::log::{LogError, RaftLog};
 use crate::mutant::Mutant;
 use crate::range::bootstrap::{self, IdentError, StoreIdent};
@@ -15,6 +16,7 @@ use crate::range::lease::Holder;
 use crate::range::state::RangeState;
 use crate::seam::RangeObserver;
 use crate::store::apply::Applier;
+use crate::store::clock_bound::{ClockBehind, ClockBound};
 use crate::store::closing::closing_loop;
 use crate::store::core::{Core, Input};
 use crate::store::credit::{APPLY_TASKS_MAX, ORDERS_MAX};
@@ -22,6 +24,7 @@ use crate::store::driver::Seat;
 use crate::store::follow::follow_loop;
 use crate::store::handle::StoreHandle;
 use crate::store::install_note::InstallNote;
+use crate::store::purge::purge_loop;
 use crate::store::reclaim::reclaim_loop;
 use crate::store::removal::{Remains, is_removed};
 use crate::store::room::room_loop;
@@ -53,6 +56,9 @@ pub enum OpenError {
     /// The store is another build's, or the engine failed.
     #[error(transparent)]
     Ident(#[from] IdentError),
+    /// The clock went far back while the node was down.
+    #[error(transparent)]
+    Clock(#[from] ClockBehind),
     /// The store was never bootstrapped.
     #[error("the store is empty")]
     Empty,
@@ -81,6 +87,7 @@ pub struct Store {
     holder: Holder,
     ident: StoreIdent,
     stages: mpsc::Receiver<Stage>,
+    clock_bound: ClockBound,
 }
 
 impl Store {
@@ -100,6 +107,8 @@ impl Store {
         }
         let holder = Holder { node: env.node_id, incarnation: env.rng.next_u64() };
         let shared = Arc::new(Shared::default());
+        let lineage = Lineage::load(&*engine.snapshot())?;
+        *shared.lineage() = lineage.start(holder.incarnation, env.clock.now_us() / 1_000);
         let mut states = BTreeMap::new();
         // What a crash has interrupted comes first: S3 of `store::snapshot`.
         let mut installed = Vec::new();
@@ -164,6 +173,10 @@ impl Store {
         }
         core.end_logs(gone);
         core.count_peers();
+        let clock_bound = ClockBound::load(&*engine, &env.clock, &config)?;
+        if !env.mutation(Mutant::ClockBoundIgnored) {
+            clock_bound.restore(&shared)?;
+        }
         let (sender, inputs) = mpsc::channel(INPUTS_MAX);
         let durations = (config.lease_duration, config.support_duration);
         let (parts, stages) = mpsc::channel(STAGES_MAX);
@@ -183,6 +196,7 @@ impl Store {
             holder,
             ident,
             stages,
+            clock_bound,
         })
     }
 
@@ -225,6 +239,7 @@ impl Store {
         let _ = shared.observed_by.set(Arc::downgrade(&observer));
         let (apply, tasks) = mpsc::channel(APPLY_TASKS_MAX + ORDERS_MAX);
         let (writes, writer) = writer(self.env.clone(), self.log.clone(), shared.clone());
+        let purge = purge_loop(self.env.clone(), self.log.clone(), shared.clone());
         let log = (self.log, writes);
         let seat = Seat::new(self.env.clone(), self.core, log, shared.clone(), self.inputs, apply);
         let seat = Arc::new(seat);
@@ -253,20 +268,28 @@ impl Store {
         let follow = follow_loop(self.env.clone(), self.handle, self.config.clone());
         self.env.tasks.spawn("follow", Box::pin(follow));
         let close = closing_loop(self.env.clone(), shared.clone(), self.holder.incarnation);
-        self.env.tasks.spawn("closed", Box::pin(close));
+        self.env.tasks.spawn_urgent("closed", Box::pin(close));
         let duration = self.config.support_duration;
         let incarnation = self.holder.incarnation;
         let support = support_loop(self.env.clone(), shared.clone(), incarnation, duration);
-        self.env.tasks.spawn("support", Box::pin(support));
+        self.env.tasks.spawn_urgent("support", Box::pin(support));
         let watch = watch_loop(self.env.clone(), shared.clone());
         let reclaim = reclaim_loop(self.env.clone(), self.engine.clone(), shared.clone());
         let room = room_loop(self.env.clone(), self.engine.clone(), shared.clone());
-        let sync = sync_loop(self.env.clone(), self.engine, shared, self.config.sync_interval);
+        self.clock_bound.limit_support(&shared);
+        let sync = sync_loop(
+            self.env.clone(),
+            self.engine,
+            shared,
+            self.config.sync_interval,
+            self.clock_bound,
+        );
         self.env.tasks.spawn_blocking_loop("consensus", Box::pin(consensus));
         self.env.tasks.spawn_blocking_loop("log", Box::pin(writer));
         self.env.tasks.spawn_blocking_loop("apply", Box::pin(applier.run()));
         self.env.tasks.spawn_blocking_loop("sync", Box::pin(sync));
         self.env.tasks.spawn_blocking_loop("reclaim", Box::pin(reclaim));
+        self.env.tasks.spawn_blocking_loop("purge", Box::pin(purge));
         self.env.tasks.spawn_blocking_loop("room", Box::pin(room));
         // Of its own, too: what reads from a disk that does not answer keeps the threads of others.
         self.env.tasks.spawn_blocking_loop("disk-watch", Box::pin(watch));

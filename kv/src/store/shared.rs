@@ -14,7 +14,7 @@ mod views;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -23,6 +23,7 @@ use self::supports::Supports;
 use self::views::Views;
 use crate::failure::{Failure, FailureKind};
 use crate::ids::{NodeId, RangeId, ReplicaId};
+use crate::lineage::Lineage;
 use crate::placement::{Locality, Rule, SpanRules, Terms};
 use crate::range::bootstrap::META_RANGE;
 use crate::range::descriptor::RangeDescriptor;
@@ -31,6 +32,7 @@ use crate::range::nodes::{NodeDescriptor, Nodes};
 use crate::range::state::RangeState;
 use crate::seam::RangeObserver;
 use crate::store::credit::Credits;
+use crate::sync::Mutex;
 
 pub(crate) use closings::{Changes, Closings, Place, Quiet};
 pub(crate) use demand::{Demand, Favourite};
@@ -103,6 +105,7 @@ pub(crate) struct Shared {
     /// Once the store runs. It may stand on the store itself.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
+    pub(super) lineage: Mutex<Lineage>,
 }
 
 impl Shared {

@@ -117,6 +117,9 @@ impl Session {
             // SET ROLE and LOCK TABLE check current privileges too.
             open.catalog.begin_statement();
         }
+        if streams_rows(&parsed.statement) {
+            self.note_restartable();
+        }
         let mut attempt = 0;
         loop {
             let error = match self.attempt(parsed, mode, sink).await {
@@ -221,6 +224,9 @@ impl Session {
             // As in PostgreSQL, the first statement takes the snapshot, not BEGIN.
             Box::pin(open.txn.try_catch_up()).await.or_sql()?;
         }
+        if portal.is_some() {
+            self.note_restartable();
+        }
         Ok(())
     }
 
@@ -259,6 +265,9 @@ impl Session {
                 self.state = State::Open(open);
             }
             _ => return Ok(false),
+        }
+        if !self.changing {
+            self.note_restartable();
         }
         Ok(true)
     }
@@ -318,6 +327,9 @@ impl Session {
         let longest = self.changing.then_some(CHANGE_LOCK_TIMEOUT);
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.number);
+        if open.read_only && open.explicit {
+            open.txn.require_stable_snapshot();
+        }
         open.catalog.set_lock_timeout(lock_timeout);
         open.catalog.know_statement(store::Statement {
             changes_schema: self.changing,
@@ -384,7 +396,12 @@ impl Session {
                 }
                 Box::pin(self.copy_out(copy, sink)).await?
             }
-            Statement::DeclareCursor(declare) => Box::pin(self.declare(declare, mode)).await?,
+            Statement::DeclareCursor(declare) => {
+                let tag = Box::pin(self.declare(declare, mode)).await?;
+                // A FETCH cannot be restarted.
+                self.make_certain().await?;
+                tag
+            }
             Statement::Fetch { name, direction, only_move } => {
                 Box::pin(self.fetch_cursor(name, *direction, *only_move, sink)).await?
             }
@@ -512,6 +529,15 @@ impl Session {
 /// True for DDL. DO is dispatched like DDL, but only runs queries.
 fn changes_schema(statement: &Statement) -> bool {
     matches!(statement, Statement::Change(change) if !matches!(change, Change::DoBlock(_)))
+}
+
+/// True if the statement may send rows to the client while it is still reading.
+fn streams_rows(statement: &Statement) -> bool {
+    match statement {
+        Statement::Query(_) | Statement::Execute { .. } | Statement::DeclareCursor(_) => true,
+        Statement::Copy(copy) => !copy.from,
+        _ => false,
+    }
 }
 
 /// True iff a transaction that only ran this may begin anew.

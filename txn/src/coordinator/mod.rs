@@ -12,6 +12,7 @@
 //!    A locking read takes its locks at the lease holder, where contention waits (`wait`).
 //! 3. `refresh`: where a server finds that the read timestamp is too early, everything read so far (`spans`)
 //!    is checked to be the same at a later one, and the transaction moves there.
+//!    `certainty` spares read-only work these moves.
 //! 4. `erase`: the deletion of whole spans, which is all that its transaction writes.
 //! 5. `commit`: one phase on one range; otherwise intents, and the record at the anchor beside them (`stage`) or behind them. `heartbeat`
 //!    tells others meanwhile that the transaction lives; `cleanup` resolves what is left, after the answer. `commit_wait` holds the answer
@@ -40,6 +41,7 @@
 //! Not done: flushing the buffer for reads that are evaluated elsewhere.
 
 mod buffer;
+mod certainty;
 pub(crate) mod cleanup;
 mod commit;
 mod commit_wait;
@@ -93,8 +95,10 @@ pub use wait::{LockWaitObserver, Released};
 use crate::api::{MAX_KEY_BYTES, MAX_VALUE_BYTES, Row, Span, TxnMeta};
 use crate::coordinator::config::TxnOptions;
 use crate::mvcc::Order;
+use crate::observer::{self, TxnEvent};
 use crate::rows::Rows;
 use buffer::WriteBuffer;
+use certainty::Certainty;
 use cleanup::{Outcome, Unresolved};
 use heartbeat::{Heartbeater, aborted_error};
 use pipeline::Flight;
@@ -143,8 +147,7 @@ pub struct Txn {
     relies: bool,
     /// Locks are replicated.
     replicates: bool,
-    /// All that was read is on this node, which has no replicas elsewhere.
-    reads_here: bool,
+    certainty: Certainty,
     /// The last error was about the present statement alone.
     survives: bool,
     /// Locks are being released.
@@ -185,6 +188,7 @@ impl Txn {
             state.look_back(ts);
             isolation = Isolation::Snapshot;
         }
+        observer::report(&sender.env, || TxnEvent::Began(state.meta.id.clone()));
         let runs = sender.running.enter(state.read_ts());
         let config = &sender.config;
         let buffer = WriteBuffer::new(config.max_buffer_keys, config.max_buffer_bytes);
@@ -203,7 +207,7 @@ impl Txn {
             repeats: 0,
             relies: false,
             replicates: false,
-            reads_here: true,
+            certainty: Certainty::default(),
             survives: false,
             releasing: None,
             erased: Vec::new(),
@@ -249,6 +253,11 @@ impl Txn {
         &self.state.meta.id
     }
 
+    /// When the transaction began. Unlike its other timestamps, this never changes.
+    pub fn began(&self) -> Timestamp {
+        Timestamp::from_raw(self.state.meta.began)
+    }
+
     /// The time that its reads see. Moves forward now and then, with all earlier reads still valid.
     pub fn read_ts(&self) -> Timestamp {
         self.state.read_ts()
@@ -264,9 +273,12 @@ impl Txn {
     pub async fn catch_up(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.refresh_reads(now, deadline).await;
+        let horizon = self.catch_up_horizon(now).await;
+        let moved = self.refresh_reads(now.max(horizon.unwrap_or(now)), deadline).await;
         self.settle(moved)?;
-        self.state.renew_uncertainty(&self.sender.env, now);
+        if horizon.is_none() {
+            self.state.renew_uncertainty(&self.sender.env, now);
+        }
         Ok(())
     }
 
@@ -278,9 +290,14 @@ impl Txn {
             return Ok(false);
         }
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
-        let moved = self.refresh_reads(now.max(self.state.write_ts()), deadline).await;
+        if self.is_pinned_by_unrecorded_reads() {
+            return Ok(false);
+        }
+        let horizon = self.catch_up_horizon(now).await;
+        let to = now.max(self.state.write_ts()).max(horizon.unwrap_or(now));
+        let moved = self.refresh_reads(to, deadline).await;
         self.survives = false;
-        if moved.is_ok() && self.isolation != Isolation::ReadCommitted {
+        if moved.is_ok() && horizon.is_none() && self.isolation != Isolation::ReadCommitted {
             self.state.renew_uncertainty(&self.sender.env, now);
         }
         match moved {
@@ -536,6 +553,7 @@ impl Txn {
         self.committing = true;
         match self.try_commit().await {
             Ok(ts) => {
+                observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
                 let awaited = self.awaited(ts).await;
                 // Locks of a transaction that wrote nothing; the others are dealt with.
                 if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
@@ -550,6 +568,7 @@ impl Txn {
                 Ok(ts)
             }
             Err(TxnError::Ambiguous) => {
+                self.report_failure(&TxnError::Ambiguous);
                 self.end_as(Phase::Ended);
                 Err(TxnError::Ambiguous)
             }
@@ -567,7 +586,18 @@ impl Txn {
         self.end_as(Phase::Ended);
     }
 
+    fn report_failure(&self, error: &TxnError) {
+        observer::report(&self.sender.env, || TxnEvent::Failed {
+            id: self.id().clone(),
+            code: error.sqlstate(),
+            message: error.to_string(),
+        });
+    }
+
     fn end_as(&mut self, phase: Phase) {
+        if let Phase::Failed(error) = &phase {
+            self.report_failure(error);
+        }
         self.phase = phase;
         self.heartbeater = None;
         self.runs = None;
@@ -633,9 +663,7 @@ impl Txn {
 
     /// Before the first request leaves that may lock something or lay an intent.
     fn hold(&mut self, anchor: &Bytes) {
-        if self.state.meta.anchor.is_empty() {
-            self.state.meta.anchor = anchor.clone();
-        }
+        self.state.anchor_at(anchor, &self.sender.env);
         if self.heartbeater.is_none() {
             self.heartbeater = Some(Heartbeater::start(&self.sender, self.state.meta.clone()));
         }
@@ -653,6 +681,7 @@ impl Txn {
 
     /// Releases what the transaction holds, if it has not ended. Of a commit that has left, the record decides (C3 of `cleanup`).
     fn abandon(&mut self) {
+        observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
         if self.heartbeater.take().is_none() {
             return;

@@ -1,6 +1,6 @@
 //! A transaction's place in time: its timestamps, what it read there, and what it knows of the nodes' clocks.
 //!
-//! - T1. `read_ts <= write_ts`; neither goes back; `min_ts` and the id never change once anything is held by them, and `global_limit` only where a
+//! - T1. `read_ts <= write_ts`; neither goes back; `min_ts` and the id never change once anything is held by them, and `global_limit` rises only where a
 //!   statement of READ COMMITTED begins, or the transaction catches up: to what is said here of transactions, that is a beginning.
 //! - T2. Everything in `reads` would read the same at `read_ts` as it did when it was read.
 //! - T3. `observed[n]` is the first reading of node n's own clock after the transaction began. It is never used
@@ -44,10 +44,11 @@ impl TxnState {
         let meta = TxnMeta {
             id: new_id(env),
             anchor: Bytes::new(),
+            began: now.raw(),
             min_ts: now.raw(),
             read_ts: now.raw(),
             write_ts: now.raw(),
-            global_limit: now.saturating_add(env.clock.max_offset()).raw(),
+            global_limit: env.clock.uncertainty_limit(now).raw(),
             priority,
             ..TxnMeta::default()
         };
@@ -56,12 +57,19 @@ impl TxnState {
         TxnState { meta, reads: SpanSet::default(), is_past: false, is_shared: false, observed }
     }
 
+    /// Chooses the anchor, unless there is one. No server can have left a marker for the
+    /// transaction before this, so markers that were forgotten earlier must not count against it.
+    pub(crate) fn anchor_at(&mut self, key: &Bytes, env: &Env) {
+        if self.meta.anchor.is_empty() {
+            (self.meta.anchor, self.meta.min_ts) = (key.clone(), env.clock.now().raw());
+        }
+    }
+
     /// The same transaction under another id, for who holds nothing by the old one and cannot commit by it: it counts as
     /// having begun now, and all that it has read stays as it is.
     pub(crate) fn renew(&mut self, env: &Env) {
         let now = env.clock.now();
         (self.meta.id, self.meta.min_ts) = (new_id(env), now.raw());
-        // What is remembered of its commit must not lie before its beginning.
         self.forward_writes(now);
     }
 
@@ -102,8 +110,17 @@ impl TxnState {
         if self.is_past || self.is_shared {
             return;
         }
-        self.meta.global_limit = now.saturating_add(env.clock.max_offset()).raw();
+        self.meta.global_limit = env.clock.uncertainty_limit(now).raw();
         self.observed = BTreeMap::from([(env.node_id, now)]);
+    }
+
+    /// Ends the uncertainty interval at `horizon` (U1 of `coordinator::certainty`).
+    pub(crate) fn limit_uncertainty(&mut self, horizon: Timestamp) {
+        self.meta.global_limit = horizon.raw().max(self.meta.read_ts);
+    }
+
+    pub(crate) fn is_uncertain(&self) -> bool {
+        self.meta.read_ts < self.meta.global_limit
     }
 
     pub(crate) fn global_limit(&self) -> Timestamp {

@@ -21,6 +21,7 @@ use kv::seam::Access;
 use super::Inner;
 use crate::api::{AtHand, Sight, TxnMeta};
 use crate::mvcc::Reader;
+use crate::observer::{self, TxnEvent};
 
 impl AtHand for Inner {
     fn glance(
@@ -46,7 +47,7 @@ impl AtHand for Inner {
         }
         let findings = self.intents.findings();
         let eval = self.ranges.begin_here(&Access::read((key, &end), read_ts))?;
-        if self.unread.has(eval.descriptor.id()) {
+        if self.unread.has(&eval.descriptor) {
             return None;
         }
         let reader = Reader {
@@ -70,10 +71,15 @@ impl AtHand for Inner {
         if is_late {
             self.reads.add_key(key, read_ts, Some(&txn.id));
         }
-        let own = self.env.node_id.0;
-        let is_only_here = eval.descriptor.replicas.iter().all(|replica| replica.node_id == own);
         let is_plain = outcome.conflicts.is_empty() && outcome.uncertain.is_none();
-        is_plain.then_some(Sight { value, is_only_here })
+        if is_plain {
+            observer::report(&self.env, || TxnEvent::Glanced {
+                txn: txn.clone(),
+                key: key.clone(),
+                value: value.clone(),
+            });
+        }
+        is_plain.then_some(Sight { value })
     }
 
     fn blockers(&self, connection: i32) -> BTreeSet<i32> {

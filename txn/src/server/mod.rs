@@ -26,6 +26,7 @@
 //! What reads the past needs little of all that ([`past`]), and no lease. A scan may get by with a part of its latches ([`near`]).
 
 mod ahead;
+mod backpressure;
 mod batch;
 mod command;
 mod evaluation;
@@ -35,6 +36,7 @@ mod glance;
 mod intents;
 mod markers;
 mod near;
+mod observed;
 mod past;
 mod plan;
 mod propose;
@@ -218,6 +220,7 @@ impl RangeService<Batches> for Server {
             if request.encoded_len() > MAX_REQUEST_BYTES {
                 return Err(refusal(RefusalReason::Invalid, "the batch is too large"));
             }
+            backpressure::admit(&*inner.ranges, &inner.env.clock, range, &request).await;
             inner.run(range, &request).await
         }
         .boxed()
@@ -247,6 +250,7 @@ impl RangeObserver for Server {
             RangeEvent::LeaseAcquired { descriptor, lease, summary } => {
                 let (start, end) = (&descriptor.start, &descriptor.end);
                 let began = lease.start_ts();
+                inner.markers.end_exemptions(start, end);
                 let mut locks = Vec::new();
                 if let Some(summary) = summary {
                     if !inner.env.mutation(Mutant::ReadSummaryLost) {
@@ -274,6 +278,7 @@ impl RangeObserver for Server {
             }
             RangeEvent::LeaseLost { descriptor } | RangeEvent::Installed { descriptor } => {
                 inner.dead.forget(&descriptor.start, &descriptor.end);
+                inner.markers.end_exemptions(&descriptor.start, &descriptor.end);
                 inner.unread.lost(descriptor);
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
@@ -287,6 +292,7 @@ impl RangeObserver for Server {
                 let (start, end) = (&right.start, &right.end);
                 // What this node has served of it, it remembers by key.
                 if let Some(until) = *served_until {
+                    inner.markers.end_exemptions(start, end);
                     if !inner.env.mutation(Mutant::MergedReadsForgotten) {
                         inner.reads.add(start, end, until, None);
                         inner.markers.lease_began(start, end, until);
@@ -503,7 +509,7 @@ impl Inner {
             Some(preemption) => self.ranges.begin_preempted(range, &access, preemption).await?,
         };
         self.env.preemption().await;
-        if self.unread.has(range) {
+        if self.unread.has(&eval.descriptor) {
             return Ok(Err(Stop::UnreadLocks));
         }
         let times = (now, attempt.read_ts, attempt.write_ts);
@@ -514,7 +520,10 @@ impl Inner {
         attempt.locked.append(&mut evaluation.locked);
         let responses = match result {
             Ok(responses) => responses,
-            Err(stop) => return Ok(Err(stop)),
+            Err(stop) => {
+                self.report_evaluation(&eval, request, (now, evaluation.read_ts), Err(&stop));
+                return Ok(Err(stop));
+            }
         };
         let Evaluation { read_ts, write_ts, reads, batch, batch_ts, effects, .. } = evaluation;
         let owner = request.txn.as_ref().map(|txn| &txn.id);
@@ -526,6 +535,7 @@ impl Inner {
         for (start, end) in &reads {
             self.reads.add(start, end, read_ts, owner);
         }
+        self.report_evaluation(&eval, request, (now, read_ts), Ok(&responses));
         self.env.preemption().await;
         attempt.read_ts = read_ts;
         attempt.write_ts = write_ts;
@@ -534,6 +544,7 @@ impl Inner {
             drop(guards);
             return Ok(Ok((responses, None)));
         }
+        self.env.clock.note_write(write_ts.max(batch_ts));
         let proposal = self.propose(range, eval, batch, batch_ts, effects, guards);
         Ok(Ok((responses, Some(proposal))))
     }

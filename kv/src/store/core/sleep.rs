@@ -18,9 +18,12 @@ use super::pledges::Outlook;
 use super::sleepers::Sleeper;
 use super::{Core, Replica};
 use crate::clock::Timestamp;
+use crate::env::Event;
 use crate::ids::RangeId;
+use crate::mutant::Mutant;
 use crate::range::descriptor::Replica as Member;
 use crate::store::shared::Place;
+use crate::store::truncation;
 
 /// Ticks between two times that support is asked for. The answers are there when leases are looked at.
 const SUPPORT_TICKS: u64 = 5;
@@ -42,7 +45,8 @@ impl Replica {
             && self.applying == 0
             && self.group.is_settled()
             && outlook.soon < state.tracker.lasts()
-            && state.descriptor.replicas.iter().all(lacks_nothing)
+            && (state.descriptor.replicas.iter().all(lacks_nothing)
+                || outlook.mutant == Some(Mutant::SleepsBeforeCatchUp))
     }
 }
 
@@ -80,6 +84,22 @@ impl Core {
         }
     }
 
+    /// Proposes the truncation that T6 of `store::truncation` requires. Returns whether the range
+    /// must stay awake for it.
+    pub(super) fn truncate_before_sleep(&mut self, range: RangeId, now: Timestamp) -> bool {
+        let Some(replica) = self.replicas.get(&range) else { return false };
+        let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else {
+            return false;
+        };
+        let truncated = replica.group.truncated_index().max(replica.truncate_to);
+        let entries = state.applied_index.saturating_sub(truncated);
+        if !truncation::is_due_before_sleep(entries, replica.group.log_bytes()) {
+            return false;
+        }
+        self.keep_log_short(range, now, &state, true);
+        self.replicas.get(&range).is_some_and(|replica| replica.group.pending_len() > 0)
+    }
+
     /// A leader sleeps of which [`Replica::may_sleep`] says so.
     pub(super) fn lie_down(&mut self, range: RangeId) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
@@ -95,6 +115,7 @@ impl Core {
             said_quiet: replica.said_quiet,
         };
         self.sleepers.insert(&state.descriptor, pledged, sleeper);
+        self.env.observe(|| Event::FellAsleep(range));
         replica.group.shrink();
         self.awake.remove(&range);
     }

@@ -29,6 +29,7 @@ mod client;
 mod file;
 mod join;
 mod member;
+mod verify;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -38,13 +39,17 @@ use std::time::Duration;
 
 use kv::ids::NodeId;
 
-pub use admin::{AdminError, Change, Condition, NodeInfo, change_node, node_infos};
+pub use admin::{
+    AdminError, Change, Condition, NodeInfo, Obstacles, change_node, check_removal, check_stop,
+    node_infos,
+};
 pub use client::{InitError, init};
 pub use file::{StoreFile, StoreState};
 pub use waiting::{Waiting, wait_for_membership};
 
 pub(super) use join::{look_around, members_by, who_is};
 pub(super) use member::{Known, MemberSetup, OneProtocol};
+pub(super) use verify::verify_store;
 
 /// The version of this build, for people.
 pub(super) const BUILD: &str = env!("CARGO_PKG_VERSION");
