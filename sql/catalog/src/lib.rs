@@ -71,19 +71,25 @@ pub trait CatalogView: Send + Sync {
             self.schemas().into_iter().filter(|(schema, _)| !system::is_virtual_schema(schema))
         {
             let made = self.tables(&schema)?.into_iter();
-            all.extend(
-                made.filter_map(|made| {
-                    Some((made.collation()?.def.clone(), made.rights.own.owner))
-                }),
-            );
+            all.extend(made.filter_map(|made| {
+                // The definition names the schema as it was called at CREATE COLLATION.
+                let def = CollationDef { schema: schema.clone(), ..made.collation()?.def.clone() };
+                Some((def, made.rights.own.owner))
+            }));
         }
         Ok(all)
     }
     /// A collation's name as SQL: with its schema, unless it is found without.
     fn collation_called(&self, def: &CollationDef) -> SqlResult<String> {
         Ok(match self.collation(None, &def.name)? {
-            Some((first, _)) if first.def == *def => quoted_identifier(&def.name),
-            _ => def.qualified(),
+            Some((first, _)) if first.def.oid == def.oid => quoted_identifier(&def.name),
+            _ if system::is_virtual_schema(&def.schema) => def.qualified(),
+            _ => match self.table_by_id(TableId(def.oid))? {
+                Some(made) => {
+                    CollationDef { schema: made.schema.clone(), ..def.clone() }.qualified()
+                }
+                None => def.qualified(),
+            },
         })
     }
     /// The table with this id.

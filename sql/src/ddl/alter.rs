@@ -3,13 +3,14 @@
 use sql_catalog::descriptor::{CheckDescriptor, IndexDescriptor, IndexId};
 use sql_exec::sink::Notice;
 use sql_parse::{ConstraintKind, ConstraintSpec};
+use sql_planner::bind::Usage;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::create::{hidden_primary, key_constraint, several_primary_keys};
 use super::depend::{Part, Thing};
 use super::key::{check_covers, key_columns};
 use super::rows::check_none_is_built;
-use super::{Table, about, notice, quoted};
+use super::{Table, about, definition, notice, quoted};
 use crate::work::Work;
 
 /// 23514 for rows that are there.
@@ -19,6 +20,15 @@ pub(super) fn violated(table: &Table, check: &str) -> SqlError {
         table.name
     );
     SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(table, None, Some(check)))
+}
+
+/// The error for a new check that cannot be merged with an existing one of the given kind.
+pub(super) fn check_conflict(table: &Table, check: &CheckDescriptor, kind: &str) -> SqlError {
+    let text = format!(
+        "constraint \"{}\" conflicts with {kind} constraint on relation \"{}\"",
+        check.name, table.name
+    );
+    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
 impl Work<'_> {
@@ -35,7 +45,28 @@ impl Work<'_> {
             ConstraintKind::ForeignKey(key) => {
                 return self.add_foreign_key(old.id, constraint, key, false).await;
             }
-            ConstraintKind::Unique(_) | ConstraintKind::Check { .. } => {}
+            ConstraintKind::Check { expr, .. } => {
+                let is_namesake = |check: &CheckDescriptor| {
+                    check.inherited && constraint.name.as_ref() == Some(&check.name)
+                };
+                if let Some(at) = old.checks.iter().position(is_namesake)
+                    && !old.family.is_partition
+                    && definition::expression(self, expr, Usage::Check(old)).await?
+                        == old.checks[at].expr
+                {
+                    // The inherited check becomes the table's own as well.
+                    if constraint.no_inherit {
+                        return Err(check_conflict(old, &old.checks[at], "inherited"));
+                    }
+                    if !constraint.not_valid && !old.checks[at].validated {
+                        return Err(check_conflict(old, &old.checks[at], "NOT VALID"));
+                    }
+                    let mut table = (**old).clone();
+                    table.checks[at].inherited = false;
+                    return self.put_table(old, table);
+                }
+            }
+            ConstraintKind::Unique(_) => {}
         }
         let mut table = (**old).clone();
         self.add_constraint(&mut table, constraint).await?;

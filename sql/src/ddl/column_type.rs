@@ -367,7 +367,7 @@ impl Work<'_> {
             }
         }
         for trigger in &table.triggers {
-            if self.trigger_reads(table, trigger, 0).await?.0.contains(&id) {
+            if super::trigger::uses_column(table, trigger, id)? {
                 let text = "cannot alter type of a column used in a trigger definition";
                 let (trigger, table) = (&trigger.name, &table.name);
                 return refused(

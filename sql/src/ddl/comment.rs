@@ -88,6 +88,20 @@ impl Work<'_> {
                 };
                 (PG_CONSTRAINT, (oid.ok_or_else(missing)?, 0))
             }
+            Commented::DomainConstraint(name, domain) => {
+                let found = self.find_type(domain).await?.ok_or_else(|| undefined_type(domain))?;
+                self.check_owns(&found)?;
+                let oid = match found.user_type() {
+                    Some(UserType::Domain(ty)) => {
+                        ty.checks.iter().find(|check| check.name == *name).map(|check| check.oid)
+                    }
+                    _ => None,
+                };
+                let text =
+                    format!("constraint \"{name}\" for domain {} does not exist", domain.name);
+                let oid = oid.ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, text))?;
+                (PG_CONSTRAINT, (oid, 0))
+            }
             Commented::Trigger(name, table) => {
                 let table = self.found_table(table).await?;
                 let trigger = table.trigger(name).ok_or_else(|| no_trigger(&table, name))?;

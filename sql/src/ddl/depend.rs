@@ -460,7 +460,7 @@ impl Work<'_> {
             }
         }
         for trigger in table.triggers.iter().filter(|trigger| trigger.parent.is_none()) {
-            if self.trigger_reads(table, trigger, 0).await?.0.contains(&id) {
+            if super::trigger::uses_column(table, trigger, id)? {
                 found.push((Thing::Part(table.clone(), Part::Trigger(trigger.oid)), true));
             }
         }

@@ -112,6 +112,12 @@ impl Work<'_> {
             };
             match below.checks.iter().find(|own| own.name == *name) {
                 Some(own) if own.expr == *expr => {
+                    if own.no_inherit {
+                        return Err(super::alter::check_conflict(&below, own, "non-inherited"));
+                    }
+                    if !own.validated && !own.inherited && !check.not_valid {
+                        return Err(super::alter::check_conflict(&below, own, "NOT VALID"));
+                    }
                     if !own.inherited && !below.family.is_partition {
                         let text =
                             format!("merging constraint \"{name}\" with inherited definition");

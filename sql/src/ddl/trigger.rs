@@ -523,31 +523,14 @@ impl Work<'_> {
         let table = self.begin_change(found.id).await?;
         self.drop_all(vec![Thing::Part(table, Part::Trigger(oid))], drop.cascade).await
     }
+}
 
-    /// The columns that the condition of a trigger reads, and whether it calls a function.
-    pub(super) async fn trigger_reads(
-        &mut self,
-        table: &Table,
-        trigger: &TriggerDescriptor,
-        function: u32,
-    ) -> SqlResult<(Vec<ColumnId>, bool)> {
-        let Some(text) = &trigger.condition else { return Ok((trigger.columns.clone(), false)) };
-        let bind = |environment: &Environment<'_>| {
-            let environment = Environment { keeps_calls: true, ..*environment };
-            bind::bind_trigger_condition(table, text, &environment)
-        };
-        let when = self.bind_with(&[], bind).await?;
-        let calls = when.any(
-            &mut |part| matches!(part, Expr::Call { function: called, .. } if called.oid == function),
-        );
-        Ok((
-            trigger
-                .columns
-                .iter()
-                .copied()
-                .chain(bind::columns_of_condition(table, text)?)
-                .collect(),
-            calls,
-        ))
-    }
+/// Returns whether a trigger names a column in UPDATE OF or in its condition.
+pub(super) fn uses_column(
+    table: &Table,
+    trigger: &TriggerDescriptor,
+    id: ColumnId,
+) -> SqlResult<bool> {
+    let read = trigger.condition.as_ref().map(|text| bind::columns_of_condition(table, text));
+    Ok(trigger.columns.contains(&id) || read.transpose()?.is_some_and(|read| read.contains(&id)))
 }

@@ -66,6 +66,7 @@ impl SystemTables<'_> {
     pub(super) fn objects(&self, rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
         match rows.table.name.as_str() {
             "pg_namespace" => namespaces(rows),
+            "pg_init_privs" => initial_privileges(rows),
             "pg_type" => every_type(rows, ctx)?,
             "pg_enum" => labels(rows, ctx)?,
             "pg_timezone_names" => time_zones(rows, ctx)?,
@@ -127,6 +128,7 @@ impl SystemTables<'_> {
                             ("rngsubtype", Datum::Oid(of.oid())),
                             ("rngmultitypid", Datum::Oid(multirange.oid())),
                             ("rngcollation", Datum::Oid(of.collation_oid())),
+                            ("rngsubopc", Datum::Oid(operator_classes::class_of(of))),
                         ]);
                     }
                 }
@@ -277,6 +279,22 @@ fn labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
         }
     }
     Ok(())
+}
+
+/// Lists the privileges of the system schemas as initial ones, which `pg_dump` omits.
+fn initial_privileges(rows: &mut Builder<'_>) {
+    for (name, oid) in rows.schemas.clone() {
+        let grants = rows.known.grants(&rows.known.schema(&name));
+        if sql_catalog::system::is_virtual_schema(&name) && !matches!(grants, Datum::Null) {
+            rows.add(&[
+                ("objoid", Datum::Oid(oid)),
+                ("classoid", Datum::Oid(oids::PG_NAMESPACE)),
+                ("objsubid", Datum::Int4(0)),
+                ("privtype", letter('i')),
+                ("initprivs", grants),
+            ]);
+        }
+    }
 }
 
 fn namespaces(rows: &mut Builder<'_>) {
@@ -464,7 +482,14 @@ fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction) {
 
 /// Comments: those on databases, which are `shared`, or all others.
 fn descriptions(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, shared: bool) {
-    for (class, object, column, comment) in ctx.catalog.comments() {
+    const PUBLIC_OID: u32 = 2_200;
+    let mut comments = ctx.catalog.comments();
+    if rows.schemas.iter().any(|(_, oid)| *oid == PUBLIC_OID)
+        && ctx.catalog.comment(PUBLIC_OID, 0).is_none()
+    {
+        comments.push((oids::PG_NAMESPACE, PUBLIC_OID, 0, "standard public schema".to_owned()));
+    }
+    for (class, object, column, comment) in comments {
         // Earlier releases left the comments of dropped columns behind.
         let has_column = || {
             let table = ctx.catalog.table_by_id(TableId(object)).ok().flatten();

@@ -16,6 +16,8 @@ pub enum Commented {
     Column(Name, String),
     /// A constraint of a table.
     Constraint(String, Name),
+    /// A constraint of a domain.
+    DomainConstraint(String, Name),
     /// A trigger of a table.
     Trigger(String, Name),
     /// A type that a user made.
@@ -52,7 +54,11 @@ impl Comment {
         } else if cursor.eat("constraint") {
             let name = cursor.ident()?;
             cursor.expect("on")?;
-            Commented::Constraint(name, cursor.name()?)
+            // A table or its schema may be called "domain".
+            match (cursor.is_at(2, "is") || cursor.is_at(4, "is")) && cursor.eat("domain") {
+                true => Commented::DomainConstraint(name, cursor.name()?),
+                false => Commented::Constraint(name, cursor.name()?),
+            }
         } else if cursor.eat("trigger") {
             let name = cursor.ident()?;
             cursor.expect("on")?;

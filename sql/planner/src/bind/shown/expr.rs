@@ -9,7 +9,7 @@ use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::SqlResult;
 use sql_values::identifier::quoted_identifier;
-use sql_values::types::SqlType;
+use sql_values::types::{SqlType, UserType};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
 use super::{Around, ITEM, Piece, Printer, Shape, unknown};
@@ -26,6 +26,14 @@ fn column_text(scope: &Scope, entry: &Entry) -> Option<(usize, String)> {
         Some(table.columns[at].name.clone())
     });
     Some((place, now.unwrap_or_else(|| entry.name.clone())))
+}
+
+/// Pairs the fields of two operands, if both are row constructors.
+fn field_pairs(sides: &[Piece]) -> Option<Vec<Vec<Piece>>> {
+    let [left, right] = sides else { return None };
+    let pairs = left.fields.iter().zip(&right.fields);
+    let pairs: Vec<_> = pairs.map(|(left, right)| vec![left.clone(), right.clone()]).collect();
+    (!pairs.is_empty()).then_some(pairs)
 }
 
 impl Printer<'_, '_> {
@@ -78,6 +86,15 @@ impl Printer<'_, '_> {
         entries.any(|entry| {
             quoted_identifier(&entry.name) == name
                 && column_text(&level.scope, entry).is_some_and(|(_, now)| now != entry.name)
+        })
+    }
+
+    /// Returns whether the query calls a column of this FROM item by another name than its table.
+    pub(super) fn has_renamed_column(&self, item: usize) -> bool {
+        let Some(level) = self.binder.levels.last() else { return false };
+        level.scope.entries.iter().any(|entry| {
+            column_text(&level.scope, entry)
+                .is_some_and(|(at, now)| at == item && now != entry.name)
         })
     }
 
@@ -149,10 +166,10 @@ impl Printer<'_, '_> {
 
     /// An operator with its sides.
     pub(super) fn operation(&mut self, name: &str, sides: Vec<Piece>) -> SqlResult<Piece> {
-        let stands = sides.iter().map(|side| (side.stand.clone(), None)).collect();
-        let (_, fitted, ty) = self.binder.resolve_operator(name, stands, None)?;
-        let sides = sides.into_iter().zip(&fitted).map(|(side, fitted)| self.fitted(side, fitted));
-        let sides = sides.collect::<SqlResult<Vec<_>>>()?;
+        if let Some(pairs) = field_pairs(&sides) {
+            return self.row_comparison(name, pairs);
+        }
+        let (sides, ty) = self.coerced_operands(name, sides)?;
         let text = match sides.as_slice() {
             [only] => format!("{name} {}", self.within(only, Around::Operator(name, false))),
             [left, right] => {
@@ -162,6 +179,54 @@ impl Printer<'_, '_> {
             _ => return Err(unknown(name)),
         };
         Ok(Piece::new(self.enclosed(text), ty, Shape::Operator(name.to_owned())))
+    }
+
+    /// Converts operands to the types that an operator takes. Also returns its result type.
+    fn coerced_operands(
+        &mut self,
+        name: &str,
+        sides: Vec<Piece>,
+    ) -> SqlResult<(Vec<Piece>, SqlType)> {
+        let stands = sides.iter().map(|side| (side.stand.clone(), None)).collect();
+        let (_, fitted, ty) = self.binder.resolve_operator(name, stands, None)?;
+        let sides = sides.into_iter().zip(&fitted).map(|(side, fitted)| self.fitted(side, fitted));
+        Ok((sides.collect::<SqlResult<_>>()?, ty))
+    }
+
+    /// Converts a value as an explicit cast does.
+    pub(super) fn converted(&mut self, piece: Piece, ty: SqlType) -> SqlResult<Piece> {
+        let stand = self.binder.explicit_cast(piece.stand.clone(), ty, None, None)?;
+        self.fitted(piece, &stand)
+    }
+
+    /// Prints a comparison of two row constructors, given their corresponding fields.
+    fn row_comparison(&mut self, name: &str, pairs: Vec<Vec<Piece>>) -> SqlResult<Piece> {
+        if matches!(name, "=" | "<>") {
+            let tests = pairs.into_iter().map(|pair| self.operation(name, pair));
+            let tests = tests.collect::<SqlResult<Vec<_>>>()?;
+            return Ok(self.logic(if name == "=" { "AND" } else { "OR" }, &tests));
+        }
+        let mut rows: [Vec<String>; 2] = Default::default();
+        for pair in pairs {
+            for (row, field) in rows.iter_mut().zip(self.coerced_operands(name, pair)?.0) {
+                row.push(field.text);
+            }
+        }
+        let [left, right] = rows.map(|row| row.join(", "));
+        let text = format!("(ROW({left}) {name} ROW({right}))");
+        Ok(Piece::new(text, SqlType::Bool, Shape::Quantified))
+    }
+
+    fn distinct_from(&mut self, sides: Vec<Piece>) -> SqlResult<Piece> {
+        if let Some(pairs) = field_pairs(&sides) {
+            let tests = pairs.into_iter().map(|pair| self.distinct_from(pair));
+            let tests = tests.collect::<SqlResult<Vec<_>>>()?;
+            let test = tests.into_iter().reduce(|left, right| self.logic("OR", &[left, right]));
+            return test.ok_or_else(|| unknown("an empty row"));
+        }
+        let (sides, _) = self.coerced_operands("=", sides)?;
+        let sides: Vec<_> = sides.iter().map(|side| self.within(side, Around::Other)).collect();
+        Ok(self.test(sides.join(" IS DISTINCT FROM ")))
     }
 
     fn logic(&self, word: &'static str, parts: &[Piece]) -> Piece {
@@ -224,6 +289,12 @@ impl Printer<'_, '_> {
                 let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
                 Ok(Piece::new(format!("{name}.*"), self.binder.expr(expr)?.ty(), Shape::Column))
             }
+            E::QualifiedWildcard(table, _) if !self.is_bare => {
+                let ty = self.binder.expr(expr)?.ty();
+                let table = name::object(table, &self.binder.places)?;
+                let (name, _) = self.row_name(&table.name).ok_or_else(|| unknown(expr))?;
+                Ok(Piece::new(format!("{name}.*"), ty, Shape::Column))
+            }
             E::Value(_) | E::TypedString(_) | E::Interval(_) => self.literal(expr),
             E::BinaryOp { left, op: op @ BinaryOperator::And, right } => {
                 self.joined_by("AND", left, op, right)
@@ -250,13 +321,7 @@ impl Printer<'_, '_> {
             E::IsNotUnknown(e) => self.truth(e, "NOT UNKNOWN"),
             E::IsDistinctFrom(left, right) | E::IsNotDistinctFrom(left, right) => {
                 let sides = vec![self.expr(left)?, self.expr(right)?];
-                let stands = sides.iter().map(|side| (side.stand.clone(), None)).collect();
-                let (_, fitted, _) = self.binder.resolve_operator("=", stands, None)?;
-                let sides = sides.into_iter().zip(&fitted);
-                let sides = sides.map(|(side, fitted)| self.fitted(side, fitted));
-                let sides = sides.collect::<SqlResult<Vec<_>>>()?;
-                let sides: Vec<_> = sides.iter().map(|s| self.within(s, Around::Other)).collect();
-                let test = self.test(sides.join(" IS DISTINCT FROM "));
+                let test = self.distinct_from(sides)?;
                 Ok(self.negated(test, matches!(expr, E::IsNotDistinctFrom(..))))
             }
             E::InList { expr, list, negated } => self.in_list(expr, list, *negated),
@@ -389,10 +454,11 @@ impl Printer<'_, '_> {
 
     pub(super) fn row(&mut self, parts: Vec<Piece>) -> SqlResult<Piece> {
         let mut texts = Vec::with_capacity(parts.len());
-        for part in parts {
-            texts.push(self.settled(part)?.text);
+        for part in &parts {
+            texts.push(self.settled(part.clone())?.text);
         }
-        Ok(Piece::new(format!("ROW({})", texts.join(", ")), SqlType::Record, Shape::Plain))
+        let text = format!("ROW({})", texts.join(", "));
+        Ok(Piece { fields: parts, ..Piece::new(text, SqlType::Record, Shape::Plain) })
     }
 
     fn array(&mut self, elements: Vec<Piece>) -> SqlResult<Piece> {
@@ -433,7 +499,7 @@ impl Printer<'_, '_> {
         };
         let (reading, plain): (Vec<_>, Vec<_>) = list.iter().partition(|item| reads(item));
         let (mut tests, mut alone) = (Vec::new(), reading);
-        if plain.len() > 1 {
+        if plain.len() > 1 && self.expr(value)?.fields.is_empty() {
             let value = self.expr(value)?;
             let elements = plain.iter().map(|item| self.expr(item));
             let elements = elements.collect::<SqlResult<Vec<_>>>()?;
@@ -590,12 +656,26 @@ impl Printer<'_, '_> {
             let mut elements = Vec::with_capacity(array.elem.len());
             for item in &array.elem {
                 let item = self.expr(item)?;
-                let stand = self.binder.explicit_cast(item.stand.clone(), element, None, None)?;
-                elements.push(self.fitted(item, &stand)?);
+                elements.push(self.converted(item, element)?);
             }
             return self.array(elements);
         }
         let piece = self.expr(input)?;
+        if let Some(UserType::Composite(composite)) = UserType::of(ty)
+            && !piece.fields.is_empty()
+            && piece.fields.len() == composite.fields.len()
+        {
+            let fields = piece.fields.into_iter().zip(composite.fields.iter());
+            let fields = fields.map(|(value, field)| self.converted(value, field.ty));
+            let fields = fields.collect::<SqlResult<Vec<_>>>()?;
+            let text = format!("{}::{}", self.row(fields)?.text, self.type_name(ty)?);
+            return Ok(Piece::new(text, ty, Shape::Plain));
+        }
+        if let ast::Expr::QualifiedWildcard(..) = inner {
+            // Without the cast, a select list would expand the row into its columns.
+            let text = format!("{}::{}", piece.text, self.type_name(ty)?);
+            return Ok(Piece::new(text, ty, Shape::Plain));
+        }
         if piece.ty == ty {
             return Ok(piece);
         }

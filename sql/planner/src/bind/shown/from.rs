@@ -108,6 +108,8 @@ impl Printer<'_, '_> {
                         (self.relation(&table)?, table.name.clone())
                     }
                 };
+                // Columns are printed under their own names, which column aliases would hide.
+                let alias = alias.as_ref().filter(|_| !self.has_renamed_column(self.next));
                 let name = self.next_name();
                 Ok(match alias {
                     None if name == own => format!("{only}{text}"),
@@ -135,8 +137,9 @@ impl Printer<'_, '_> {
             TableFactor::Table { name, alias, args: Some(args), with_ordinality, .. } => {
                 self.rows_of(name, &args.args, *with_ordinality, alias.as_ref())
             }
-            TableFactor::Function { lateral: false, name, args, with_ordinality, alias } => {
-                self.rows_of(name, args, *with_ordinality, alias.as_ref())
+            TableFactor::Function { lateral, name, args, with_ordinality, alias } => {
+                let rows = self.rows_of(name, args, *with_ordinality, alias.as_ref())?;
+                Ok(if *lateral { format!("LATERAL {rows}") } else { rows })
             }
             TableFactor::UNNEST { alias, array_exprs, with_ordinality, .. } => {
                 let name = ast::ObjectName(vec![ast::ObjectNamePart::Identifier(ast::Ident::new(

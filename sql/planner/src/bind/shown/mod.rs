@@ -73,12 +73,15 @@ enum Around<'a> {
 }
 
 /// A printed expression.
+#[derive(Clone)]
 struct Piece {
     text: String,
     ty: SqlType,
     shape: Shape,
     /// What stands for it where its type matters.
     stand: Expr,
+    /// The fields of a row constructor, whose constants have no type yet.
+    fields: Vec<Piece>,
 }
 
 impl Shape {
@@ -129,6 +132,8 @@ struct Printer<'b, 'a> {
     is_bare: bool,
     /// The format of constants.
     format: TextFormat,
+    /// The column types of the set operation that the current SELECT is an operand of.
+    result_types: Vec<SqlType>,
 }
 
 fn unknown(what: impl std::fmt::Display) -> SqlError {
@@ -137,7 +142,7 @@ fn unknown(what: impl std::fmt::Display) -> SqlError {
 
 impl Piece {
     fn new(text: String, ty: SqlType, shape: Shape) -> Piece {
-        Piece { text, ty, shape, stand: Expr::Slot(0, ty) }
+        Piece { text, ty, shape, stand: Expr::Slot(0, ty), fields: Vec::new() }
     }
 
     /// It is a constant whose type is still open.
@@ -159,6 +164,7 @@ impl<'b, 'a> Printer<'b, 'a> {
             next: 0,
             visible: true,
             is_bare: false,
+            result_types: Vec::new(),
         }
     }
 

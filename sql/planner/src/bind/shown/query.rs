@@ -50,6 +50,14 @@ impl Printer<'_, '_> {
         query: &ast::Query,
         names: Option<&[String]>,
     ) -> SqlResult<String> {
+        let outer = std::mem::take(&mut self.result_types);
+        let printed = self.operand_query(query, names);
+        self.result_types = outer;
+        printed
+    }
+
+    /// Prints a query whose untyped outputs take the types of the enclosing set operation.
+    fn operand_query(&mut self, query: &ast::Query, names: Option<&[String]>) -> SqlResult<String> {
         let indent = self.indent;
         let before = self.binder.push_with(query.with.as_ref())?;
         let printed = self.whole(query, names);
@@ -122,11 +130,10 @@ impl Printer<'_, '_> {
                 self.tail(tail, text, &mut |_, key| Err(unknown(key)))
             }
             body => {
+                let (_, columns) = self.binder.set_expr(body, None)?;
+                self.result_types = columns.iter().map(|column| column.ty).collect();
                 self.combined(body, names, text)?;
-                let names: Vec<String> = match names {
-                    Some(names) => names.to_vec(),
-                    None => first_names(body)?,
-                };
+                let names = first_names(body)?;
                 self.tail(tail, text, &mut |_, key| {
                     // Columns are meant by their numbers.
                     let at = match key {
@@ -365,7 +372,10 @@ impl Printer<'_, '_> {
                 other => return Err(unknown(other)),
             };
             let piece = self.expr(expr)?;
-            let piece = self.settled(piece)?;
+            let piece = match self.result_types.get(at).copied() {
+                Some(ty) if piece.is_open() => self.converted(piece, ty)?,
+                _ => self.settled(piece)?,
+            };
             let name = names.and_then(|names| names.get(at)).cloned();
             let name = name.or(alias).unwrap_or_else(|| output::column_name(expr));
             let own = self.column_of(expr);
@@ -444,7 +454,7 @@ impl Printer<'_, '_> {
                 if is_plain {
                     return self.combined(&query.body, names, text);
                 }
-                let query = self.query(query, names)?;
+                let query = self.operand_query(query, names)?;
                 text.push_str(&format!("({query})"));
                 return Ok(());
             }
