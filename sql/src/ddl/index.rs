@@ -38,14 +38,17 @@ impl Run for CreateIndex {
     const NAME: &str = "CREATE INDEX";
 
     async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
-        // Index expressions run as the table's owner.
+        // Index expressions run as the table's owner, and the settings they change are discarded.
         let mut owner = None;
         if let Some(table) = work.find_table(&self.table).await? {
             work.check_owns(&table)?;
             work.check_may_create(&table.schema).await?;
             owner = work.owner_of(&table).await?;
         }
-        work.as_role(owner.as_ref()).create_index(self).await
+        let settings = work.open.asked.so_far();
+        let done = work.as_role(owner.as_ref()).create_index(self).await;
+        work.open.asked.replace(settings);
+        done
     }
 
     fn runs_alone(&self) -> Option<&'static str> {

@@ -389,7 +389,15 @@ impl Work<'_> {
         plan.needs = std::mem::take(&mut rows.needs);
         let owner = self.definer(view.rights.own.owner).await?;
         let (settings, mut work) = (self.open.asked.so_far(), self.as_role(Some(&owner)));
-        work.run(&plan, &[], &mut Collected::default()).await?;
+        let outer = std::mem::take(&mut work.open.constraints);
+        let done = work.run(&plan, &[], &mut Collected::default()).await;
+        let own = std::mem::replace(&mut work.open.constraints, outer);
+        done?;
+        if own.are_waiting() {
+            // It would fire at the commit, with the caller's privileges.
+            let text = "cannot fire deferred trigger within security-restricted operation";
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+        }
         work.open.asked.replace(settings);
         Ok(())
     }
