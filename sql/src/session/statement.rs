@@ -328,7 +328,7 @@ impl Session {
         open.txn.set_lock_timeout(lock_timeout.into_iter().chain(longest).min());
         open.txn.set_connection(self.number);
         if open.read_only && open.explicit {
-            open.txn.require_stable_snapshot();
+            open.txn.declare_read_only();
         }
         open.catalog.set_lock_timeout(lock_timeout);
         open.catalog.know_statement(store::Statement {

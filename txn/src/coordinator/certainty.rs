@@ -28,6 +28,8 @@ const LONG_SCAN_ROWS: usize = 1_000;
 pub(super) struct Certainty {
     /// See [`Txn::require_stable_snapshot`].
     is_required: bool,
+    /// See [`Txn::declare_read_only`].
+    is_read_only: bool,
     /// See [`Txn::set_restartable`].
     is_restartable: bool,
     /// Rows that the current statement has scanned.
@@ -39,6 +41,13 @@ impl Txn {
     /// no effect after the first read, lock or write, or at READ COMMITTED.
     pub fn require_stable_snapshot(&mut self) {
         self.certainty.is_required |= !self.has_read();
+    }
+
+    /// As [`Txn::require_stable_snapshot`], and [`Txn::try_catch_up`] leaves the snapshot alone
+    /// once it has served peeks. A transaction that may write must remain able to catch up.
+    pub fn declare_read_only(&mut self) {
+        self.certainty.is_read_only = true;
+        self.require_stable_snapshot();
     }
 
     /// Declares whether the caller can restart the statement that begins now, until its first rows
@@ -86,9 +95,13 @@ impl Txn {
         Some(Box::pin(self.horizon(self.sender.env.clock.uncertainty_limit(now))).await)
     }
 
-    /// True if a stable snapshot has served only reads that no refresh could validate.
+    /// True if a read-only snapshot has served only reads that no refresh could validate.
     pub(super) fn is_pinned_by_unrecorded_reads(&self) -> bool {
-        self.is_stable() && !self.state.is_past && !self.state.is_uncertain() && !self.has_read()
+        self.certainty.is_read_only
+            && self.is_stable()
+            && !self.state.is_past
+            && !self.state.is_uncertain()
+            && !self.has_read()
     }
 
     fn is_stable(&self) -> bool {

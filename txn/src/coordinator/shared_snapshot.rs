@@ -3,8 +3,6 @@
 //! A transaction normally advances its read timestamp when it meets a newer version. One that shares
 //! its snapshot does not: it ignores newer versions in plain reads, and fails if it locks one.
 
-use std::time::Duration;
-
 use kv::clock::Timestamp;
 
 use super::{Isolation, Txn, TxnError};
@@ -18,12 +16,8 @@ impl Txn {
     /// If earlier reads have changed by then, the snapshot stays where it is.
     pub async fn export_snapshot(&mut self) -> Result<Timestamp, TxnError> {
         self.ensure_open()?;
-        let limit = self.state.global_limit();
-        if self.read_ts() < limit && !(self.has_read() && self.reads_here) {
-            let clock = &self.sender.env.clock;
-            let left = (limit.wall_ms() + 1).saturating_sub(clock.now().wall_ms());
-            clock.sleep(Duration::from_millis(left)).await;
-            let advanced = self.refresh_reads(limit, self.op_deadline()).await;
+        if self.state.is_uncertain() {
+            let advanced = self.end_uncertainty().await;
             self.survives = false;
             advanced.or_else(|error| if error.is_retry() { Ok(()) } else { Err(error) })?;
         }
