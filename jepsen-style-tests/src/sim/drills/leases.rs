@@ -103,7 +103,7 @@ pub(super) async fn slow_new_leader(stage: &Stage) {
 }
 
 /// A write's evaluation stalls. It must hold up a transfer, and must fail under a later lease.
-pub(super) async fn slow_evaluation(stage: &Stage) -> Result<(), String> {
+pub(super) async fn slow_evaluation(stage: &Stage, loses_lease: bool) -> Result<(), String> {
     let (range, holder) = stage.range(RIGHT);
     let Some((node, _)) = stage.cluster.node(holder) else { return Ok(()) };
     let (id, unused) = (range.id(), key(RIGHT, "unused"));
@@ -114,17 +114,19 @@ pub(super) async fn slow_evaluation(stage: &Stage) -> Result<(), String> {
     if let Ok(Ok(_)) = transfer.await {
         return Err(format!("I3 of range::tracker: {id} was transferred during an evaluation"));
     }
-    stage.pause(2_500, 3_500).await;
-    let loses_lease = stage.rng.percent(60);
+
     if loses_lease {
         stage.isolate(holder);
         stage.pause(5_000, 6_000).await;
         stage.cluster.network.heal_all();
-        stage.pause(500, 1_000).await;
+        stage.idle().await;
         let _ = stage
             .start(holder, |node| async move { node.router().give_lease(&range, holder).await })
             .await;
         stage.pause(300, 500).await;
+    } else {
+        // Long enough for its timestamp to be closed, unless the tracker prevents that.
+        stage.pause(3_000, 4_000).await;
     }
     let access = Access::read((&unused, &end), node.env().clock.now());
     let sequence = node.store().begin(id, &access).map(|current| current.lease.sequence);

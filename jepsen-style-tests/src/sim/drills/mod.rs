@@ -24,7 +24,7 @@ enum Drill {
     LaggingFollower,
     AbsentFollower,
     SlowNewLeader,
-    SlowEvaluation,
+    SlowEvaluation { loses_lease: bool },
     Calm,
 }
 
@@ -38,7 +38,8 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
         LaggingFollower,
         AbsentFollower,
         SlowNewLeader,
-        SlowEvaluation,
+        SlowEvaluation { loses_lease: false },
+        SlowEvaluation { loses_lease: true },
         Calm,
     ];
     drills.extend(steps::aims(&stage.rng).into_iter().map(AtStep));
@@ -54,7 +55,9 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
                 LaggingFollower => leases::lagging_follower(&stage).await,
                 AbsentFollower => leases::absent_follower(&stage).await,
                 SlowNewLeader => leases::slow_new_leader(&stage).await,
-                SlowEvaluation => leases::slow_evaluation(&stage).await?,
+                SlowEvaluation { loses_lease } => {
+                    leases::slow_evaluation(&stage, loses_lease).await?
+                }
                 Calm => calm::run(&stage).await?,
             }
             stage.recover().await
