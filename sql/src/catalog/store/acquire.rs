@@ -44,10 +44,10 @@ impl TxnCatalog {
         if known.is_none() && !self.is_past {
             known = self.leases.id_of(self.database, schema, name, txn.read_ts());
         }
-        for _ in 0..MAX_NAMESAKES {
+        for attempt in 0..MAX_NAMESAKES {
             let id = match known.take() {
                 Some(id) => id,
-                None => match Box::pin(self.resolve(txn, schema, name)).await? {
+                None => match Box::pin(self.resolve(txn, schema, name, attempt > 1)).await? {
                     Some(object) if object.kind.has_descriptor() => object.table,
                     _ => return Ok(None),
                 },
@@ -61,12 +61,19 @@ impl TxnCatalog {
         Ok(None)
     }
 
-    /// The object with this name in the snapshot or, failing that, one committed since.
-    async fn resolve(&self, txn: &mut Txn, schema: &str, name: &str) -> SqlResult<Option<Object>> {
+    /// The object with this name in the snapshot or, failing that, one committed since. A transaction
+    /// that can begin later skips the snapshot, unless that `has_failed` to give it a usable table.
+    async fn resolve(
+        &self,
+        txn: &mut Txn,
+        schema: &str,
+        name: &str,
+        has_failed: bool,
+    ) -> SqlResult<Option<Object>> {
         if self.statement.changes_schema {
             return self.object(txn, schema, name).await;
         }
-        if !self.may_begin_later(txn) {
+        if has_failed || !self.may_begin_later(txn) {
             let found = self.peek_name(txn, schema, name).await?;
             if found.is_some() || self.is_past {
                 return Ok(found);

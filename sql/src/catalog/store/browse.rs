@@ -52,6 +52,9 @@ impl TxnCatalog {
             Some(codec::decode_object(value).map(|object| (name, object.oid)))
         });
         self.schemas = Some(schemas.collect::<SqlResult<_>>()?);
+        if txn.isolation() != Isolation::ReadCommitted {
+            txn.rely_on(&keys::never_written());
+        }
         Ok(())
     }
 
@@ -80,8 +83,6 @@ impl TxnCatalog {
         let tables = self.peek_descriptors(txn).await?;
         if how == Loaded::Read {
             txn.track_read(keys::descriptors(self.database));
-        } else if txn.isolation() != Isolation::ReadCommitted {
-            txn.rely_on(&keys::never_written());
         }
         self.used.retain(|_, used| !used.is_browsed);
         self.names.retain(|_, id| self.used.contains_key(id));
