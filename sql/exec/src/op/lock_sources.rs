@@ -57,7 +57,7 @@ impl LockSources {
             let rows = (0..batch.len()).map(|at| batch.row(at)).collect::<SqlResult<Vec<_>>>()?;
             let mut keep = vec![true; rows.len()];
             for source in &node.sources {
-                if !read::locks_in_scan(source.lock, run) {
+                if !(source.scan_may_lock && read::locks_in_scan(source.lock, run)) {
                     lock(source, &rows, &mut keep, began, run).await?;
                 }
             }

@@ -33,6 +33,8 @@ pub struct LockSource {
     pub table: Arc<TableDescriptor>,
     /// How its rows are locked.
     pub lock: RowLock,
+    /// The executor may have the scan take the lock instead, on all rows that it reads.
+    pub scan_may_lock: bool,
     /// The primary key. It is NULL where an outer join found no row.
     pub key: Vec<Expr>,
     /// For a partition or child table: the oid of the table that the row comes from.

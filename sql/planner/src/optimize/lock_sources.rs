@@ -21,21 +21,33 @@ use sql_values::types::Datum;
 use super::late::{below_projections, bound_sort};
 use super::{over_inputs, take};
 
+/// What takes the locked rows.
+#[derive(Clone, Copy, PartialEq)]
+enum Consumer {
+    Query,
+    Limit,
+    /// UPDATE or DELETE.
+    Write,
+    /// MERGE often reads a whole table to write a few rows, so its scan never locks.
+    Merge,
+}
+
 /// Applies the rule, from the top down.
 pub(crate) fn lift(mut node: Node) -> Node {
     match &mut node {
         Node::Limit(limit) => lift_to_limit(limit),
-        Node::Update(node::Update { input, .. })
-        | Node::Delete(node::Delete { input, .. })
-        | Node::Merge(node::Merge { input, .. }) => lift_above(input, WaitPolicy::Block),
-        Node::Join(_) | Node::Apply(_) | Node::Filter(_) => lift_above(&mut node, WaitPolicy::Skip),
+        Node::Update(node::Update { input, .. }) | Node::Delete(node::Delete { input, .. }) => {
+            lift_above(input, Consumer::Write)
+        }
+        Node::Merge(node::Merge { input, .. }) => lift_above(input, Consumer::Merge),
+        Node::Join(_) | Node::Apply(_) | Node::Filter(_) => lift_above(&mut node, Consumer::Query),
         _ => {}
     }
     over_inputs(node, &mut lift)
 }
 
-fn lift_above(node: &mut Node, policy: WaitPolicy) {
-    let sources = take_locks(node, policy, false);
+fn lift_above(node: &mut Node, consumer: Consumer) {
+    let sources = take_locks(node, consumer);
     if !sources.is_empty() {
         let input = Box::new(take(node));
         let (limit, offset, first) = (None, None, None);
@@ -48,7 +60,7 @@ fn lift_to_limit(limit: &mut node::Limit) {
         return;
     }
     let Some((mut found, exprs)) = below_projections(&limit.input, &Node::clone) else { return };
-    let sources = take_locks(&mut found, WaitPolicy::Skip, true);
+    let sources = take_locks(&mut found, Consumer::Limit);
     if sources.is_empty() {
         return;
     }
@@ -85,7 +97,11 @@ impl Traced<'_> {
 
 /// Removes the locks from the scans that would lock unwanted rows, and describes them over the
 /// node's slots.
-fn take_locks(node: &mut Node, policy: WaitPolicy, is_limited: bool) -> Vec<LockSource> {
+fn take_locks(node: &mut Node, consumer: Consumer) -> Vec<LockSource> {
+    let policy = match consumer {
+        Consumer::Query | Consumer::Limit => WaitPolicy::Skip,
+        Consumer::Write | Consumer::Merge => WaitPolicy::Block,
+    };
     if trace(node, policy).is_empty() {
         return Vec::new();
     }
@@ -94,7 +110,7 @@ fn take_locks(node: &mut Node, policy: WaitPolicy, is_limited: bool) -> Vec<Lock
     let take_lock = |Traced { scan, slots, oid_slot, is_appended, is_filtered }: Traced<'_>| {
         // `late` has already handled single tables, except those with a volatile filter.
         let is_volatile = is_sorted && scan.filter.iter().any(Expr::is_volatile);
-        if !(is_filtered || is_limited && (is_appended || is_volatile)) {
+        if !(is_filtered || consumer == Consumer::Limit && (is_appended || is_volatile)) {
             return None;
         }
         let slot = |slot: Option<usize>| slot.map(|slot| Expr::Slot(slot, types[slot]));
@@ -104,11 +120,12 @@ fn take_locks(node: &mut Node, policy: WaitPolicy, is_limited: bool) -> Vec<Lock
         let source = LockSource {
             table: scan.table.clone(),
             lock: scan.lock?,
+            scan_may_lock: consumer == Consumer::Write,
             key: key.collect::<Option<_>>()?,
             table_oid: if is_appended { Some(slot(oid_slot)?) } else { None },
             unchanged: compared.map(|id| Some((*id, column(*id)?))).collect::<Option<_>>()?,
         };
-        scan.looks = scan.lock.take();
+        scan.looks = scan.lock.take().filter(|_| consumer != Consumer::Merge);
         Some(source)
     };
     trace(node, policy).into_iter().filter_map(take_lock).collect()
