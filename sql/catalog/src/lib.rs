@@ -96,6 +96,22 @@ pub trait CatalogView: Send + Sync {
     fn table_by_id(&self, id: TableId) -> SqlResult<Option<Arc<TableDescriptor>>>;
     /// Every table of a schema, by name.
     fn tables(&self, schema: &str) -> SqlResult<Vec<Arc<TableDescriptor>>>;
+    /// The descriptor, of any kind, that has this name itself or has an index with this name.
+    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        Ok(self.tables(schema)?.into_iter().find(|table| {
+            table.name == name || table.indexes.iter().any(|index| index.name == name)
+        }))
+    }
+    /// The descriptor that has an index or constraint with this OID (see [`system::part_oids`]).
+    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let mut all = Vec::new();
+        for (schema, _) in self.schemas() {
+            all.extend(self.tables(&schema)?);
+        }
+        Ok(all
+            .into_iter()
+            .find(|table: &Arc<TableDescriptor>| system::part_oids(table).contains(&oid)))
+    }
     /// What was said about an object, by its oid, or about a column of it; zero is the object.
     fn comment(&self, oid: u32, column: u16) -> Option<String> {
         let _ = (oid, column);

@@ -156,6 +156,16 @@ pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {
     MADE | (table.id.0 << 10) | (number as u32 & 0x3ff)
 }
 
+/// Returns the OIDs of a descriptor's indexes, foreign keys and domain checks.
+pub fn part_oids(table: &TableDescriptor) -> Vec<u32> {
+    let mut oids: Vec<u32> = table.indexes.iter().map(|index| index.oid).collect();
+    oids.extend(table.declared_foreign_keys().map(|key| key.oid));
+    if let Some(sql_values::types::UserType::Domain(domain)) = table.user_type() {
+        oids.extend(domain.checks.iter().map(|check| check.oid));
+    }
+    oids
+}
+
 /// The oid of the rule in `pg_rewrite` that a view's query is.
 pub fn rule_oid(view: &TableDescriptor) -> u32 {
     check_oid(view, DEFAULTS - 1)

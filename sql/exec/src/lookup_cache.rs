@@ -11,7 +11,7 @@ use crate::keys::KeyTable;
 use crate::row::Row;
 
 /// Linear searches that run before a table is built.
-const SEARCHES_BEFORE_BUILD: usize = 4;
+pub(crate) const FEW_SEARCHES: usize = 4;
 
 /// The values of an IN list or array.
 pub(crate) struct ValueSet {
@@ -43,14 +43,20 @@ impl<T> LookupCache<T> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a search and returns the table, if any. Calls `build` at most once for each owner;
-    /// if that returns `None`, for example for lack of memory, searches stay linear.
-    pub(crate) fn get<O>(&self, owner: &O, build: impl FnOnce() -> Option<T>) -> Option<Arc<T>> {
+    /// Counts a search and returns the table, if any. Calls `build` once for each owner, when
+    /// `after` searches have run. If that returns `None`, as it does for lack of memory, searches
+    /// stay linear.
+    pub(crate) fn get<O>(
+        &self,
+        owner: &O,
+        after: usize,
+        build: impl FnOnce() -> Option<T>,
+    ) -> Option<Arc<T>> {
         let address = std::ptr::from_ref(owner).addr();
         let mut entries = self.entries();
         let (searches, table) = entries.entry(address).or_default();
         *searches += 1;
-        if *searches != SEARCHES_BEFORE_BUILD + 1 {
+        if *searches != after + 1 {
             return table.clone();
         }
         // Building evaluates expressions, which may use this cache.

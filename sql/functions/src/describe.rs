@@ -63,17 +63,15 @@ pub(super) fn constraint_definition(
         };
         return check.map(definition).transpose();
     }
-    for (schema, _) in ctx.catalog.schemas() {
-        for table in ctx.catalog.tables(&schema)? {
-            if let Some(UserType::Domain(ty)) = table.user_type()
-                && let Some(check) = ty.checks.iter().find(|check| check.oid == oid)
-            {
-                let expr = ctx.catalog.shown_over(&table, &check.expr, pretty)?;
-                return Ok(Some(format!("CHECK ({expr}){}", not_valid(check.validated))));
-            }
-            if let Some(key) = table.declared_foreign_keys().find(|key| key.oid == oid) {
-                return foreign_key_definition(ctx, &table, key).map(Some);
-            }
+    if let Some(table) = ctx.catalog.owner_of_oid(oid)? {
+        if let Some(UserType::Domain(ty)) = table.user_type()
+            && let Some(check) = ty.checks.iter().find(|check| check.oid == oid)
+        {
+            let expr = ctx.catalog.shown_over(&table, &check.expr, pretty)?;
+            return Ok(Some(format!("CHECK ({expr}){}", not_valid(check.validated))));
+        }
+        if let Some(key) = table.declared_foreign_keys().find(|key| key.oid == oid) {
+            return foreign_key_definition(ctx, &table, key).map(Some);
         }
     }
     Ok(None)

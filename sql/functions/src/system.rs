@@ -28,14 +28,10 @@ pub(super) fn relation(
     if let Some(table) = ctx.catalog.table_by_id(TableId(oid))? {
         return Ok(Some((table, None)));
     }
-    for (schema, _) in ctx.catalog.schemas() {
-        for table in ctx.catalog.tables(&schema)? {
-            if let Some(at) = table.indexes.iter().position(|index| index.oid == oid) {
-                return Ok(Some((table, Some(at))));
-            }
-        }
-    }
-    Ok(None)
+    Ok(ctx.catalog.owner_of_oid(oid)?.and_then(|table| {
+        let at = table.indexes.iter().position(|index| index.oid == oid)?;
+        Some((table, Some(at)))
+    }))
 }
 
 fn visible(ctx: &EvalContext<'_>, table: &TableDescriptor) -> SqlResult<bool> {
@@ -186,10 +182,10 @@ pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResu
             }
             let schemas = schema.map_or_else(|| ctx.catalog.search_path(), |schema| vec![schema]);
             for schema in schemas {
-                for table in ctx.catalog.tables(&schema)? {
-                    if let Some(index) = table.indexes.iter().find(|index| index.name == name) {
-                        return Ok(Some(index.oid));
-                    }
+                if let Some(table) = ctx.catalog.owner_of_name(&schema, &name)?
+                    && let Some(index) = table.indexes.iter().find(|index| index.name == name)
+                {
+                    return Ok(Some(index.oid));
                 }
             }
             Ok(None)

@@ -157,6 +157,15 @@ impl Visitor for Checker {
     fn pre_visit_expr(&mut self, expr: &Expr) -> Checked {
         match expr {
             Expr::Function(call) => function(call),
+            Expr::CompoundFieldAccess { access_chain, .. } => {
+                let has_stride = |step: &ast::AccessExpr| {
+                    matches!(
+                        step,
+                        ast::AccessExpr::Subscript(ast::Subscript::Slice { stride: Some(_), .. })
+                    )
+                };
+                refuse(&[(access_chain.iter().any(has_stride), ":")])
+            }
             Expr::Cast { kind, format, .. } => refuse(&[
                 (matches!(kind, ast::CastKind::TryCast | ast::CastKind::SafeCast), "as"),
                 (format.is_some(), "format"),

@@ -28,6 +28,11 @@ struct Known {
 pub(super) struct Decoded(Mutex<Arc<Vec<Known>>>);
 
 impl Decoded {
+    /// Returns the number of descriptors that are kept.
+    pub(super) fn count(&self) -> usize {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
+    }
+
     /// The descriptors that some rows are. The rows are all that the catalog has, in the order of their keys.
     pub(super) fn tables(&self, rows: &[Row]) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();

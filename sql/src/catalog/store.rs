@@ -9,6 +9,7 @@
 
 mod acquire;
 mod browse;
+mod by_key;
 mod dependents;
 mod locks;
 
@@ -45,6 +46,19 @@ const DROPPED: u32 = 0;
 
 /// A name that is looked up: schema and table.
 pub type QualifiedName = (String, String);
+
+/// What was asked for and is not known.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Missing {
+    /// A table by schema and name.
+    Name(QualifiedName),
+    /// The descriptor that has this name, or an index with this name.
+    Owner(QualifiedName),
+    /// A table by id.
+    Id(TableId),
+    /// Every table.
+    Whole,
+}
 
 #[derive(Clone)]
 struct Used {
@@ -144,6 +158,8 @@ pub struct TxnCatalog {
     /// Their gates are closed by the session that this belongs to, for an earlier attempt: there is nobody to wait for.
     gated: BTreeSet<TableId>,
     loaded: Loaded,
+    /// The names and IDs that were browsed one by one, whether or not they exist.
+    browsed_keys: BTreeSet<Missing>,
     searches: Searches,
     statement: Statement,
     /// The level at which the running statement changes descriptors.
@@ -187,6 +203,7 @@ impl TxnCatalog {
             created: BTreeSet::new(),
             gated: BTreeSet::new(),
             loaded: Loaded::Partly,
+            browsed_keys: BTreeSet::new(),
             statement: Statement::default(),
             change_level: Level::Structure,
             unleased_writes: BTreeMap::new(),
@@ -235,6 +252,7 @@ impl TxnCatalog {
             created: self.created.clone(),
             gated: self.gated.clone(),
             loaded: self.loaded,
+            browsed_keys: BTreeSet::new(),
             statement: self.statement,
             change_level: Level::Structure,
             holder: self.holder.clone(),
@@ -693,6 +711,7 @@ impl TxnCatalog {
     /// next statement sees another time. Leases stay, and so do gates.
     pub fn forget_read(&mut self) {
         self.loaded = Loaded::Partly;
+        self.browsed_keys.clear();
         (self.schemas, self.comments, self.databases) = (None, None, None);
         self.used.retain(|_, used| used.lease.is_some());
         self.used.values_mut().for_each(|used| used.is_stale = true);

@@ -22,18 +22,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{SqlType, TextStyle, UserType};
 
 use super::comments::Comment;
-use super::store::{QualifiedName, TxnCatalog};
-
-/// What was asked for and is not known.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Missing {
-    /// A table by schema and name.
-    Name(QualifiedName),
-    /// A table by id.
-    Id(TableId),
-    /// Every table.
-    Whole,
-}
+use super::store::{Missing, TxnCatalog};
 
 /// Who is asking, and where.
 #[derive(Clone, Debug)]
@@ -65,6 +54,10 @@ pub struct StatementCatalog<'a> {
     identity: Identity<'a>,
     /// Made for the first name that is looked up: a statement that has been bound seldom asks for one.
     by_name: OnceLock<ByName<'a>>,
+    /// Tables by the names of their indexes, made on first use.
+    by_index: OnceLock<ByName<'a>>,
+    /// Descriptors by the OIDs of their indexes and constraints, made on first use.
+    by_part: OnceLock<BTreeMap<u32, &'a Arc<TableDescriptor>>>,
     /// Known not to exist.
     absent: &'a BTreeSet<Missing>,
     missing: Mutex<BTreeSet<Missing>>,
@@ -81,7 +74,16 @@ impl<'a> StatementCatalog<'a> {
     ) -> Self {
         let (by_name, missing) = (OnceLock::new(), Mutex::default());
         let is_shadowable = AtomicBool::new(false);
-        StatementCatalog { catalog, identity, by_name, absent, missing, is_shadowable }
+        StatementCatalog {
+            catalog,
+            identity,
+            by_name,
+            by_index: OnceLock::new(),
+            by_part: OnceLock::new(),
+            absent,
+            missing,
+            is_shadowable,
+        }
     }
 
     /// What was asked for in vain.
@@ -113,7 +115,8 @@ impl<'a> StatementCatalog<'a> {
     }
 
     fn miss(&self, what: Missing) {
-        let is_loaded = what == Missing::Whole && self.catalog.is_whole();
+        let is_loaded =
+            matches!(what, Missing::Whole | Missing::Owner(_)) && self.catalog.is_whole();
         if !is_loaded && !self.absent.contains(&what) {
             self.missing.lock().unwrap_or_else(PoisonError::into_inner).insert(what);
         }
@@ -338,6 +341,45 @@ impl CatalogView for StatementCatalog<'_> {
         self.miss(Missing::Whole);
         let tables = self.by_name().values().filter(|table| table.schema == schema);
         Ok(tables.map(|table| Arc::clone(table)).collect())
+    }
+
+    fn owner_of_name(&self, schema: &str, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        if system::is_virtual_schema(schema) {
+            return Ok(system::table(schema, name));
+        }
+        let by_index = self.by_index.get_or_init(|| {
+            let mut all = BTreeMap::new();
+            for table in self.catalog.known() {
+                for index in &table.indexes {
+                    all.insert((table.schema.as_str(), index.name.as_str()), table);
+                }
+            }
+            all
+        });
+        let key = (schema, name);
+        let found = self.by_name().get(&key).or(by_index.get(&key)).map(|table| Arc::clone(table));
+        if found.is_none() {
+            self.miss(Missing::Owner((schema.to_owned(), name.to_owned())));
+        }
+        Ok(found)
+    }
+
+    fn owner_of_oid(&self, oid: u32) -> SqlResult<Option<Arc<TableDescriptor>>> {
+        let by_part = self.by_part.get_or_init(|| {
+            let mut all = BTreeMap::new();
+            for table in self.catalog.known() {
+                for oid in system::part_oids(table) {
+                    all.insert(oid, table);
+                }
+            }
+            all
+        });
+        let found = by_part.get(&oid).map(|table| Arc::clone(table));
+        // No stored key leads from such an OID to its descriptor.
+        if found.is_none() && oid >= sql_exec::row::FIRST_USER_TABLE.0 {
+            self.miss(Missing::Whole);
+        }
+        Ok(found)
     }
 
     fn comment(&self, oid: u32, column: u16) -> Option<String> {

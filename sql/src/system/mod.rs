@@ -4,6 +4,7 @@
 mod activity;
 mod dependencies;
 mod information;
+mod lookup;
 mod objects;
 pub(crate) mod operator_classes;
 mod relations;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{ObjectKind, TableDescriptor, TableId};
 use sql_catalog::function::{AdvisoryKey, Body, CastContext, CastMethod, EvalContext, Function};
-use sql_catalog::system::{EXTENSIONS, ZONE_LABEL, is_view, row_type};
+use sql_catalog::system::{EXTENSIONS, ZONE_LABEL, is_view};
 use sql_functions::{io, registry};
 use sql_values::error::SqlResult;
 use sql_values::types::datetime::{SECOND, abbreviations};
@@ -39,24 +39,22 @@ fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
 
 /// PostgreSQL's types, those that users made, and those of tables' rows.
 fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    types(rows, ctx, SqlType::all(), oids::PG_CATALOG, oids::OWNER);
-    for made in all_types(ctx)? {
+    let wanted = rows.wanted.equal.iter().find_map(|(column, value)| match value {
+        Datum::Oid(oid) if column == "oid" => Some(*oid),
+        _ => None,
+    });
+    let built_in = SqlType::all().filter(|ty| wanted.is_none_or(|oid| ty.oid() == oid));
+    types(rows, ctx, built_in, oids::PG_CATALOG, oids::OWNER);
+    let tables = super::lookup::descriptors(rows, ctx)?;
+    for made in tables.iter().filter_map(|table| table.user_type()) {
         let schema = rows.schemas.get(made.schema()).copied().unwrap_or_default();
         let table = ctx.catalog.table_by_id(TableId(made.oid()))?;
         let owner = table.map_or(oids::OWNER, |table| table.rights.own.owner);
         let ty = made.ty();
         types(rows, ctx, [ty].into_iter().chain(ty.array()), schema, owner);
     }
-    let wanted = rows.wanted.equal.iter().find_map(|(column, value)| match value {
-        Datum::Oid(oid) if column == "oid" => Some(*oid),
-        _ => None,
-    });
-    // The type of its arrays has the next oid.
-    let is_wanted =
-        |table: &TableDescriptor| wanted.is_none_or(|oid| row_type(table) | 1 == oid | 1);
-    let tables = all_tables(ctx)?.into_iter();
-    for table in tables.filter(|table| table.sequence().is_none() && is_wanted(table)) {
-        relations::row_types(rows, &table);
+    for table in tables.iter().filter(|table| table.is_relation() && table.sequence().is_none()) {
+        relations::row_types(rows, table);
     }
     Ok(())
 }
@@ -267,8 +265,8 @@ impl SystemTables<'_> {
 
 /// Those of all enums.
 fn labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    for ty in all_types(ctx)? {
-        let UserType::Enum(ty) = ty else { continue };
+    for table in super::lookup::descriptors(rows, ctx)? {
+        let Some(UserType::Enum(ty)) = table.user_type() else { continue };
         for (label, number) in ty.labels.iter().zip(1u16..) {
             rows.add(&[
                 ("oid", Datum::Oid(label.oid)),

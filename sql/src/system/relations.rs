@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use sql_catalog::descriptor::family::{Family, KeyOf, KeyPart};
+use sql_catalog::descriptor::family::{KeyOf, KeyPart};
 use sql_catalog::descriptor::rights::Rights;
 use sql_catalog::descriptor::view::CheckOption;
 use sql_catalog::descriptor::{
@@ -17,7 +17,7 @@ use sql_values::error::SqlResult;
 use sql_values::types::{Datum, NAME_MAX, SqlType, TypeId, UserType, cut_bytes};
 
 use super::operator_classes::{class_named, class_of};
-use super::{Builder, SystemTables, all_tables, all_types, letter, oids, text};
+use super::{Builder, SystemTables, letter, lookup, oids, text};
 
 /// The types of a table's rows, and of arrays of them.
 pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
@@ -76,12 +76,16 @@ impl SystemTables<'_> {
             "pg_trigger" => triggers,
             _ => return Ok(false),
         };
-        let mut tables = all_tables(ctx)?;
-        let related = tables.iter().filter(|table| table.family != Family::default());
-        rows.families = related.map(|table| (table.id, table.clone())).collect();
-        tables.retain(|table| rows.may_want(table));
+        let mut tables = lookup::descriptors(rows, ctx)?;
+        let types: Vec<UserType> = tables.iter().filter_map(|table| table.user_type()).collect();
+        tables.retain(|table| table.is_relation() && rows.may_want(table));
+        for id in tables.iter().flat_map(|table| &table.family.parents) {
+            if let Some(parent) = ctx.catalog.table_by_id(*id)? {
+                rows.families.insert(*id, parent);
+            }
+        }
         if matches!(rows.table.name.as_str(), "pg_class" | "pg_attribute") {
-            tables.extend(composites(ctx)?.into_iter().filter(|table| rows.may_want(table)));
+            tables.extend(composites(&types, ctx)?);
         }
         for table in tables {
             add(rows, &table);
@@ -90,16 +94,16 @@ impl SystemTables<'_> {
             }
         }
         if rows.table.name == "pg_constraint" {
-            all_types(ctx)?.into_iter().for_each(|ty| domain_constraints(rows, ty));
+            types.into_iter().for_each(|ty| domain_constraints(rows, ty));
         }
         Ok(true)
     }
 }
 
 /// Returns the composite types as relations whose columns are their attributes.
-fn composites(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
+fn composites(types: &[UserType], ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     let mut all = Vec::new();
-    for ty in all_types(ctx)? {
+    for ty in types {
         let UserType::Composite(ty) = ty else { continue };
         let Some(found) = ctx.catalog.table_by_id(TableId(ty.identity.oid))? else { continue };
         let columns = ty
@@ -627,7 +631,7 @@ fn tables_view(rows: &mut Builder<'_>, table: &TableDescriptor) {
 }
 
 fn indexes_view(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
-    let mut tables = all_tables(ctx)?;
+    let mut tables = lookup::relations(rows, ctx)?;
     tables.retain(|table| rows.may_want(table));
     for table in tables {
         let show = |text: &str| ctx.catalog.shown_over(&table, text, false);

@@ -8,6 +8,7 @@ pub(crate) mod authority;
 mod call_state;
 pub(crate) mod constraints;
 mod cursors;
+mod descriptors;
 mod discreet;
 pub(crate) mod engine;
 pub(crate) mod nested;
@@ -52,9 +53,9 @@ use txn::Mutant;
 use txn::db::Txn;
 
 use crate::catalog::keys;
-use crate::catalog::store::{Gates, concurrent_change};
+use crate::catalog::store::{Gates, Missing, concurrent_change};
 use crate::catalog::temporary::TemporarySchema;
-use crate::catalog::view::{Identity, Missing, StatementCatalog};
+use crate::catalog::view::{Identity, StatementCatalog};
 use crate::notify::{Listening, Notes};
 use crate::settings::{Assignments, Modes, Present, Settings};
 use crate::system::SystemTables;
@@ -66,8 +67,6 @@ use sequences::{SessionSequences, StatementSequences, all_states};
 use sinks::{Collected, Named, append_names};
 use transaction::{OpenTxn, Outer};
 
-/// How often a statement is bound for want of a table's descriptor: more tables than any statement names.
-const MAX_BINDINGS: usize = 64;
 /// Objects below are the system's.
 pub(crate) const FIRST_USER_ID: u32 = 16_384;
 
@@ -79,6 +78,8 @@ enum RunMode<'j> {
     Fetch(&'j mut Execution, usize),
     /// Once for each list of parameters.
     Each(&'j [Row]),
+    /// Without output, to collect the descriptors that it needs and that are not loaded.
+    Dry(&'j mut BTreeSet<Missing>),
 }
 
 /// What came of it.
@@ -271,7 +272,7 @@ impl Work<'_> {
             parameters: parameters.to_vec(),
             arguments: self.arguments.clone(),
         };
-        let names_objects = self.load_named(text).await?;
+        let names_objects = has_names(text);
         if let Some(plan) = self.engine.cached(&key)
             && !plan
                 .parameters
@@ -280,18 +281,27 @@ impl Work<'_> {
                 .any(|(old, new)| old.is_other_version_of(*new))
             && self.is_current(&plan).await?
         {
-            let shows_names = self.load_names(&plan).await?;
-            return Ok((plan, !names_objects && !shows_names));
+            let shows_names = self.load_names(&plan, names_objects).await?;
+            return Ok((plan, !shows_names));
         }
-        let (plan, is_shadowable) = self.bind_shadowable(query, parameters, &shape).await?;
+        if names_objects {
+            let OpenTxn { txn, catalog, .. } = &mut *self.open;
+            let what = if catalog.prefers_keys() { LooksUp::Schemas } else { LooksUp::Objects };
+            Box::pin(catalog.load(txn, what)).await?;
+        }
+        let (mut plan, is_shadowable) =
+            self.bind_shadowable(query, parameters, &shape, names_objects).await?;
+        let shows_names = self.load_names(&plan, names_objects).await?;
+        if shows_names {
+            plan.looks_up = plan.looks_up.max(LooksUp::Objects);
+        }
         let plan = Arc::new(plan);
-        let shows_names = self.load_names(&plan).await?;
         // What a transaction changes may be rolled back, and its version be given again to something else.
         let may_keep = !self.open.catalog.is_changing() && !is_shadowable;
         if may_keep {
             self.engine.keep(key, plan.clone());
         }
-        Ok((plan, may_keep && !names_objects && !shows_names))
+        Ok((plan, may_keep && !shows_names))
     }
 
     /// Loads the catalog for a text that has oids which are shown as names. True if it has.
@@ -304,8 +314,8 @@ impl Work<'_> {
     }
 
     /// Loads the catalog for a plan that shows oids as names, or may. True if it does.
-    async fn load_names(&mut self, plan: &Plan) -> SqlResult<bool> {
-        let mut shows = plan.columns.iter().any(|column| column.ty.holds_names());
+    async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
+        let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
         for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_ID) {
             let table = self.open.catalog.table_by_id(&mut self.open.txn, *id).await?;
             let view = table.as_ref().and_then(|table| table.view.as_ref());
@@ -313,7 +323,8 @@ impl Work<'_> {
             let mut columns = table.iter().flat_map(|table| &table.columns);
             shows |= columns.any(|column| column.ty.holds_names());
         }
-        if shows {
+        // A dry run finds out what to load when the parameters are known.
+        if shows && !descriptors::allows_dry_run(plan) {
             self.open.catalog.browse(&mut self.open.txn).await?;
         }
         Ok(shows)
@@ -342,7 +353,7 @@ impl Work<'_> {
 
     /// Binds a query.
     async fn bind(&mut self, query: &Query, parameters: &[SqlType]) -> SqlResult<Plan> {
-        self.bind_shadowable(query, parameters, &Shape::Said).await.map(|(plan, _)| plan)
+        self.bind_shadowable(query, parameters, &Shape::Said, false).await.map(|(plan, _)| plan)
     }
 
     /// Binds a query, and says whether its names may come to mean something else without a word.
@@ -351,6 +362,7 @@ impl Work<'_> {
         query: &Query,
         parameters: &[SqlType],
         shape: &Shape,
+        browses: bool,
     ) -> SqlResult<(Plan, bool)> {
         let plan = |environment: &Environment<'_>| match shape {
             Shape::Said => sql_planner::plan(query, environment),
@@ -362,7 +374,7 @@ impl Work<'_> {
         let mut attempts = 0;
         loop {
             // The binder may have seen descriptors that were only browsed. Each round acquires one.
-            let bound = self.bind_looking(parameters, &plan).await?;
+            let bound = descriptors::bind(self, parameters, browses, &plan).await?;
             if self.is_current(&bound.0).await? {
                 return Ok(bound);
             }
@@ -392,52 +404,7 @@ impl Work<'_> {
         parameters: &[SqlType],
         bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
     ) -> SqlResult<T> {
-        self.bind_looking(parameters, bind).await.map(|(bound, _)| bound)
-    }
-
-    /// Binds, fetching what turns out to be needed. See [`StatementCatalog::is_shadowable`].
-    async fn bind_looking<T>(
-        &mut self,
-        parameters: &[SqlType],
-        bind: impl Fn(&Environment<'_>) -> SqlResult<T>,
-    ) -> SqlResult<(T, bool)> {
-        if !self.who.is_first(self.settings.present()) {
-            // Name resolution skips the schemas that the role may not use.
-            self.roles().await?;
-        }
-        let mut absent = BTreeSet::new();
-        for _ in 0..MAX_BINDINGS {
-            let view = self.view(&absent);
-            let environment = Environment {
-                catalog: &view,
-                functions: func::registry(),
-                parameters,
-                arguments: self.arguments.as_deref(),
-                keeps_calls: false,
-            };
-            let bound = bind(&environment);
-            let missing = view.take_missing();
-            if missing.is_empty() {
-                return bound.map(|bound| (bound, view.is_shadowable()));
-            }
-            for what in missing {
-                if !self.fetch(&what).await? {
-                    absent.insert(what);
-                }
-            }
-        }
-        let text = "the statement names too many tables";
-        Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, text))
-    }
-
-    /// True iff it exists.
-    async fn fetch(&mut self, what: &Missing) -> SqlResult<bool> {
-        let OpenTxn { txn, catalog, .. } = &mut *self.open;
-        match what {
-            Missing::Name((schema, name)) => Ok(catalog.table(txn, schema, name).await?.is_some()),
-            Missing::Id(id) => Ok(catalog.table_by_id(txn, *id).await?.is_some()),
-            Missing::Whole => catalog.browse(txn).await.map(|()| true),
-        }
+        descriptors::bind(self, parameters, false, bind).await.map(|(bound, _)| bound)
     }
 
     /// Runs a plan, and looks at the constraints that it concerns; of a COPY only when it ends, which has its own call.
@@ -449,7 +416,7 @@ impl Work<'_> {
     ) -> SqlResult<RunResult> {
         let is_all = !matches!(mode, RunMode::Each(_));
         if plan.looks_up > LooksUp::Nothing {
-            Box::pin(self.open.catalog.load(&mut self.open.txn, plan.looks_up)).await?;
+            Box::pin(descriptors::load(self, plan, params)).await?;
         }
         self.check_leases().await?;
         let mut done = match self.execute_noting(params, plan, mode, false).await {
@@ -618,7 +585,7 @@ impl Work<'_> {
             may_repeat: open.alone && open.restarts == 0 && !matches!(mode, RunMode::Each(_)),
         };
         let txn = &mut open.txn;
-        let done = run_as(mode, plan, txn, &context).await;
+        let done = run_as(mode, plan, txn, &context, &view).await;
         sequences.give_back().await;
         if let Some(inner) = routines.end(&mut open.txn) {
             open.join(*inner, &engine.memory)?;
@@ -727,7 +694,7 @@ impl Work<'_> {
     pub(crate) async fn run_filling(&mut self, table: TableId, text: &str) -> SqlResult<u64> {
         self.load_named(text).await?;
         let mut plan = self.bind(&own_query(text)?, &[]).await?;
-        self.load_names(&plan).await?;
+        self.load_names(&plan, false).await?;
         plan.needs.retain(|need| need.table != table);
         // The query reads at the transaction's isolation level, like any other.
         let relied = self.open.txn.rely(false);
@@ -903,8 +870,15 @@ async fn run_as(
     plan: &Plan,
     txn: &mut Txn,
     context: &ExecContext<'_>,
+    view: &StatementCatalog<'_>,
 ) -> SqlResult<RunResult> {
     match mode {
+        RunMode::Dry(missing) => {
+            let is_complete = Box::pin(descriptors::dry_run(plan, txn, context)).await?;
+            *missing = view.take_missing();
+            missing.extend((!is_complete).then_some(Missing::Whole));
+            Ok(RunResult::Count(0))
+        }
         RunMode::Run(sink) if plan.columns.iter().any(|column| column.ty.holds_names()) => {
             let mut named = Named { sink, plan, eval: &context.eval };
             Ok(RunResult::Count(exec::run(plan, txn, context, &mut named).await?))

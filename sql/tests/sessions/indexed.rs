@@ -1,5 +1,6 @@
 //! What indexes find, and how large they are.
 
+mod catalog;
 mod conditions;
 
 use txn::testing::LocalCluster;

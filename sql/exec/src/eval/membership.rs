@@ -6,7 +6,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::{Evaluator, Stop};
 use crate::keys::KeyTable;
-use crate::lookup_cache::{ValueSet, hash_alike, is_invariant};
+use crate::lookup_cache::{FEW_SEARCHES, ValueSet, hash_alike, is_invariant};
 
 /// Shorter lists are searched linearly.
 const MIN_HASHED: usize = 9;
@@ -21,11 +21,13 @@ impl Evaluator<'_> {
         let Some(sets) = self.sets else { return Ok(None) };
         let (input, set, negated) = match expr {
             Expr::InList { input, list, .. } if list.len() >= MIN_HASHED => {
-                (input, sets.get(expr, || self.list_set(input.ty(), list)), false)
+                (input, sets.get(expr, FEW_SEARCHES, || self.list_set(input.ty(), list)), false)
             }
-            Expr::Quantified { input, array, function, all } => {
-                (input, sets.get(expr, || self.array_set(input.ty(), array, function, *all)), *all)
-            }
+            Expr::Quantified { input, array, function, all } => (
+                input,
+                sets.get(expr, FEW_SEARCHES, || self.array_set(input.ty(), array, function, *all)),
+                *all,
+            ),
             _ => return Ok(None),
         };
         let Some(set) = set else { return Ok(None) };

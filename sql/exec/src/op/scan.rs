@@ -2,7 +2,7 @@
 //!
 //! - S0. A page costs a request or two, however many entries it has: points are read together, and so are the rows of
 //!   another index's entries.
-//! - S1. Pages grow from 16 to 4,096 entries, as long as they take less than 4 MiB, and never beyond what is still wanted if nothing
+//! - S1. Pages grow from 16 (or 128) to 4,096 entries, as long as they take less than 4 MiB, and never beyond what is still wanted if nothing
 //!   filters.
 //! - S2. A locking scan locks the rows that it yields. [`Matcher::of`] says when it also locks those that its filter drops.
 //! - S3. Backwards, spans are read from the last to the first, each from its end: whoever has enough has read no more
@@ -30,6 +30,8 @@ use crate::store;
 
 /// Entries of the first page.
 const FIRST_PAGE: usize = 16;
+/// The same for a primary key range with both bounds, which is usually read to its end.
+const FIRST_PAGE_OF_RANGE: usize = 128;
 /// Entries of a page at most.
 const LAST_PAGE: usize = 4 * MAX_ROWS;
 /// Bytes of a page, about: of rows that are longer there are fewer.
@@ -94,6 +96,7 @@ impl Scan {
                     How::Locked(_) => {
                         usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE)
                     }
+                    How::Plain if is_range_of_small_rows(node) => FIRST_PAGE_OF_RANGE,
                     How::Plain | How::Looking(_) => FIRST_PAGE,
                 };
                 none.insert(Started {
@@ -154,6 +157,18 @@ impl Scan {
         }
         Ok(None)
     }
+}
+
+/// True for a primary key range with both bounds, if the column types keep a long page small.
+fn is_range_of_small_rows(scan: &node::Scan) -> bool {
+    const MAX_LENGTH: i32 = 1_024;
+    scan.limit.is_none()
+        && scan.index == scan.table.primary_id()
+        && scan.spans.iter().any(|span| span.bounds.len() > 1)
+        && scan.table.columns.iter().all(|column| {
+            column.ty.typlen() > 0
+                || column.ty.is_text() && (0..=MAX_LENGTH).contains(&column.ty.typmod())
+        })
 }
 
 /// How many rows to ask for after so many have given these.

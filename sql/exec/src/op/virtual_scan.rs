@@ -13,8 +13,11 @@ use sql_values::types::{Datum, SqlType};
 use crate::batch::{Batch, next_batch};
 use crate::context::{ExecContext, Run, Wanted};
 use crate::keys::KeyTable;
-use crate::lookup_cache::{RowIndex, hash_alike, is_invariant};
+use crate::lookup_cache::{FEW_SEARCHES, RowIndex, hash_alike, is_invariant};
 use crate::row::Row;
+
+/// Searches by name or OID that run before the table is hashed. They make few rows each.
+const KEYED_SEARCHES: usize = 256;
 
 /// Rows that were made all at once.
 #[derive(Default)]
@@ -110,7 +113,8 @@ async fn system_rows(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<V
         }
         Some(index)
     };
-    let Some(index) = run.shared.row_indexes.get(node, build) else {
+    let after = if node.object_keys().all(is_invariant) { FEW_SEARCHES } else { KEYED_SEARCHES };
+    let Some(index) = run.shared.row_indexes.get(node, after, build) else {
         return generate(node, &[constant, varying].concat(), run.ctx);
     };
     let key: Row = varying.into_iter().map(|(_, value)| value).collect();

@@ -10,6 +10,31 @@ use super::column_types;
 use crate::Expr;
 use crate::show::{Show, names};
 
+/// Columns of system tables that identify one object, or a few with the same name.
+const OBJECT_KEYS: [&str; 10] = [
+    "oid",
+    "relname",
+    "reltype",
+    "typname",
+    "attrelid",
+    "adrelid",
+    "indrelid",
+    "indexrelid",
+    "conrelid",
+    "tgrelid",
+];
+
+/// System tables that are large enough for a lookup by such a column to pay.
+const LARGE_SYSTEM_TABLES: [&str; 7] = [
+    "pg_class",
+    "pg_type",
+    "pg_attribute",
+    "pg_attrdef",
+    "pg_index",
+    "pg_constraint",
+    "pg_trigger",
+];
+
 /// Rows of a virtual table (`pg_catalog`, `information_schema`). Yields the given columns.
 #[derive(Clone, Debug, PartialEq)]
 pub struct VirtualScan {
@@ -44,6 +69,15 @@ fn plain_slot(mut expr: &Expr) -> Option<usize> {
 }
 
 impl VirtualScan {
+    /// Returns the names and OIDs by which a large system table is searched.
+    pub fn object_keys(&self) -> impl Iterator<Item = &Expr> {
+        self.equalities().into_iter().filter_map(|(slot, value)| {
+            let column = &self.table.columns[self.table.position(*self.columns.get(slot)?)?];
+            let is_large = LARGE_SYSTEM_TABLES.contains(&self.table.name.as_str());
+            (is_large && OBJECT_KEYS.contains(&column.name.as_str())).then_some(value)
+        })
+    }
+
     /// Returns the slots that the filter equates with a value that is the same for all rows.
     pub fn equalities(&self) -> Vec<(usize, &Expr)> {
         // nameeq, nameeqtext and texteqname, which have no kernel.

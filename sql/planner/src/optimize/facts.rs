@@ -273,18 +273,6 @@ pub(crate) fn to_right(mut expr: Expr, width: usize) -> Expr {
     expr
 }
 
-/// A condition whose own row stays, while all outer ones are one further out.
-pub(crate) fn further_in(expr: &mut Expr) {
-    expr.change(0, &mut |e, depth| {
-        if let Expr::Outer { level, .. } = e
-            && *level >= depth
-        {
-            *level += 1;
-        }
-        true
-    });
-}
-
 /// An expression over both sides of an Apply as one inside its inner plan.
 pub(crate) fn to_inner(mut expr: Expr, width: usize) -> Expr {
     // Everything is one row further out, but the right side's slots, which are the inner plan's own.

@@ -10,31 +10,6 @@ use super::facts::{Facts, conjuncts, to_inner};
 /// Left sides of at most this many rows are few.
 const FEW: usize = 32;
 
-/// Columns of system tables that identify one object, or a few with the same name.
-const OBJECT_KEYS: [&str; 10] = [
-    "oid",
-    "relname",
-    "reltype",
-    "typname",
-    "attrelid",
-    "adrelid",
-    "indrelid",
-    "indexrelid",
-    "conrelid",
-    "tgrelid",
-];
-
-/// System tables that are large enough for a lookup by such a column to pay.
-const LARGE_SYSTEM_TABLES: [&str; 7] = [
-    "pg_class",
-    "pg_type",
-    "pg_attribute",
-    "pg_attrdef",
-    "pg_index",
-    "pg_constraint",
-    "pg_trigger",
-];
-
 /// Turns such joins into an Apply. The final choice of indexes must follow.
 pub(crate) fn join_by_index(node: Node, facts: &Facts<'_>) -> Node {
     match node {
@@ -140,21 +115,12 @@ fn is_by_index(node: &Node, allow_ranges: bool) -> bool {
     };
     grow_stack(|| match node {
         Node::Scan(node::Scan { spans, .. }) => !spans.is_empty() && spans.iter().all(is_lookup),
-        Node::VirtualScan(scan) => object_keys(scan).any(reads_left),
+        Node::VirtualScan(scan) => scan.object_keys().any(reads_left),
         Node::Append(append) => append.inputs.iter().all(|input| is_by_index(input, allow_ranges)),
         Node::Project(node::Project { input, .. }) | Node::Filter(node::Filter { input, .. }) => {
             is_by_index(input, allow_ranges)
         }
         _ => false,
-    })
-}
-
-/// Returns the names and OIDs by which a large system table is searched.
-fn object_keys(scan: &node::VirtualScan) -> impl Iterator<Item = &Expr> {
-    scan.equalities().into_iter().filter_map(|(slot, value)| {
-        let column = &scan.table.columns[scan.table.position(*scan.columns.get(slot)?)?];
-        let is_large = LARGE_SYSTEM_TABLES.contains(&scan.table.name.as_str());
-        (is_large && OBJECT_KEYS.contains(&column.name.as_str())).then_some(value)
     })
 }
 
@@ -265,7 +231,7 @@ fn few_here(node: &Node) -> Option<usize> {
             }
         }
         // A guess that is cheap when wrong: the executor hashes a system table that it rescans.
-        Node::VirtualScan(scan) if object_keys(scan).next().is_some() => 1,
+        Node::VirtualScan(scan) if scan.object_keys().next().is_some() => 1,
         Node::Join(node::Join {
             kind: JoinKind::Inner | JoinKind::Left,
             left,

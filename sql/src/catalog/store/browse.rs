@@ -13,8 +13,7 @@ use sql_exec::OrSql;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::{Isolation, Txn};
 
-use super::{TxnCatalog, Used};
-use crate::catalog::level::Level;
+use super::TxnCatalog;
 use crate::catalog::{MAX_TABLES, codec, comments, databases, keys};
 
 /// How much of the catalog a transaction has loaded.
@@ -87,15 +86,7 @@ impl TxnCatalog {
         self.used.retain(|_, used| !used.is_browsed);
         self.names.retain(|_, id| self.used.contains_key(id));
         for table in tables {
-            match self.used.get(&table.id) {
-                None => self.enter(Used { is_browsed: how == Loaded::Browsed, ..Used::of(table) }),
-                Some(used) if used.lease.is_some() && used.table.version < table.version => {
-                    if Level::Structure.agrees(&used.table, &table) {
-                        self.enter(Used { table, ..used.clone() });
-                    }
-                }
-                Some(_) => {}
-            }
+            self.enter_read(table, how == Loaded::Browsed);
         }
         if self.database != DatabaseId::FIRST {
             // The roles are stored among the first database's descriptors.

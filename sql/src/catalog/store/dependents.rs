@@ -73,6 +73,7 @@ impl TxnCatalog {
         if self.searches.seen.is_none() && self.loaded == Loaded::Browsed {
             // An earlier query may have browsed an older snapshot.
             self.loaded = Loaded::Partly;
+            self.browsed_keys.clear();
         }
         self.browse(txn).await?;
         if self.searches.seen.is_none() {

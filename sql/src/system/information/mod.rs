@@ -105,7 +105,13 @@ fn may_modify(rows: &Builder<'_>, table: &TableDescriptor) -> bool {
 
 /// The tables and views that the role may know of.
 fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-    let mut all = all_tables(ctx)?;
+    Ok(visible_among(all_tables(ctx)?, rows))
+}
+
+fn visible_among(
+    mut all: Vec<Arc<TableDescriptor>>,
+    rows: &Builder<'_>,
+) -> Vec<Arc<TableDescriptor>> {
     all.retain(|table| {
         let is_known = is_virtual_schema(&table.schema)
             || concerns(rows, &table.rights.own, Securable::Table)
@@ -114,7 +120,7 @@ fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<Tab
         is_known
             && !matches!(table.object_kind(), ObjectKind::Sequence | ObjectKind::MaterializedView)
     });
-    Ok(all)
+    all
 }
 
 /// The same, as far as a query may want them that names one.
@@ -122,7 +128,7 @@ fn named_relations(
     rows: &Builder<'_>,
     ctx: &EvalContext<'_>,
 ) -> SqlResult<Vec<Arc<TableDescriptor>>> {
-    let mut all = relations(rows, ctx)?;
+    let mut all = visible_among(super::lookup::relations(rows, ctx)?, rows);
     all.retain(|table| {
         rows.wanted.equal.iter().all(|(column, value)| match (column.as_str(), value) {
             ("table_name", Datum::Text(name)) => **name == *table.name,

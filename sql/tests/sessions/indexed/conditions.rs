@@ -225,3 +225,20 @@ async fn a_false_condition_reads_nothing() {
         "0"
     );
 }
+
+/// sysbench sends 64-bit parameters for a 32-bit key.
+#[tokio::test(start_paused = true)]
+async fn prepared_range_queries_take_one_request() {
+    let cluster = LocalCluster::new();
+    let mut one = session(&engine(&cluster));
+    ok(&mut one, "create table t (id int primary key, k int, c char(9))").await;
+    ok(&mut one, "insert into t select g, g, 'x' from generate_series(1, 300) g").await;
+    for (columns, lines) in [("c", 101), ("sum(k)", 2), ("distinct c", 2)] {
+        let query = format!("select {columns} from t where id between $1 and $2 order by 1");
+        ok(&mut one, &format!("deallocate all; prepare p (int8, int8) as {query}")).await;
+        ok(&mut one, "execute p (1, 300)").await;
+        let before = cluster.sent().len();
+        assert_eq!(ok(&mut one, "execute p (150, 249)").await.len(), lines);
+        assert_eq!(cluster.sent().len() - before, 1, "{query}");
+    }
+}

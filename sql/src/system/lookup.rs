@@ -1,0 +1,88 @@
+//! Finds the descriptors that a scan of a system table asks for by name or OID.
+
+use std::sync::Arc;
+
+use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::function::EvalContext;
+use sql_catalog::system::{is_virtual_schema, table_of_row_type};
+use sql_values::error::SqlResult;
+use sql_values::types::{Datum, NAME_MAX};
+
+use super::Builder;
+
+type Descriptors = Vec<Arc<TableDescriptor>>;
+
+/// Returns at least the descriptors, of any kind, from which the wanted rows are made.
+pub(super) fn descriptors(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Descriptors> {
+    for (column, value) in &rows.wanted.equal {
+        if let Some(mut found) = by_key(rows, column, value, ctx)? {
+            found.sort_by_key(|table| table.id);
+            found.dedup_by_key(|table| table.id);
+            return Ok(found);
+        }
+    }
+    let mut schemas = ctx.catalog.schemas();
+    schemas.sort_by_key(|(schema, _)| !is_virtual_schema(schema));
+    let mut all = Vec::new();
+    for (schema, _) in schemas {
+        all.extend(ctx.catalog.tables(&schema)?);
+    }
+    Ok(all)
+}
+
+/// Like [`descriptors`], but only relations.
+pub(super) fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Descriptors> {
+    Ok(descriptors(rows, ctx)?.into_iter().filter(|table| table.is_relation()).collect())
+}
+
+/// Returns `None` if the value of this column does not identify descriptors.
+fn by_key(
+    rows: &Builder<'_>,
+    column: &str,
+    value: &Datum,
+    ctx: &EvalContext<'_>,
+) -> SqlResult<Option<Descriptors>> {
+    let by_id = |id: u32| ctx.catalog.table_by_id(TableId(id));
+    let mut found: Descriptors = Vec::new();
+    match (rows.table.name.as_str(), column, value) {
+        // Zero means "none" in these columns, and many rows have it.
+        (_, "conrelid" | "reltype" | "typrelid", Datum::Oid(0)) => return Ok(None),
+        ("pg_type", "oid", Datum::Oid(oid)) | (_, "reltype", Datum::Oid(oid)) => {
+            found.extend(by_id(table_of_row_type(*oid).map_or(*oid, |(table, _)| table))?);
+            if found.is_empty() {
+                // An array type has the OID after that of its element type.
+                found.extend(by_id(oid.saturating_sub(1))?);
+            }
+        }
+        ("pg_class", "oid", Datum::Oid(oid))
+        | (_, "attrelid" | "indexrelid" | "inhrelid", Datum::Oid(oid)) => {
+            found.extend(by_id(*oid)?);
+            if found.is_empty() {
+                found.extend(ctx.catalog.owner_of_oid(*oid)?);
+            }
+        }
+        (
+            _,
+            "adrelid" | "indrelid" | "conrelid" | "tgrelid" | "partrelid" | "ev_class" | "typrelid"
+            | "enumtypid",
+            Datum::Oid(oid),
+        ) => found.extend(by_id(*oid)?),
+        // The name of an array type may have lost its last character, of up to four bytes.
+        (_, "typname", Datum::Text(name)) if name.len() + 4 > NAME_MAX => return Ok(None),
+        (
+            _,
+            "relname" | "tablename" | "indexname" | "table_name" | "typname",
+            Datum::Text(name),
+        ) => {
+            let element = name.strip_prefix('_').filter(|_| column == "typname");
+            for name in element.into_iter().chain([&**name]) {
+                for schema in rows.schemas.keys() {
+                    found.extend(ctx.catalog.owner_of_name(schema, name)?);
+                }
+            }
+        }
+        _ => return Ok(None),
+    }
+    found.retain(|table| rows.schemas.contains_key(&table.schema));
+    Ok(Some(found))
+}
