@@ -21,7 +21,14 @@ pub(crate) fn join_by_index(node: Node, facts: &Facts<'_>) -> Node {
 fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
     let node = super::over_inputs(node, &mut |input| rewrite(input, facts));
     let Node::Join(node::Join { kind, left, right, equal, condition }) = node else { return node };
+    // A subquery with SKIP LOCKED or NOWAIT must run before the left side waits for the same row.
+    let locks = |node: &Node| matches!(node, Node::Scan(node::Scan { lock: Some(_), .. }));
+    let right_goes_first = kind == JoinKind::Semi
+        && left.contains(&locks)
+        && right.contains(&locks)
+        && is_narrow(&right);
     if few(&left).is_some()
+        && !right_goes_first
         && kind != JoinKind::Full
         && let Some(node) = looked_up(kind, &left, &right, &equal, condition.as_ref(), facts)
     {
