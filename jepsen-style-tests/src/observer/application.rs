@@ -46,6 +46,9 @@ pub(super) fn applied(
         return Ok(());
     }
     process.reshaped.push(id);
+    if before.merging.is_none() {
+        process.owed_commits.insert(id, (index, 0));
+    }
     // The store may forget the support of nodes that it no longer shares a range with.
     process.supported_by.clear();
     if state.descriptor.end < before.descriptor.end {
@@ -89,6 +92,14 @@ fn extend(
         range.reshaped_at = now;
     }
     range.log.push(after.clone());
+
+    // The old bounds, because a merge takes over the right side's floor after this event.
+    require!(
+        state.applied.floor >= model.floors.max(old.span()),
+        "I6 of kv::seam",
+        "{id} has a lower floor than its keys had before"
+    );
+    model.floors.raise(old.span(), state.applied.floor);
 
     let Some(command) = command else { return Ok(()) };
     closed::check_command(model, &command, &before)?;

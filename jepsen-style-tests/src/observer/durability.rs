@@ -13,6 +13,9 @@ use super::Check;
 use super::model::{Model, Position, Process, Range};
 use super::paths::Path;
 
+/// With a healthy disk, a commit index that is owed reaches the log within so many status reports.
+const COMMIT_REPORTS: u32 = 3;
+
 /// A new process has opened its log. Everything that the previous one synced must be there.
 pub(super) fn restarted(model: &mut Model, node: NodeId, log: &dyn RaftLog) -> Check {
     let old = std::mem::take(model.process(node));
@@ -238,6 +241,21 @@ fn removed(model: &mut Model, node: NodeId, id: RangeId, floor: u64) -> Check {
         model
             .reach(node, if is_merged_away { Path::LeftoverRemoved } else { Path::ReplicaRemoved });
     }
+    Ok(())
+}
+
+/// A replica logs that a split or a membership change is committed, without waiting for a write.
+pub(super) fn check_status(model: &mut Model, node: NodeId, id: RangeId) -> Check {
+    let (commit, is_healthy) = (model.replica(node, id).max_commit, model.calm_since.is_some());
+    let Some((index, reports)) = model.process(node).owed_commits.get_mut(&id) else {
+        return Ok(());
+    };
+    *reports += u32::from(is_healthy);
+    require!(
+        commit >= *index || *reports <= COMMIT_REPORTS,
+        "I8 of kv::raft",
+        "the log of {id} does not record that the change at index {index} is committed"
+    );
     Ok(())
 }
 

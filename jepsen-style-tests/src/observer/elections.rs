@@ -36,6 +36,9 @@ pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage, clock
         let candidate = if is(MessageType::MsgRequestVote) { from } else { to };
         voted(model, node, message, candidate)?;
         support::voted(model, node, message, clock.now())?;
+    } else if is(MessageType::MsgRequestPreVote) {
+        // A replica that stands for election no longer regards itself as pledged.
+        support::voted(model, node, message, clock.now())?;
     }
     Ok(())
 }

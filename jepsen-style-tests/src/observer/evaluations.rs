@@ -15,9 +15,6 @@ use super::span_map::{Span, bounds};
 use super::versions::{decide, fingerprint, surviving};
 use super::{Check, calm, locks};
 
-/// So many transactions that were given up are looked for in a new lease holder's memory.
-const GIVEN_UP_MAX: usize = 64;
-
 pub(super) fn observe(model: &mut Model, node: NodeId, event: &TxnEvent) -> Check {
     match event {
         TxnEvent::Began(id) => model.txn(txn_id(id)).began = model.step,
@@ -221,11 +218,7 @@ fn pushed(model: &mut Model, batch: &Batch<'_>, push: &PushTxn, response: &Respo
             require!(is_expired, RULE, "{id:x} was aborted despite a recent heartbeat");
             model.reach(batch.node, Path::AbandonedAborted);
         }
-        None => {
-            txn.is_record_forbidden = true;
-            model.given_up.push_front(push.pushee.clone());
-            model.given_up.truncate(GIVEN_UP_MAX);
-        }
+        None => model.forbid_record(push.pushee.clone()),
     }
     Ok(())
 }

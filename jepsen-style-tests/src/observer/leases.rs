@@ -43,12 +43,7 @@ pub(super) fn admitted(model: &mut Model, node: NodeId, admission: &Admission<'_
         "I1 of range::lease",
         "{id} served {ts} at {now} under a lease from {start} to {end}"
     );
-    require!(
-        !range.surrendered.contains(&lease.sequence),
-        "I1 of store::hand_over",
-        "{id} was served under a lease that was transferred or frozen"
-    );
-    range.drained.remove(&incarnation);
+
     range.last_admitted = range.last_admitted.max((lease.sequence, now.raw()));
     claimed(model, node, id, index, lease.expiration)
 }
@@ -69,8 +64,15 @@ pub(super) fn check_clock(model: &Model, node: NodeId) -> Check {
 
 /// The holder of the lease at `index` relies on it until `end`.
 pub(super) fn claimed(model: &mut Model, node: NodeId, id: RangeId, index: u64, end: u64) -> Check {
-    let shape = model.range(id)?.at(index)?.shape.clone();
+    let range = model.range(id)?;
+    let shape = range.at(index)?.shape.clone();
     let lease = shape.lease();
+    require!(
+        !range.surrendered.contains(&lease.sequence),
+        "I1 of store::hand_over",
+        "the holder of {id} uses a lease that was transferred or frozen"
+    );
+    range.drained.remove(&lease.incarnation);
     if end <= lease.expiration {
         return Ok(());
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kv::ids::NodeId;
-use txn::api::LockStrength;
+use txn::api::{LockStrength, TxnMeta};
 use txn::observer::Evaluated;
 
 use super::Check;
@@ -101,6 +101,16 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
             paths.push(Path::LocksRestored);
         }
     }
+    for (key, start) in model.taken_over.runs(span).filter(|run| run.1 > 0) {
+        let (anchor, unknown) = (Bytes::copy_from_slice(key), Bytes::from_static(&[0; 16]));
+        let older = TxnMeta { id: unknown, anchor, min_ts: start - 1, ..TxnMeta::default() };
+        require!(
+            memory.last_read(&older.anchor) >= time(start) && !memory.may_create_record(&older),
+            "I3 of timestamp_cache",
+            "the holder of {id} does not cover what an expired lease served before {}",
+            time(start)
+        );
+    }
     let first = model.range(id)?.log[0].shape.lease().sequence;
     if previous.map_or(first, |(sequence, _)| sequence) == *lease_sequence {
         return Ok(());
@@ -109,7 +119,7 @@ pub(super) fn check_memory(model: &mut Model, node: NodeId, evaluated: &Evaluate
         require!(
             !memory.may_create_record(txn),
             "I1 of server::markers",
-            "the holder of {id} would create the record of an aborted transaction"
+            "the holder of {id} would create the record of an ended transaction"
         );
     }
     paths.dedup();

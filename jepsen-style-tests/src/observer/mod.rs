@@ -114,7 +114,7 @@ impl Observer {
         model.calm_since = is_calm.then(|| model.calm_since.unwrap_or(self.start.elapsed()));
     }
 
-    /// Resolves to the first of `nodes` that reaches one of `paths`, before simulated time moves on.
+    /// Resolves to the first of `nodes` that reaches one of `paths`, at that simulated instant.
     /// Replaces the previous trap.
     pub(crate) fn trap(&self, paths: &[Path], nodes: &[NodeId]) -> oneshot::Receiver<NodeId> {
         let (sender, receiver) = oneshot::channel();

@@ -25,6 +25,8 @@ use super::span_map::{Span, SpanMap};
 
 /// A leader commits under the configuration that it has applied, which may be two behind.
 const COMMITTING_CONFIGURATIONS: usize = 3;
+/// So many ended transactions are looked for in a new lease holder's memory.
+const GIVEN_UP_MAX: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Model {
@@ -55,6 +57,8 @@ pub(super) struct Model {
     pub(super) taken_over: SpanMap<u64>,
     /// The latest timestamp that any replica has treated as closed.
     pub(super) closed: SpanMap<u64>,
+    /// The timestamp up to which versions may have been collected.
+    pub(super) floors: SpanMap<u64>,
 
     /// The latest read of each key, and its transaction if there is only one.
     pub(super) reads: SpanMap<(u64, Option<TxnId>)>,
@@ -64,7 +68,7 @@ pub(super) struct Model {
     pub(super) txns: BTreeMap<TxnId, Txn>,
     pub(super) locks: BTreeMap<Vec<u8>, Vec<Lock>>,
     pub(super) replicated_locks: BTreeSet<(Vec<u8>, TxnId)>,
-    /// Recent transactions that were aborted while they had no record.
+    /// Recent transactions whose records may no longer be created.
     pub(super) given_up: VecDeque<TxnMeta>,
 }
 
@@ -92,6 +96,8 @@ pub(super) struct Process {
     pub(super) log_needed: BTreeMap<RangeId, (u64, &'static str)>,
     /// Ranges whose new descriptors must be in the next engine batch.
     pub(super) reshaped: Vec<RangeId>,
+    /// The index of each range's last split or membership change, and the status reports since.
+    pub(super) owed_commits: BTreeMap<RangeId, (u64, u32)>,
     /// Ranges that this process has written a snapshot for.
     pub(super) snapshots: BTreeSet<RangeId>,
     /// The latest support from each other node.
@@ -276,6 +282,13 @@ impl Model {
 
     pub(super) fn txn(&mut self, id: TxnId) -> &mut Txn {
         self.txns.entry(id).or_insert_with(|| Txn { first_seen: self.now, ..Txn::default() })
+    }
+
+    /// From now on no lease holder may create the transaction's record.
+    pub(super) fn forbid_record(&mut self, txn: TxnMeta) {
+        self.txn(txn_id(&txn.id)).is_record_forbidden = true;
+        self.given_up.push_front(txn);
+        self.given_up.truncate(GIVEN_UP_MAX);
     }
 
     pub(super) fn key(&mut self, key: &[u8]) -> &mut Key {

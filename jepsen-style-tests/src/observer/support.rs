@@ -49,7 +49,7 @@ pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage) {
 /// A vote ends the voter's pledges at the time that it reports. That must cover the old lease.
 pub(super) fn voted(model: &mut Model, node: NodeId, vote: &RaftMessage, now: Timestamp) -> Check {
     let (id, incarnation) = (RangeId(vote.range_id), model.process(node).incarnation);
-    if vote.promised > now.raw() {
+    if vote.is_answer() && vote.promised > now.raw() {
         model.reach(node, Path::VoteWithPromise);
     }
     // A restarted store reports its clock bound until that has passed. The bound omits the last

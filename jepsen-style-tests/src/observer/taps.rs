@@ -134,6 +134,7 @@ fn dispatch(model: &mut Model, node: NodeId, event: Event<'_>) -> Check {
                 closed::check_holder(model, range, index, status.closed.raw())?;
             }
             support::check_status(model, node, &status)?;
+            durability::check_status(model, node, range)?;
             calm::check_status(model, node, &status)
         }
         Event::Upper(event) => {

@@ -9,7 +9,7 @@ use kv::keys::Space;
 use kv::range::span_entry::SpanEntry;
 use kv::seam::BatchOp;
 use prost::Message;
-use txn::api::{SequenceRange, TxnRecord, TxnStatus};
+use txn::api::{SequenceRange, TxnMeta, TxnRecord, TxnStatus};
 use txn::mvcc::{Intent, Version};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -37,6 +37,11 @@ pub(super) fn written(model: &mut Model, node: NodeId, ops: &[BatchOp]) -> Check
         match (Space::keyed_from(op.space), &op.value) {
             (Some(Space::RangeLocal), value) => {
                 let record = value.as_ref().map(decode).transpose()?;
+                let min_ts = model.txn(txn_id(&op.suffix)).record.as_ref().map(|old| old.min_ts);
+                if let Some(min_ts) = min_ts.filter(|_| value.is_none()) {
+                    let (id, anchor) = (op.suffix.clone(), op.key.clone());
+                    model.forbid_record(TxnMeta { id, anchor, min_ts, ..TxnMeta::default() });
+                }
                 record_written(model, node, txn_id(&op.suffix), record)?;
             }
             (Some(Space::Data | Space::History), Some(value)) => {
@@ -170,7 +175,6 @@ fn record_written(model: &mut Model, node: NodeId, id: TxnId, record: Option<Txn
     let txn = model.txn(id);
     let old = txn.record.take().map(|old| (old.status(), old.commit_ts));
     let Some(record) = record else {
-        txn.is_record_forbidden |= old.is_some();
         for key in std::mem::take(&mut txn.unresolved) {
             let intent = model.keys[&key].intent.as_ref().filter(|it| txn_id(&it.txn.id) == id);
             require!(

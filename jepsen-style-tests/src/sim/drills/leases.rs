@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use kv::keys::{Space, successor};
+use kv::range::members::Place;
 use kv::rpc::RaftMessage;
-use kv::seam::{Access, Ranges, WriteBatch};
 use kv::sim::disk::Stall;
+use node::node::Node;
 use raft::eraftpb::MessageType;
 use tokio::time::timeout;
 use txn::db::TxnOptions;
 
 use super::stage::{EXTRA, RIGHT, Stage, key, update};
 use crate::observer::Path;
+use crate::sim::settings::{ALL, NODES};
 
 /// A lease rests on one follower alone. That follower restarts as the holder is cut off, so only
 /// its vote can tell the next leader how long the old lease lasts.
@@ -22,6 +22,13 @@ pub(super) async fn on_one_follower(stage: &Stage) {
     let [released, pledged] = stage.others(holder);
     stage.cut(holder, released);
     stage.pause(4_000, 6_000).await;
+    if stage.rng.percent(50) {
+        // The support of the new process counts only once it has pledged again.
+        stage.cluster.crash(pledged).await;
+        stage.cluster.restart(pledged);
+        stage.idle().await;
+    }
+    stage.keep_reading(holder);
     stage.isolate(holder);
     stage.cluster.crash(pledged).await;
     stage.cluster.restart(pledged);
@@ -102,42 +109,15 @@ pub(super) async fn slow_new_leader(stage: &Stage) {
     stage.pause(500, 1_500).await;
 }
 
-/// A write's evaluation stalls. It must hold up a transfer, and must fail under a later lease.
-pub(super) async fn slow_evaluation(stage: &Stage, loses_lease: bool) -> Result<(), String> {
+/// The holder reaches only a fourth replica, which makes no majority whether it votes or not.
+pub(super) async fn on_fourth_replica(stage: &Stage) {
     let (range, holder) = stage.range(RIGHT);
-    let Some((node, _)) = stage.cluster.node(holder) else { return Ok(()) };
-    let (id, unused) = (range.id(), key(RIGHT, "unused"));
-    let end = successor(&unused);
-    let access = Access::write((&unused, &end), node.env().clock.now());
-    let Ok(eval) = node.store().begin(id, &access) else { return Ok(()) };
-    let transfer = stage.start(holder, |node| async move { node.store().hand_over(id).await });
-    if let Ok(Ok(_)) = transfer.await {
-        return Err(format!("I3 of range::tracker: {id} was transferred during an evaluation"));
-    }
-
-    if loses_lease {
-        stage.isolate(holder);
-        stage.pause(5_000, 6_000).await;
-        stage.cluster.network.heal_all();
-        stage.idle().await;
-        let _ = stage
-            .start(holder, |node| async move { node.router().give_lease(&range, holder).await })
-            .await;
-        stage.pause(300, 500).await;
-    } else {
-        // Long enough for its timestamp to be closed, unless the tracker prevents that.
-        stage.pause(3_000, 4_000).await;
-    }
-    let access = Access::read((&unused, &end), node.env().clock.now());
-    let sequence = node.store().begin(id, &access).map(|current| current.lease.sequence);
-    let is_outdated = sequence.is_ok_and(|sequence| sequence != eval.lease.sequence);
-    let (mut batch, ts) = (WriteBatch::default(), eval.min_write_ts());
-    batch.delete(Space::Lock, unused, Bytes::new());
-    let proposal = node.store().propose(eval, batch, ts, Box::new(()));
-    match timeout(Duration::from_secs(5), proposal).await {
-        Ok(Ok(())) if is_outdated => {
-            Err(format!("I2 of range::machine: {id} applied a write of an earlier lease"))
-        }
-        _ => Ok(()),
-    }
+    let mut places = NODES.map(Place::first_of).to_vec();
+    places.push(Place { follows: stage.rng.percent(60), ..Place::first_of(ALL[NODES.len()]) });
+    let grow = |node: Node| async move { node.router().move_replicas(range.start, places).await };
+    let _ = stage.start(holder, grow).await;
+    stage.idle().await;
+    stage.others(holder).into_iter().for_each(|voter| stage.cut(holder, voter));
+    stage.keep_reading(holder);
+    stage.pause(3_000, 7_000).await;
 }

@@ -7,14 +7,20 @@
 mod calm;
 mod leases;
 mod stage;
+mod stalled_write;
 mod steps;
 
 use std::rc::Rc;
 
 use crate::observer::Observer;
 use crate::sim::cluster::Cluster;
+use crate::sim::settings::NODES;
 use crate::sql_client::Servers;
 use stage::Stage;
+use stalled_write::Meanwhile;
+
+/// Two clocks this far from the true time are still within the maximum offset of each other.
+const CLOCK_ERROR_MS: u64 = 180;
 
 #[derive(Clone, Copy, Debug)]
 enum Drill {
@@ -24,7 +30,8 @@ enum Drill {
     LaggingFollower,
     AbsentFollower,
     SlowNewLeader,
-    SlowEvaluation { loses_lease: bool },
+    LeaseOnFourthReplica,
+    StalledWrite(Meanwhile),
     Calm,
 }
 
@@ -38,12 +45,20 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
         LaggingFollower,
         AbsentFollower,
         SlowNewLeader,
-        SlowEvaluation { loses_lease: false },
-        SlowEvaluation { loses_lease: true },
+        LeaseOnFourthReplica,
+        StalledWrite(Meanwhile::Surrender),
+        StalledWrite(Meanwhile::LeaseReturns),
+        StalledWrite(Meanwhile::Merge),
         Calm,
     ];
     drills.extend(steps::aims(&stage.rng).into_iter().map(AtStep));
     stage.rng.shuffle(&mut drills);
+    if stage.rng.percent(50) {
+        for node in NODES {
+            let error_ms = stage.rng.between(0, 2 * CLOCK_ERROR_MS) as i64 - CLOCK_ERROR_MS as i64;
+            stage.cluster.set_clock_error(node, error_ms);
+        }
+    }
     stage.recover().await?;
     for drill in drills {
         stage.cluster.note(&|| format!("drill {drill:?}"));
@@ -55,9 +70,8 @@ pub(super) async fn run(cluster: Rc<Cluster>, observer: Observer) -> Result<(), 
                 LaggingFollower => leases::lagging_follower(&stage).await,
                 AbsentFollower => leases::absent_follower(&stage).await,
                 SlowNewLeader => leases::slow_new_leader(&stage).await,
-                SlowEvaluation { loses_lease } => {
-                    leases::slow_evaluation(&stage, loses_lease).await?
-                }
+                LeaseOnFourthReplica => leases::on_fourth_replica(&stage).await,
+                StalledWrite(meanwhile) => stalled_write::run(&stage, meanwhile).await?,
                 Calm => calm::run(&stage).await?,
             }
             stage.recover().await

@@ -91,6 +91,18 @@ impl Stage {
         self.pause(2_500, 3_500).await;
     }
 
+    /// Reads the right range through a node for a few seconds: longer than a lease lasts.
+    pub(super) fn keep_reading(&self, at: NodeId) {
+        self.start(at, |node: Node| async move {
+            let clock = &node.env().clock;
+            for _ in 0..15 {
+                let mut txn = node.db().begin(TxnOptions::default());
+                clock.timeout(POLL / 4, txn.get(key(RIGHT, "read"))).await;
+                clock.sleep(POLL).await;
+            }
+        });
+    }
+
     pub(super) fn cut(&self, one: NodeId, other: NodeId) {
         self.cluster.network.cut(one, other);
         self.cluster.network.cut(other, one);

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use kv::ids::NodeId;
 use kv::range::members::Place;
+use kv::seam::Ranges;
+use kv::sim::disk::Stall;
 use node::node::Node;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -19,6 +21,8 @@ use crate::sim::settings::{ALL, NODES};
 const STEP_MAX: Duration = Duration::from_secs(5);
 /// Long enough for a replica to be removed before its engine has synced a split.
 const SLOW_SYNC: Duration = Duration::from_secs(2);
+/// Older than any read of a drill.
+const FLOOR_AGE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Operation {
@@ -45,6 +49,11 @@ enum Strike {
     Pause,
     CrashOther,
     CrashAll,
+    /// The node can send but receives nothing, so it cannot learn the outcome of a proposal.
+    Deafen,
+    StallEngine,
+    /// The lease of the range with this key prefix is transferred.
+    MoveLease(&'static str),
 }
 
 /// A fault for the node that reaches a step of an operation.
@@ -56,10 +65,18 @@ pub(super) fn aims(rng: &SeedRng) -> Vec<Aim> {
     use Operation::*;
     use Strike::*;
     let loss = || *rng.pick(&[Crash, Isolate, Pause]);
-    let any = || *rng.pick(&[Crash, Restart, Isolate, Pause, CrashOther, CrashAll]);
+    let any =
+        || *rng.pick(&[Crash, Restart, Isolate, Pause, CrashOther, CrashAll, Deafen, StallEngine]);
     let at_any = |operation, steps: &[Path]| Aim(operation, *rng.pick(steps), any());
     vec![
         Aim(Transfer, Path::LeaseTransferred, Nothing),
+        Aim(Transfer, Path::TransferProposed, *rng.pick(&[Deafen, StallEngine])),
+        Aim(Merge, Path::FreezeProposed, *rng.pick(&[Deafen, StallEngine])),
+        Aim(
+            Merge,
+            *rng.pick(&[Path::MergePrepared, Path::FreezeProposed]),
+            *rng.pick(&[MoveLease(LEFT), MoveLease(LEFT), MoveLease(RIGHT)]),
+        ),
         Aim(SplitAndShrink, Path::ReplicaRemoved, CrashAll),
         Aim(Merge, Path::MergePrepared, Isolate),
         Aim(Merge, Path::Frozen, Isolate),
@@ -80,6 +97,14 @@ pub(super) fn aims(rng: &SeedRng) -> Vec<Aim> {
 }
 
 pub(super) async fn run(stage: &Stage, Aim(operation, step, strike): Aim) {
+    if stage.rng.percent(30) {
+        // Gives splits, merges and snapshots a floor to carry over.
+        let (range, holder) = stage.range(RIGHT);
+        stage.start(holder, |node: Node| {
+            let floor = node.env().clock.now().saturating_sub(FLOOR_AGE);
+            node.store().raise_floor(range.id(), floor)
+        });
+    }
     let is_commit = matches!(step, Path::Staged | Path::OnePhaseEvaluated);
     if !is_commit && stage.rng.percent(60) {
         stage.idle().await;
@@ -94,6 +119,16 @@ pub(super) async fn run(stage: &Stage, Aim(operation, step, strike): Aim) {
         Strike::Crash | Strike::Restart => cluster.crash(victim).await,
         Strike::Isolate => stage.isolate(victim),
         Strike::Pause => cluster.node(victim).iter().for_each(|(_, scope)| scope.pause()),
+        Strike::Deafen => {
+            for other in ALL.into_iter().filter(|other| *other != victim) {
+                cluster.network.cut(other, victim);
+            }
+        }
+        Strike::StallEngine => cluster.disk(victim).set_stalled(Some(Stall::Engine)),
+        Strike::MoveLease(side) => {
+            let (range, holder) = stage.range(side);
+            stage.start(holder, |node| async move { node.store().hand_over(range.id()).await });
+        }
         Strike::CrashOther => {
             [victim, _] = stage.others(victim);
             cluster.crash(victim).await;
@@ -107,6 +142,7 @@ pub(super) async fn run(stage: &Stage, Aim(operation, step, strike): Aim) {
     if matches!(strike, Strike::Restart | Strike::CrashAll) {
         ALL.into_iter().for_each(|node| cluster.restart(node));
     }
+    stage.keep_reading(victim);
     // The survivors must take over, and meet whatever the victim has left behind.
     let [survivor, _] = stage.others(victim);
     stage.pause(0, 500).await;
