@@ -66,7 +66,15 @@ pub fn is_view(table: &TableDescriptor) -> bool {
 
 /// True iff a system table is for superusers alone.
 pub fn is_secret(table: &TableDescriptor) -> bool {
-    table.schema == "pg_catalog" && matches!(table.name.as_str(), "pg_authid" | "pg_shadow")
+    table.schema == "pg_catalog"
+        && [
+            "pg_authid",
+            "pg_backend_memory_contexts",
+            "pg_largeobject",
+            "pg_shadow",
+            "pg_shmem_allocations",
+        ]
+        .contains(&table.name.as_str())
 }
 
 /// True iff the schema is made of system tables.

@@ -89,7 +89,7 @@ fn has_one(authority: &Authority, rights: &Rights, kind: Securable, asked: &Aske
         };
         !wanted.is_empty() && known.has(*wanted)
     };
-    Datum::Bool(authority.is_superuser || asked.iter().any(has))
+    Datum::Bool(asked.iter().any(|one| authority.is_superuser && !one.0.is_empty() || has(one)))
 }
 
 fn relation_at(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Arc<TableDescriptor>>> {

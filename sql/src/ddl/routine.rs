@@ -773,7 +773,7 @@ fn check_may_replace(
     let columns = |routine: &RoutineDescriptor| -> Vec<(String, ParamType)> {
         routine.outputs().map(|output| (output.name.clone(), output.ty)).collect()
     };
-    if columns(old) != columns(new) {
+    if old.result == ParamType::Exact(SqlType::Record) && columns(old) != columns(new) {
         return Err(invalid("cannot change return type of existing function")
             .detail("Row type defined by OUT parameters is different.")
             .hint(hint));

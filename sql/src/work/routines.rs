@@ -17,6 +17,7 @@ use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{
     Body, EvalContext, Generator, ParamType, SettingChange, Volatility, WrittenCall,
 };
+use sql_catalog::system;
 use sql_exec::changes::Firing;
 use sql_exec::{OrSql, Routines, Unwritten};
 use sql_parse::{Parsed, Statement};
@@ -409,6 +410,24 @@ impl Work<'_> {
         Ok(values)
     }
 
+    /// Returns the type of a call's result. A table's row type has the table's current columns.
+    pub(super) async fn result_type(&mut self, call: &WrittenCall) -> SqlResult<SqlType> {
+        let result = match (call.function.result, call.result.as_slice()) {
+            (ParamType::Exact(ty), _) => ty,
+            (_, [ty]) => *ty,
+            _ => SqlType::Record,
+        };
+        if let SqlType::Composite(row) = result
+            && let Some((id, _)) = system::table_of_row_type(row.identity.oid)
+            && id >= super::FIRST_USER_ID
+            && let Some(table) =
+                self.open.catalog.table_by_id(&mut self.open.txn, TableId(id)).await?
+        {
+            return system::type_of_rows(&table);
+        }
+        Ok(result)
+    }
+
     /// The plan of the last statement; with the names of the fields if its columns are those of what it gives.
     async fn plan_of_result(
         &mut self,
@@ -417,11 +436,7 @@ impl Work<'_> {
     ) -> SqlResult<(Arc<Plan>, Option<Names>)> {
         let query = query_of(statement)?;
         let function = call.function;
-        let result = match (function.result, call.result.as_slice()) {
-            (ParamType::Exact(ty), _) => ty,
-            (_, [ty]) => *ty,
-            _ => SqlType::Record,
-        };
+        let result = self.result_type(call).await?;
         let fields: Option<Vec<SqlType>> = match result.underlying() {
             SqlType::Composite(ty) => Some(ty.fields.iter().map(|field| field.ty).collect()),
             SqlType::Record if has_types(function.columns) => Some(function.columns.to_vec()),

@@ -206,7 +206,14 @@ impl RoutineDescriptor {
                 group: group.id.0,
                 names: self.inputs().map(|parameter| parameter.name.clone()).collect(),
                 defaults: self.inputs().filter_map(|input| input.default.clone()).collect(),
-                columns: outputs.iter().map(|column| column.name.clone()).collect(),
+                columns: outputs
+                    .iter()
+                    .zip(1..)
+                    .map(|(column, number): (_, usize)| match column.name.as_str() {
+                        "" if has_fields => format!("column{number}"),
+                        name => name.to_owned(),
+                    })
+                    .collect(),
                 outputs: outputs.iter().map(|column| column.ty).collect(),
                 is_set: self.is_set,
                 is_procedure: self.is_procedure,

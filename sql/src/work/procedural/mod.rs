@@ -121,7 +121,8 @@ impl Work<'_> {
         let block = Block::read(&routine.text)?;
         let types: Vec<String> = routine.inputs().map(|input| input.ty.name()).collect();
         let signature = format!("{}({})", call.function.name, types.join(","));
-        let mut machine = Machine::new(self, signature, call);
+        let result = self.result_type(call).await?;
+        let mut machine = Machine::of(self, signature, result::columns_of(call, result), result);
         let mut given = call.args.iter().zip(&call.types);
         let mut columns = machine
             .columns
@@ -176,11 +177,6 @@ impl Work<'_> {
 }
 
 impl<'m, 'w> Machine<'m, 'w> {
-    fn new(work: &'m mut Work<'w>, signature: String, call: &WrittenCall) -> Self {
-        let (columns, result) = result::shape_of(call);
-        Self::of(work, signature, columns, result)
-    }
-
     fn of(
         work: &'m mut Work<'w>,
         signature: String,

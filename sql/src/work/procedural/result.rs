@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::routine::RoutineDescriptor;
-use sql_catalog::function::{ParamType, WrittenCall};
+use sql_catalog::function::WrittenCall;
 use sql_parse::procedural::{Block, Rows};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Names, Record, SqlType};
@@ -12,22 +12,16 @@ use super::{Flow, Machine};
 use crate::work::engine::Shape;
 use crate::work::routines::{has_types, is_row};
 
-/// The types of the columns of a call's result, if it has rows; and its type.
-pub(super) fn shape_of(call: &WrittenCall) -> (Option<Vec<SqlType>>, SqlType) {
-    let result = match (call.function.result, call.result.as_slice()) {
-        (ParamType::Exact(ty), _) => ty,
-        (_, [ty]) => *ty,
-        _ => SqlType::Record,
-    };
-    let columns = match result.underlying() {
+/// The types of the columns of a call's result, if it has rows.
+pub(super) fn columns_of(call: &WrittenCall, result: SqlType) -> Option<Vec<SqlType>> {
+    match result.underlying() {
         SqlType::Composite(ty) => Some(ty.fields.iter().map(|field| field.ty).collect()),
         SqlType::Record if has_types(call.function.columns) => Some(call.function.columns.to_vec()),
         SqlType::Record if !matches!(call.result.as_slice(), [ty] if is_row(*ty)) => {
             Some(call.result.clone())
         }
         _ => None,
-    };
-    (columns, result)
+    }
 }
 
 impl Machine<'_, '_> {
