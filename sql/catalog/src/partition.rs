@@ -4,7 +4,7 @@ use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat};
 
 use crate::descriptor::TableDescriptor;
-use crate::descriptor::definition::{type_reference, without_ids};
+use crate::descriptor::definition::{is_call, type_reference, without_ids};
 use crate::descriptor::family::{Bound, Edge, KeyOf, KeyPart, Partitioning};
 
 /// A value as a constant, without its type.
@@ -42,19 +42,6 @@ fn name_of(table: &TableDescriptor, part: &KeyPart) -> String {
             false => format!("({text})"),
         },
     }
-}
-
-/// An expression that needs no parentheses around it.
-fn is_call(text: &str) -> bool {
-    let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.".contains(byte);
-    let name = text.bytes().take_while(is_word).count();
-    let rest = &text[name..];
-    let mut depth = 0;
-    let closes = rest.bytes().position(|byte| {
-        depth += i32::from(byte == b'(') - i32::from(byte == b')');
-        depth == 0
-    });
-    name > 0 && closes == Some(rest.len().saturating_sub(1)) && rest.len() > 1
 }
 
 /// Returns the text after PARTITION BY, with its expressions printed by `show`.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use sql_catalog::descriptor::definition::is_call;
 use sql_catalog::descriptor::roles::name_of_role;
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{
@@ -468,24 +469,6 @@ fn key_part(table: &TableDescriptor, id: ColumnId, show: Show<'_>) -> SqlResult<
         return Ok(shown.trim_start_matches('(').trim_end_matches(')').to_owned());
     }
     Ok(if is_call(&shown) { shown } else { format!("({shown})") })
-}
-
-/// True iff an expression is one call of a function by its name.
-fn is_call(expr: &str) -> bool {
-    let name = expr
-        .bytes()
-        .take_while(|byte| byte.is_ascii_alphanumeric() || b"_.\"".contains(byte))
-        .count();
-    let mut depth = 0;
-    let mut ends = expr[name..].char_indices().filter_map(|(at, c)| {
-        match c {
-            '(' => depth += 1,
-            ')' => depth -= 1,
-            _ => {}
-        }
-        (depth == 0).then_some(name + at + 1)
-    });
-    name > 0 && ends.next() == Some(expr.len())
 }
 
 /// CREATE INDEX as PostgreSQL writes it.

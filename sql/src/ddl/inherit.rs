@@ -516,6 +516,10 @@ impl Work<'_> {
         }
         // What a table has only for those above it, it has by now.
         match action {
+            AlterAction::AddConstraint(ConstraintSpec {
+                kind: ConstraintKind::Check { .. },
+                ..
+            }) => self.fit_checks_below(old.id, notices).await,
             AlterAction::AddColumn { .. }
             | AlterAction::AddConstraint(_)
             | AlterAction::AdoptIndex { .. } => match super::level::adds_foreign_key(action) {

@@ -98,6 +98,21 @@ impl Work<'_> {
         Ok(())
     }
 
+    /// Gives descendants only the checks of the table above, and likewise leaves indexes alone.
+    pub(super) async fn fit_checks_below(
+        &mut self,
+        id: TableId,
+        notices: &mut Vec<Notice>,
+    ) -> SqlResult<()> {
+        self.open.alone = false;
+        let above = self.begin_change(id).await?;
+        for child in &above.family.children {
+            Box::pin(self.fit_checks(&above, child.table, notices)).await?;
+            Box::pin(self.fit_checks_below(child.table, notices)).await?;
+        }
+        Ok(())
+    }
+
     async fn fit_checks(
         &mut self,
         above: &Table,

@@ -456,7 +456,10 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
         let mut values = common(index.oid, &index.name, kind, index.deferral);
         values.push(("conindid", Datum::Oid(index.oid)));
         values.push(("connoinherit", Datum::Bool(!table.is_partitioned())));
-        part_of(&mut values, index.parent);
+        let mut above = parents.iter().flat_map(|parent| &parent.indexes);
+        let is_below_plain_index =
+            above.any(|whole| index.parent == Some(whole.oid) && !whole.constraint);
+        part_of(&mut values, index.parent.filter(|_| !is_below_plain_index));
         values.push((
             "conkey",
             Datum::Array(numbers(table, index).into_iter().take(index.key.len()).collect()),

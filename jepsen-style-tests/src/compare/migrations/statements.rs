@@ -154,7 +154,8 @@ impl Generator<'_> {
     fn create_table(&self) -> Option<String> {
         let table = || self.name(&["r"], "");
         let body = match self.rng.between(0, 11) {
-            0 => format!("(LIKE {} INCLUDING ALL)", table()?),
+            // PostgreSQL 15 gives a copied identity a bigint sequence, whatever the column's type.
+            0 => format!("(LIKE {} INCLUDING ALL EXCLUDING IDENTITY)", table()?),
             1 | 2 => format!("({}) INHERITS ({})", self.column_definition("c")?, table()?),
             3 => format!("() INHERITS ({}, {})", table()?, table()?),
             4..7 => format!("PARTITION OF {} {}", self.name(&["p"], "")?, self.partition_bound()),

@@ -288,6 +288,25 @@ impl TableDescriptor {
     }
 }
 
+/// Returns whether a printed expression is one function call, which a key need not parenthesize.
+pub fn is_call(text: &str) -> bool {
+    let (mut quote, mut depth) = (None, 0);
+    for (at, c) in text.char_indices() {
+        match (quote, c) {
+            (Some(open), _) if open == c => quote = None,
+            (Some(_), _) => {}
+            (None, '"') => quote = Some(c),
+            (None, '\'') if depth > 0 => quote = Some(c),
+            (None, '(') if at > 0 => depth += 1,
+            (None, ')') if depth == 1 => return at + 1 == text.len(),
+            (None, ')') => depth -= 1,
+            (None, _) if depth > 0 || c.is_alphanumeric() || matches!(c, '_' | '.') => {}
+            (None, _) => return false,
+        }
+    }
+    false
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -93,6 +93,17 @@ fn label(mut expr: &ast::Expr) -> Option<String> {
                 cast = cast.or(built_in).or_else(|| crate::types::last_name(data_type));
                 inner
             }
+            ast::Expr::CompoundFieldAccess { root, access_chain } => match access_chain.last() {
+                Some(ast::AccessExpr::Dot(field)) => field,
+                _ => &**root,
+            },
+            ast::Expr::Trim { trim_where, .. } => {
+                return Some(match trim_where {
+                    Some(ast::TrimWhereField::Leading) => "ltrim".into(),
+                    Some(ast::TrimWhereField::Trailing) => "rtrim".into(),
+                    _ => "btrim".into(),
+                });
+            }
             ast::Expr::Identifier(ident) => return Some(fold(ident)),
             ast::Expr::CompoundIdentifier(idents) => return idents.last().map(fold),
             ast::Expr::Function(call) => return name::parts(&call.name).ok()?.pop(),
