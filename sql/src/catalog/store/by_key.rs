@@ -42,7 +42,7 @@ impl TxnCatalog {
     /// Loads what a browse loads apart from new descriptors: schemas, roles, comments, and the
     /// current privileges of leased tables.
     pub(crate) async fn browse_context(&mut self, txn: &mut Txn) -> SqlResult<()> {
-        self.load_schemas(txn).await?;
+        self.load(txn, sql_catalog::LooksUp::Schemas).await?;
         self.roles(txn).await?;
         if self.comments.is_none() {
             self.comments = Some(comments::read_all(txn, self.database).await?);
