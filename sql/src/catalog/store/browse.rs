@@ -41,7 +41,7 @@ impl TxnCatalog {
     }
 
     /// Browses the list of schemas.
-    async fn load_schemas(&mut self, txn: &mut Txn) -> SqlResult<()> {
+    pub(super) async fn load_schemas(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if self.schemas.is_some() {
             return Ok(());
         }
