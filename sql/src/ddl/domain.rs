@@ -97,7 +97,11 @@ impl Work<'_> {
             ty.kept().map(UserType::Domain)
         };
         self.create_made(&create.name, count, make).await?;
-        let found = self.find_type(&create.name).await?;
+        // CREATE on the schema is enough; the lookup must not ask for USAGE.
+        let bound = self.acting.bound.take();
+        let found = self.find_type(&create.name).await;
+        self.acting.bound = bound;
+        let found = found?;
         match found.and_then(|found| found.user_type()) {
             Some(ty) => self.check_domain(ty).await,
             None => Err(SqlError::internal("a domain that is not there")),

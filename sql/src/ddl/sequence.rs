@@ -112,7 +112,10 @@ impl Work<'_> {
                 None => error,
             });
         }
-        self.check_owns(&table)?;
+        if self.check_owns(&table).is_err() {
+            let text = "sequence must have same owner as table it is linked to";
+            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));
+        }
         if table.schema != schema {
             let text = "sequence must be in same schema as table it is linked to";
             return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text));

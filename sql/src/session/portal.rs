@@ -219,6 +219,7 @@ impl Work<'_> {
     ) -> SqlResult<Arc<Plan>> {
         if let Some(plan) = prepared.plan(self.settings.present())
             && self.is_current(&plan).await?
+            && self.resolves_alike(&plan).await?
         {
             return Ok(plan);
         }

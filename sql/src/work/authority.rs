@@ -199,7 +199,7 @@ impl Work<'_> {
 
     /// True if the current role may use the schemas of all the objects that a cached plan names.
     /// Otherwise the names may resolve differently for this role.
-    pub(super) async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
+    pub(crate) async fn resolves_alike(&mut self, plan: &Plan) -> SqlResult<bool> {
         if self.who.is_first(self.settings.present()) {
             return Ok(true);
         }

@@ -280,6 +280,7 @@ impl Work<'_> {
                 .zip(parameters)
                 .any(|(old, new)| old.is_other_version_of(*new))
             && self.is_current(&plan).await?
+            && self.resolves_alike(&plan).await?
         {
             let shows_names = self.load_names(&plan, names_objects).await?;
             return Ok((plan, !shows_names));
@@ -348,7 +349,7 @@ impl Work<'_> {
                 return Ok(false);
             }
         }
-        self.resolves_alike(plan).await
+        Ok(true)
     }
 
     /// Binds a query.

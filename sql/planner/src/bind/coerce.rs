@@ -195,13 +195,19 @@ impl Binder<'_> {
         };
         let figures = text.trim();
         let number = !figures.is_empty() && figures.bytes().all(|b| b.is_ascii_digit());
-        if ty == SqlType::RegClass
-            && let Ok(Some(sequence)) = self.sequence_named(text)
-        {
-            if !number {
-                self.need_named(&sequence);
+        match (ty == SqlType::RegClass).then(|| self.sequence_named(text)) {
+            Some(Ok(Some(sequence))) => {
+                if !number {
+                    self.need_named(&sequence);
+                }
+                return Ok(Expr::Const(Datum::Oid(sequence.id.0), ty));
             }
-            return Ok(Expr::Const(Datum::Oid(sequence.id.0), ty));
+            Some(Err(error)) if error.state == SqlState::INSUFFICIENT_PRIVILEGE => {
+                return Err(error);
+            }
+            // The relation may exist by the time that a cached plan runs again.
+            Some(Err(_)) if !number => self.look_up(LooksUp::Objects),
+            _ => {}
         }
         if ty.holds_names() && !number {
             return later();

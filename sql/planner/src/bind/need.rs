@@ -42,11 +42,23 @@ impl Binder<'_> {
 
     /// Locking rows through a view requires its owner to have UPDATE on the tables behind it.
     pub(crate) fn need_locks_behind(&mut self, rows: &Node) {
-        for need in self.needs.iter_mut().filter(|need| !need.is_named) {
+        let catalog = self.catalog;
+        let is_within = |table: &TableDescriptor, id: TableId| {
+            let parent =
+                |id: &TableId| catalog.table_by_id(*id).ok()??.family.parents.first().copied();
+            std::iter::successors(Some(table.id), parent).any(|above| above == id)
+        };
+        // A view's entry precedes those of the relations that it reads.
+        let mut locked_views = BTreeSet::new();
+        for need in self.needs.iter_mut().rev().filter(|need| !need.is_named) {
             let id = need.table;
-            let is_locked = |node: &Node| matches!(node, Node::Scan(node::Scan { table, lock: Some(_), .. }) if table.id == id);
-            if rows.contains(&is_locked) {
+            let is_locked = |node: &Node| match node {
+                Node::Scan(node::Scan { table, lock: Some(_), .. }) => is_within(table, id),
+                _ => false,
+            };
+            if locked_views.contains(&id) || rows.contains(&is_locked) {
                 need.add(Privileges::UPDATE, []);
+                locked_views.extend(need.view);
             }
         }
     }
