@@ -2,14 +2,13 @@
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::{CheckDescriptor, ColumnId, Deferral, TableDescriptor, TableId};
-use sql_catalog::function::{Question, SettingChange};
+use sql_catalog::function::{Body, Question, SettingChange};
 use sql_catalog::system::checked_table;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType, UserType};
 
-use super::advisory::asks;
 use super::signature::{
-    BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, oid, scalar, set, text,
+    BOOL, INT4, OID, RECORD, TEXT, TEXT_ARRAY, boolean, function, oid, scalar, set, text,
 };
 use super::system::{always_null, column_name, qualified, relation, table_of_text};
 use super::{EvalContext, Function, SetRows};
@@ -171,7 +170,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1387, "pg_get_constraintdef", &[OID], TEXT, get_constraintdef).stable(),
     scalar(1640, "pg_get_viewdef", &[TEXT], TEXT, get_viewdef_named).stable(),
     scalar(1641, "pg_get_viewdef", &[OID], TEXT, get_viewdef).stable(),
-    asks(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, set_config).lenient(),
+    function(2078, "set_config", &[TEXT, TEXT, BOOL], TEXT, Body::Asks(set_config)).volatile().lenient(),
     scalar(2505, "pg_get_viewdef", &[TEXT, BOOL], TEXT, get_viewdef_named).stable(),
     scalar(2506, "pg_get_viewdef", &[OID, BOOL], TEXT, get_viewdef).stable(),
     scalar(2508, "pg_get_constraintdef", &[OID, BOOL], TEXT, get_constraintdef).stable(),

@@ -45,16 +45,6 @@ fn authority(ctx: &EvalContext<'_>, role: u32) -> Authority {
     ctx.catalog.roles().map_or_else(|| Roles::default().authority(role), |all| all.authority(role))
 }
 
-/// Fails with 42501 unless the current role has a privilege on the sequence.
-pub(super) fn check_sequence(ctx: &EvalContext<'_>, sequence: &TableDescriptor) -> SqlResult<()> {
-    let (authority, _) = asked(ctx, &[], 0)?;
-    if authority.privileges(&sequence.rights.own, Securable::Sequence).is_empty() {
-        let text = format!("permission denied for sequence {}", sequence.name);
-        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
-    }
-    Ok(())
-}
-
 fn role_at(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<u32> {
     let Some(Datum::Text(name)) = args.get(at) else { return oid(args, at) };
     if **name == *"public" {

@@ -1,5 +1,6 @@
 //! Functions about sequences. Where one stands, the executor asks of whoever runs the statement.
 
+use sql_catalog::descriptor::rights::Securable;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
 use sql_catalog::descriptor::{TableDescriptor, TableId};
 use sql_catalog::function::{AskFn, Question, SequenceRequest};
@@ -71,7 +72,13 @@ fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             }
         });
     };
-    table.iter().try_for_each(|table| super::privilege::check_sequence(ctx, table))?;
+    if let (Some(table), Some(roles)) = (&table, ctx.catalog.roles())
+        && let Some(role) = roles.named(ctx.catalog.user())
+        && roles.authority(role.oid).privileges(&table.rights.own, Securable::Sequence).is_empty()
+    {
+        let text = format!("permission denied for sequence {}", table.name);
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text));
+    }
     let numbers = [start, min, max, increment].map(Datum::Int8);
     let rest = [Datum::Bool(cycle), Datum::Int8(cache), Datum::Oid(ty.oid())];
     Ok(Datum::record(numbers.into_iter().chain(rest).collect()))

@@ -48,7 +48,7 @@ use crate::settings::Settings;
 const MAX_CALLS: usize = 100;
 /// At READ COMMITTED, this many calls of one statement take new snapshots. Each new snapshot
 /// revalidates the statement's reads, which would be quadratic for one call per row.
-pub(super) const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
+const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
 
 /// The statements of a function.
 pub(crate) fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
@@ -95,6 +95,11 @@ pub(crate) struct Depth {
 }
 
 impl Depth {
+    /// Records that this is call number `number` of its statement.
+    pub(super) fn count_call(&mut self, number: usize) {
+        self.keeps_snapshot |= number > MAX_CALLS_WITH_SNAPSHOTS;
+    }
+
     /// With one more. 54001 if that is too many.
     pub(super) fn deeper(self, is_trigger: bool) -> SqlResult<Depth> {
         if self.all < MAX_CALLS {
@@ -203,7 +208,7 @@ impl StatementRoutines<'_> {
                 progress.savepoint = Some(txn.savepoint().or_sql()?);
             }
             progress.calls += 1;
-            calls.keeps_snapshot |= progress.calls > MAX_CALLS_WITH_SNAPSHOTS;
+            calls.count_call(progress.calls);
             progress.open.take().unwrap_or_else(|| OpenTxn::within(self.engine, &self.outer))
         };
         let mut gates = Gates::default();

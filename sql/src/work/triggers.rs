@@ -171,8 +171,7 @@ impl Work<'_> {
         let outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
         self.calls = within;
-        self.calls.keeps_snapshot |=
-            outside.triggers.calls > super::routines::MAX_CALLS_WITH_SNAPSHOTS;
+        self.calls.count_call(outside.triggers.calls);
         let done = self.run_trigger(firing).await;
         self.calls = around;
         self.arguments = arguments;
