@@ -16,12 +16,14 @@ use tokio_postgres::error::SqlState;
 
 use crate::harness::{Node, connect, eventually, free, text};
 
+const TABLE: &str = "CREATE TABLE t (k int PRIMARY KEY, v int NOT NULL)";
+
 fn count(variable: &str, default: usize) -> usize {
     std::env::var(variable).map_or(default, |count| count.parse().unwrap())
 }
 
-/// Starts three nodes. Node N is in zone `zN`.
-fn start(directory: &Path) -> [Node; 3] {
+/// Starts three nodes, node N in zone `zN`, and fills the table `t` that `schema` creates.
+fn start(directory: &Path, schema: &str) -> [Node; 3] {
     let (sql, rpc): ([String; 3], [String; 3]) = (free(), free());
     let nodes = [0, 1, 2].map(|at| {
         let (store, zone) = (directory.join(at.to_string()), format!("zone=z{}", at + 1));
@@ -31,27 +33,31 @@ fn start(directory: &Path) -> [Node; 3] {
         node.sql("SELECT 1");
         node
     });
-    nodes[0].sql("CREATE TABLE t (k int PRIMARY KEY, v int NOT NULL)");
+    nodes[0].sql(schema);
     nodes[0].sql("INSERT INTO t SELECT g, 100 FROM generate_series(0, 999) g");
     eventually("three voters", || {
-        let ranges = nodes[0].sql("SHOW RANGES FROM TABLE t");
+        let ranges = nodes[0].sql("SHOW RANGES");
         ranges.lines().all(|range| range.ends_with("{1,2,3}")).then_some(())
     });
     nodes
 }
 
-/// The lease holder of each range of the table.
-fn lease_holders(node: &Node) -> Vec<usize> {
-    let holder = |range: &str| range.rsplit('\t').nth(2).unwrap().parse().unwrap();
-    node.sql("SHOW RANGES FROM TABLE t").lines().map(holder).collect()
+/// Counts the leases of a table that node `holder` does not have.
+fn leases_elsewhere(node: &Node, table: &str, holder: usize) -> usize {
+    let is_elsewhere =
+        |range: &&str| range.rsplit('\t').nth(2).unwrap().parse::<usize>() != Ok(holder);
+    node.sql(&format!("SHOW RANGES FROM TABLE {table}")).lines().filter(is_elsewhere).count()
 }
 
-/// Moves the leases of the table to a node and returns how many moved.
-fn move_leases(node: &Node, to: usize) -> usize {
-    let moved = lease_holders(node).iter().filter(|holder| **holder != to).count();
-    node.sql(&format!("ALTER TABLE t CONFIGURE ZONE USING lease_preferences = '[[+zone=z{to}]]'"));
-    eventually("the leases move", || lease_holders(node).iter().all(|at| *at == to).then_some(()));
-    moved
+/// Moves the leases of each table to the node paired with it.
+fn move_leases(node: &Node, moves: &[(&str, usize)]) {
+    for (table, to) in moves {
+        let preference = format!("lease_preferences = '[[+zone=z{to}]]'");
+        node.sql(&format!("ALTER TABLE {table} CONFIGURE ZONE USING {preference}"));
+    }
+    for (table, to) in moves {
+        eventually("the leases move", || (leases_elsewhere(node, table, *to) == 0).then_some(()));
+    }
 }
 
 /// Clients that run statements in a loop, spread over the nodes.
@@ -104,7 +110,7 @@ fn client(runtime: &Runtime, node: &Node) -> Client {
 #[test]
 fn no_lock_is_granted_twice_across_lease_transfers() {
     let (directory, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
-    let nodes = start(directory.path());
+    let nodes = start(directory.path(), TABLE);
     nodes[0].sql("ALTER TABLE t SPLIT AT VALUES (250), (500), (750)");
     // Each range gets one replicated lock and one lock that exists only in memory.
     let holders = [("READ COMMITTED", "0, 250, 500, 750"), ("SERIALIZABLE", "125, 375, 625, 875")];
@@ -125,7 +131,8 @@ fn no_lock_is_granted_twice_across_lease_transfers() {
     let (mut transfers, mut to) = (0, 1);
     while transfers < count("MERIDIAN_LEASE_TRANSFERS", 4) {
         to = to % nodes.len() + 1;
-        transfers += move_leases(&nodes[0], to);
+        transfers += leases_elsewhere(&nodes[0], "t", to);
+        move_leases(&nodes[0], &[("t", to)]);
     }
     let (locks, writes) = (lockers.stop(&runtime), writers.stop(&runtime));
     println!("{transfers} transfers; lock attempts: {locks:?}; writes: {writes:?}");
@@ -141,16 +148,27 @@ fn dump(node: &Node) -> Vec<i64> {
     let output = Command::new("pg_dump").arg(node.url()).output().expect("pg_dump is installed");
     assert!(output.status.success(), "{}", text(&output.stderr));
     let dump = text(&output.stdout);
-    let rows = dump.lines().skip_while(|line| !line.starts_with("COPY public.t ")).skip(1);
-    rows.map_while(|row| row.split_once('\t')).map(|(_, value)| value.parse().unwrap()).collect()
+    let rows = dump.lines().filter_map(|row| row.split_once('\t'));
+    rows.map(|(_, value)| value.parse().unwrap()).collect()
 }
 
 #[test]
 fn dumps_and_sums_complete_beside_transfers() {
     let (directory, runtime) = (tempfile::tempdir().unwrap(), Runtime::new().unwrap());
-    let nodes = start(directory.path());
-    let keys: Vec<_> = (1..20).map(|range| format!("({})", range * 50)).collect();
-    nodes[0].sql(&format!("ALTER TABLE t SPLIT AT VALUES {}", keys.join(", ")));
+    // A reader meets uncertain writes when it reaches another node late in its scan. Four
+    // partitions of five ranges let the test place the leases that way.
+    let partitions = [("t0", 1), ("t1", 1), ("t2", 2), ("t3", 3)];
+    let starts = || partitions.iter().map(|(name, _)| name).zip([0, 250, 500, 750]);
+    let mut schema = vec![format!("{TABLE} PARTITION BY RANGE (k)")];
+    schema.extend(starts().map(|(name, from)| {
+        format!("CREATE TABLE {name} PARTITION OF t FOR VALUES FROM ({from}) TO ({})", from + 250)
+    }));
+    let nodes = start(directory.path(), &schema.join("; "));
+    for (name, from) in starts() {
+        let keys = [50, 100, 150, 200].map(|offset| format!("({})", from + offset));
+        nodes[0].sql(&format!("ALTER TABLE {name} SPLIT AT VALUES {}", keys.join(", ")));
+    }
+    move_leases(&nodes[0], &partitions);
     // The clients use disjoint rows, so that only a reader could make a transfer fail.
     let writers = Load::start(&runtime, &nodes, 6, |client, step| {
         let [from, to] = [37, 59].map(|stride| (step + client) * stride % 166 * 6 + client);
@@ -176,7 +194,7 @@ fn dumps_and_sums_complete_beside_transfers() {
         let values = dump(node);
         assert_eq!((values.len(), values.iter().sum()), (1_000, 100_000_i64));
     }
-    let (writes, holders) = (writers.stop(&runtime), lease_holders(&nodes[0]));
-    println!("{sums} sums, {dumps} dumps; transfers: {writes:?}; lease holders: {holders:?}");
+    let writes = writers.stop(&runtime);
+    println!("{sums} sums, {dumps} dumps; transfers: {writes:?}");
     assert!(writes.keys().eq(["00000"]), "{writes:?}");
 }
