@@ -155,7 +155,7 @@ fn names_in(
 }
 
 /// Clauses with what PostgreSQL writes before them.
-const CLAUSES: [(&str, &str); 9] = [
+const CLAUSES: [(&str, &str); 13] = [
     ("from", "\n   FROM "),
     ("where", "\n  WHERE "),
     ("group by", "\n  GROUP BY "),
@@ -165,6 +165,10 @@ const CLAUSES: [(&str, &str); 9] = [
     ("limit", "\n LIMIT "),
     ("offset", "\n OFFSET "),
     ("fetch", "\n FETCH "),
+    ("for update", "\n FOR UPDATE "),
+    ("for no key update", "\n FOR NO KEY UPDATE "),
+    ("for share", "\n FOR SHARE "),
+    ("for key share", "\n FOR KEY SHARE "),
 ];
 
 /// Words that put several queries together: such a text stays as it is.

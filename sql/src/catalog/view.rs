@@ -452,13 +452,22 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn shown_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let Some(definition) = &view.view else { return Ok(None) };
-        if let Ok(shown) = sql_planner::shown_view(view, pretty, &self.for_printing()) {
-            return Ok(Some(self.with_names(&shown)));
+        let binds = |text: &str| {
+            sql_parse::parse_query(text.trim_end_matches(';'))
+                .is_ok_and(|query| sql_planner::describe(&query, &self.for_printing()).is_ok())
+        };
+        let printed = sql_planner::shown_view(view, pretty, &self.for_printing());
+        let printed = printed.ok().map(|printed| self.with_names(&printed));
+        if printed.as_deref().is_some_and(binds) {
+            return Ok(printed);
         }
-        // What the printer does not know stays as it was written.
+        // A dump must restore, so a query that the printer cannot reproduce is shown as written.
         let table = &mut |name: &Name| self.called(definition, name);
         let shown = self.with_names(&sql_parse::shown_query(&definition.query, table)?);
-        Ok(Some(self.with_view_columns(view, shown)))
+        Ok(Some(match printed {
+            Some(printed) if !binds(&shown) => printed,
+            _ => self.with_view_columns(view, shown),
+        }))
     }
 
     fn time_zone(&self) -> &str {

@@ -499,7 +499,8 @@ impl Printer<'_, '_> {
         };
         let (reading, plain): (Vec<_>, Vec<_>) = list.iter().partition(|item| reads(item));
         let (mut tests, mut alone) = (Vec::new(), reading);
-        if plain.len() > 1 && self.expr(value)?.fields.is_empty() {
+        let is_scalar = |piece: Piece| piece.fields.is_empty() && piece.ty.element().is_none();
+        if plain.len() > 1 && is_scalar(self.expr(value)?) {
             let value = self.expr(value)?;
             let elements = plain.iter().map(|item| self.expr(item));
             let elements = elements.collect::<SqlResult<Vec<_>>>()?;
@@ -519,10 +520,8 @@ impl Printer<'_, '_> {
             let sides = vec![self.expr(value)?, self.expr(item)?];
             tests.push(self.operation(name, sides)?);
         }
-        Ok(match tests.len() {
-            1 => tests.remove(0),
-            _ => self.logic(joined, &tests),
-        })
+        let test = tests.into_iter().reduce(|left, right| self.logic(joined, &[left, right]));
+        test.ok_or_else(|| unknown("an empty list"))
     }
 
     /// `value op ANY (array)`.

@@ -376,6 +376,7 @@ fn print_expression(
     let mut binder = Binder::new(environment, expression.places.clone());
     let mut printer = Printer { is_bare: !is_trigger, ..Printer::new(&mut binder, pretty) };
     printer.format = format.unwrap_or(printer.format);
+    printer.indent = if is_trigger { CLAUSE } else { 0 };
     printer.seen.extend(is_trigger.then(|| (0, sides.to_vec())));
     let piece = printer.at(Level::new(scope, Clause::Check), |printer| {
         let piece = printer.expr(&expression.ast)?;

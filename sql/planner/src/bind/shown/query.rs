@@ -271,6 +271,13 @@ impl Printer<'_, '_> {
 
     /// A key by which rows are put in order or together: what looks like a call stands in parentheses.
     pub(super) fn key(&self, piece: &Piece) -> String {
+        // A bare constant would be read as a position in the select list.
+        if piece.is_open() {
+            return format!("{}::text", piece.text);
+        }
+        if piece.shape == Shape::Constant && piece.text.parse::<f64>().is_ok() {
+            return format!("{}::{}", piece.text, piece.ty.name());
+        }
         let is_bare = matches!(piece.shape, Shape::Column | Shape::Constant);
         match !is_bare && (self.pretty || piece.shape == Shape::Call) {
             true => format!("({})", piece.text),
