@@ -45,7 +45,12 @@ impl Binder<'_> {
         let columns: Vec<_> = outputs.iter().map(column).collect();
         // `(t.*)` becomes `(t.a), (t.b)`.
         let separator = format!("{}, {}", ")".repeat(parentheses), "(".repeat(parentheses));
-        self.spelled.insert(position, (end, columns.join(&separator)));
+        let list = columns.join(&separator);
+        // The star of `TABLE t` has the place of that whole keyword.
+        let star = options.wildcard_token.0.span;
+        let is_table = star.end.column > star.start.column + 1;
+        let text = if is_table { format!("SELECT {list} FROM") } else { list };
+        self.spelled.insert(position, (end, text));
     }
 
     /// Notes the column that a sort key or a group means by an output's name or number.

@@ -15,9 +15,9 @@ async fn many_tables() -> Arc<LocalCluster> {
     cluster
 }
 
-/// Counts the requests so far that start at the first key of all descriptors.
+/// Counts the requests so far that read up to the end of all descriptors.
 fn whole_reads(cluster: &LocalCluster) -> usize {
-    cluster.sent().iter().filter(|batch| format!("{batch:?}").contains(r#"b"\x02d""#)).count()
+    cluster.sent().iter().filter(|batch| format!("{batch:?}").contains(r#"b"\x02e""#)).count()
 }
 
 #[tokio::test(start_paused = true)]
