@@ -120,15 +120,20 @@ async fn commit_pushed(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> u
 /// Opens a block whose `statement` gets no lease on `t`, because it arrives while a change waits.
 async fn begin_without_lease(cluster: &Arc<LocalCluster>, user: &mut Session, statement: &str) {
     let (mut reader, mut changer) = (session(&engine(cluster)), session(&engine(cluster)));
+    ok(&mut reader, "create table v (a int primary key)").await;
     ok(&mut reader, "begin; select from t limit 1").await;
     let change = state(&mut changer, "set lock_timeout = '2s'; alter table t add never int");
     futures::join!(change, async {
         pause(500).await;
-        ok(user, &format!("begin; select from u; {statement}")).await;
+        ok(user, &format!("begin; select from u; delete from v where a = 0; {statement}")).await;
     });
-    // Reading a new row moves the block ahead of its node's clock.
-    ok(&mut reader, "commit; create table v as select 1 a").await;
-    ok(user, "select from v for update").await;
+    ok(&mut reader, "commit").await;
+}
+
+/// Moves the reads of a block from [`begin_without_lease`] ahead of its node's clock.
+async fn read_new_row(cluster: &Arc<LocalCluster>, user: &mut Session) {
+    ok(&mut session(&engine(cluster)), "insert into v values (1)").await;
+    assert_eq!(ok(user, "delete from v where a = 1").await, ["DELETE 1"]);
 }
 
 /// Commits a row of `t` with `b = -1`: ahead of its node's clock, three seconds on its way, and without a lease, so that nobody waits for it.
@@ -138,6 +143,7 @@ async fn commit_late(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> usi
     let mut writer = behind(cluster);
     // Within a job's first portion, and beyond the rows that its statement counts.
     begin_without_lease(cluster, &mut writer, "insert into t values (901, -1)").await;
+    read_new_row(cluster, &mut writer).await;
     pause(10).await;
     cluster.meet(Meeting { request: "commit".into(), fate: Way::Late(3_000), times: 1 });
     let (committed, ()) = futures::join!(run(&mut writer, "commit"), async {
@@ -251,6 +257,7 @@ async fn a_table_that_was_locked_below_a_writers_reads_is_not_written() {
     let (mut writer, mut locker) = (behind(&cluster), behind(&cluster));
     begin_without_lease(&cluster, &mut writer, "select from t").await;
     ok(&mut locker, "begin; lock table t").await;
+    read_new_row(&cluster, &mut writer).await;
     assert_eq!(state(&mut writer, "insert into t values (1, -1); commit").await, "40001");
 }
 
