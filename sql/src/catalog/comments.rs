@@ -54,6 +54,20 @@ pub(crate) async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> Sql
     Ok(())
 }
 
+/// Deletes the comment of the first OID and gives each OID the comment of its successor.
+pub(crate) async fn shift(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> SqlResult<()> {
+    let keys: Vec<_> = oids.iter().map(|oid| keys::comment(database, *oid, 0)).collect();
+    let stored = txn.get_many(&keys).await.or_sql()?;
+    for (at, key) in keys.into_iter().enumerate() {
+        match stored.get(at + 1).cloned().flatten() {
+            Some(next) => txn.put(key, next).or_sql()?,
+            None if stored[at].is_some() => txn.delete(key).or_sql()?,
+            None => {}
+        }
+    }
+    Ok(())
+}
+
 /// All comments of a database, and those on databases. The commit does not depend on them.
 pub(super) async fn read_all(
     txn: &mut Txn,

@@ -10,7 +10,7 @@ use super::create::{hidden_primary, key_constraint, several_primary_keys};
 use super::depend::{Part, Thing};
 use super::key::{check_covers, key_columns};
 use super::rows::check_none_is_built;
-use super::{Table, about, definition, notice, quoted};
+use super::{Table, about, check_conflict, definition, notice, quoted};
 use crate::work::Work;
 
 /// 23514 for rows that are there.
@@ -20,15 +20,6 @@ pub(super) fn violated(table: &Table, check: &str) -> SqlError {
         table.name
     );
     SqlError::new(SqlState::CHECK_VIOLATION, text).about(about(table, None, Some(check)))
-}
-
-/// The error for a new check that cannot be merged with an existing one of the given kind.
-pub(super) fn check_conflict(table: &Table, check: &CheckDescriptor, kind: &str) -> SqlError {
-    let text = format!(
-        "constraint \"{}\" conflicts with {kind} constraint on relation \"{}\"",
-        check.name, table.name
-    );
-    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
 impl Work<'_> {
@@ -56,10 +47,10 @@ impl Work<'_> {
                 {
                     // The inherited check becomes the table's own as well.
                     if constraint.no_inherit {
-                        return Err(check_conflict(old, &old.checks[at], "inherited"));
+                        return Err(check_conflict(old, &old.checks[at].name, "inherited"));
                     }
                     if !constraint.not_valid && !old.checks[at].validated {
-                        return Err(check_conflict(old, &old.checks[at], "NOT VALID"));
+                        return Err(check_conflict(old, &old.checks[at].name, "NOT VALID"));
                     }
                     let mut table = (**old).clone();
                     table.checks[at].inherited = false;

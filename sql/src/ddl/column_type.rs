@@ -11,7 +11,7 @@ use sql_planner::bind::{self, Environment, Usage};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Form, SqlType, TextStyle};
 
-use super::depend::columns_in;
+use super::depend::{columns_in, trigger_uses};
 use super::generated::{check_identity_type, sequence_in};
 use super::key::check_ordered;
 use super::rows::check_none_is_built;
@@ -367,7 +367,7 @@ impl Work<'_> {
             }
         }
         for trigger in &table.triggers {
-            if super::trigger::uses_column(table, trigger, id)? {
+            if trigger_uses(table, trigger, id)? {
                 let text = "cannot alter type of a column used in a trigger definition";
                 let (trigger, table) = (&trigger.name, &table.name);
                 return refused(

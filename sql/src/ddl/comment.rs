@@ -1,7 +1,6 @@
 //! COMMENT ON.
 
 use sql_catalog::descriptor::{Object, ObjectKind};
-use sql_exec::OrSql;
 use sql_parse::{Comment, Commented, Name};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::UserType;
@@ -11,7 +10,6 @@ use super::trigger::no_trigger;
 use super::types::undefined_type;
 use super::{Done, Run, column, no_constraint};
 use crate::catalog::comments::{self, PG_DATABASE};
-use crate::catalog::keys;
 use crate::work::{Work, undefined};
 
 /// The catalogs that commented objects are in.
@@ -148,21 +146,4 @@ impl Work<'_> {
         self.check_owns(&found)?;
         Ok(found)
     }
-}
-
-/// Deletes the comment of the first OID and gives each OID the comment of its successor.
-pub(super) async fn shift(work: &mut Work<'_>, oids: &[u32]) -> SqlResult<()> {
-    let keys: Vec<_> =
-        oids.iter().map(|oid| keys::comment(work.engine.database, *oid, 0)).collect();
-    let txn = &mut work.open.txn;
-    let stored = txn.get_many(&keys).await.or_sql()?;
-    for (at, key) in keys.into_iter().enumerate() {
-        match stored.get(at + 1).cloned().flatten() {
-            Some(next) => txn.put(key, next).or_sql()?,
-            None if stored[at].is_some() => txn.delete(key).or_sql()?,
-            None => {}
-        }
-    }
-    work.open.catalog.forget_comments();
-    Ok(())
 }

@@ -14,6 +14,7 @@ use sql_catalog::function::Callable;
 use sql_catalog::system;
 use sql_exec::sink::Notice;
 use sql_plan::Expr;
+use sql_planner::bind;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::UserType;
@@ -164,6 +165,16 @@ fn trigger(table: &TableDescriptor, oid: u32) -> Option<&TriggerDescriptor> {
 
 /// What goes because of something else, and whether that is worth a word.
 type Dependent = (Thing, bool);
+
+/// Returns whether a trigger names a column in UPDATE OF or in its condition.
+pub(super) fn trigger_uses(
+    table: &Table,
+    trigger: &TriggerDescriptor,
+    id: ColumnId,
+) -> SqlResult<bool> {
+    let read = trigger.condition.as_ref().map(|text| bind::columns_of_condition(table, text));
+    Ok(trigger.columns.contains(&id) || read.transpose()?.is_some_and(|read| read.contains(&id)))
+}
 
 impl Work<'_> {
     /// Drops things with all that goes with them (P1, P2).
@@ -460,7 +471,7 @@ impl Work<'_> {
             }
         }
         for trigger in table.triggers.iter().filter(|trigger| trigger.parent.is_none()) {
-            if super::trigger::uses_column(table, trigger, id)? {
+            if trigger_uses(table, trigger, id)? {
                 found.push((Thing::Part(table.clone(), Part::Trigger(trigger.oid)), true));
             }
         }
@@ -579,7 +590,8 @@ impl Work<'_> {
                         let oids: Vec<u32> = (at..table.checks.len())
                             .map(|at| system::check_oid(&old, at))
                             .collect();
-                        super::comment::shift(self, &oids).await?;
+                        comments::shift(&mut self.open.txn, self.engine.database, &oids).await?;
+                        self.open.catalog.forget_comments();
                         table.checks.remove(at);
                     }
                 }

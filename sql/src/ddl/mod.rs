@@ -270,6 +270,15 @@ fn not_supported_for(relation: &TableDescriptor, text: String) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).detail(detail)
 }
 
+/// The error for a new check that cannot be merged with an existing one of the given kind.
+fn check_conflict(table: &Table, name: &str, kind: &str) -> SqlError {
+    let text = format!(
+        "constraint \"{name}\" conflicts with {kind} constraint on relation \"{}\"",
+        table.name
+    );
+    SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
+}
+
 /// 42710.
 fn duplicate_constraint(table: &TableDescriptor, name: &str) -> SqlError {
     let text = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);

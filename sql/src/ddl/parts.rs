@@ -128,10 +128,10 @@ impl Work<'_> {
             match below.checks.iter().find(|own| own.name == *name) {
                 Some(own) if own.expr == *expr => {
                     if own.no_inherit {
-                        return Err(super::alter::check_conflict(&below, own, "non-inherited"));
+                        return Err(super::check_conflict(&below, name, "non-inherited"));
                     }
                     if !own.validated && !own.inherited && !check.not_valid {
-                        return Err(super::alter::check_conflict(&below, own, "NOT VALID"));
+                        return Err(super::check_conflict(&below, name, "NOT VALID"));
                     }
                     if !own.inherited && !below.family.is_partition {
                         let text =

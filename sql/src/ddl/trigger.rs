@@ -524,13 +524,3 @@ impl Work<'_> {
         self.drop_all(vec![Thing::Part(table, Part::Trigger(oid))], drop.cascade).await
     }
 }
-
-/// Returns whether a trigger names a column in UPDATE OF or in its condition.
-pub(super) fn uses_column(
-    table: &Table,
-    trigger: &TriggerDescriptor,
-    id: ColumnId,
-) -> SqlResult<bool> {
-    let read = trigger.condition.as_ref().map(|text| bind::columns_of_condition(table, text));
-    Ok(trigger.columns.contains(&id) || read.transpose()?.is_some_and(|read| read.contains(&id)))
-}
