@@ -12,6 +12,8 @@ use super::{MAX_TABLES, codec, keys};
 /// Comments that are read at a time.
 const MAX_COMMENTS: usize = 10 * MAX_TABLES;
 
+/// The catalog of relations.
+pub(crate) const PG_CLASS: u32 = 1_259;
 /// The catalog of databases. What is said of one is seen in all.
 pub(crate) const PG_DATABASE: u32 = 1_262;
 /// It is kept with a template, which has nothing else.

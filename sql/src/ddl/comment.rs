@@ -9,13 +9,12 @@ use super::schema::no_schema;
 use super::trigger::no_trigger;
 use super::types::undefined_type;
 use super::{Done, Run, column, no_constraint};
-use crate::catalog::comments::{self, PG_DATABASE};
+use crate::catalog::comments::{self, PG_CLASS, PG_DATABASE};
 use crate::work::{Work, undefined};
 
 /// The catalogs that commented objects are in.
 const PG_TYPE: u32 = 1_247;
 const PG_PROC: u32 = 1_255;
-pub(super) const PG_CLASS: u32 = 1_259;
 const PG_CONSTRAINT: u32 = 2_606;
 const PG_NAMESPACE: u32 = 2_615;
 const PG_TRIGGER: u32 = 2_620;

@@ -12,9 +12,8 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnError;
 use txn::rules::{RULES_MAX, Rule, Terms};
 
-use super::comment::PG_CLASS;
 use super::{Done, Run, Table, notice};
-use crate::catalog::comments::{self, Comment, PG_DATABASE};
+use crate::catalog::comments::{self, Comment, PG_CLASS, PG_DATABASE};
 use crate::catalog::zone::{PARAMETERS, invalid};
 use crate::work::{Work, quote, quoted};
 
