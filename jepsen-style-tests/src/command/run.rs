@@ -156,6 +156,12 @@ impl Run {
         };
         match self.nemesis.as_str() {
             "none" => Ok(Vec::new()),
+            "all" if self.world == World::Url => {
+                // A user's nemesis command may not implement these, so they must be named.
+                let opt_in =
+                    [FaultKind::ClockStep, FaultKind::CommitsAhead, FaultKind::RestoreStore];
+                Ok(possible.iter().copied().filter(|kind| !opt_in.contains(kind)).collect())
+            }
             "all" => Ok(possible.to_vec()),
             names => names.split(',').map(named).collect(),
         }
