@@ -171,12 +171,20 @@ impl StatementCatalog<'_> {
         let known = view.named(name.schema.as_deref(), &name.name)?;
         let table = self.table_by_id(known.table).ok()??;
         let visible = table.columns.iter().filter(|column| !column.hidden);
+        // A column added after the view was created must not take part in a NATURAL JOIN.
+        let may_join_by_name =
+            view.query.split_whitespace().any(|word| word.eq_ignore_ascii_case("natural"));
         let columns = visible.map(|column| {
             let before = known.columns.iter().find(|(id, _)| *id == column.id);
-            (before.map_or(&column.name, |(_, name)| name), &column.name)
+            let before = match before {
+                Some((_, name)) => name.clone(),
+                None if may_join_by_name => format!("added_{}_{}", table.id.0, column.id.0),
+                None => column.name.clone(),
+            };
+            (before, &column.name)
         });
-        let is_renamed = columns.clone().any(|(before, now)| before != now);
-        let columns = columns.filter(|_| is_renamed).map(|(before, _)| quoted_identifier(before));
+        let is_renamed = columns.clone().any(|(before, now)| before != *now);
+        let columns = columns.filter(|_| is_renamed).map(|(before, _)| quoted_identifier(&before));
         Some(Called {
             alias: (table.name != name.name).then(|| quoted_identifier(&name.name)),
             name: self.relation_called(&table),

@@ -277,7 +277,11 @@ impl Work<'_> {
                 let scope = Arc::new(table.clone());
                 let expr = definition::expression(self, expr, Usage::Check(&scope)).await?;
                 let condition = self.bind_condition(&expr, &scope).await?;
-                let columns = columns_in(&condition, table);
+                let mut columns = columns_in(&condition, table);
+                let mut ignored =
+                    definition::named_columns(self, &expr, Usage::Check(&scope)).await?;
+                ignored.retain(|id| !columns.contains(id));
+                columns.extend(ignored);
                 let name = match (&constraint.name, columns.as_slice()) {
                     (Some(name), _) => name.clone(),
                     (None, [column]) => {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, type_reference};
 use sql_catalog::descriptor::view::ViewDescriptor;
-use sql_catalog::descriptor::{TableDescriptor, TableId};
+use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::ParamType;
 use sql_planner::bind::{self, BoundDefinition, Reading, Usage};
 use sql_values::error::{SqlError, SqlResult};
@@ -41,6 +41,18 @@ pub(super) async fn expression(
 ) -> SqlResult<String> {
     let text = sql_parse::with_type_names(sql_parse::without_parentheses(text))?;
     Ok(bind_new(work, &text, usage).await?.text)
+}
+
+/// Returns the columns that a stored expression names, even those that evaluating it ignores.
+pub(super) async fn named_columns(
+    work: &mut Work<'_>,
+    text: &str,
+    usage: Usage<'_>,
+) -> SqlResult<Vec<ColumnId>> {
+    let reading = Reading::Stored(None);
+    let bound =
+        work.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
+    Ok(bound.columns.into_iter().map(|(_, column)| column).collect())
 }
 
 /// Returns the stored form of a default. A bare constant keeps `ty` if the column's type changes.

@@ -462,7 +462,11 @@ impl Work<'_> {
         for column in &table.columns {
             let Some(text) = &column.generated else { continue };
             let value = self.generated_value(table, text, &column.name, column.ty).await?;
-            if !columns_in(&value, table).contains(&id) {
+            let usage = bind::Usage::Generated(table, column.ty);
+            if !columns_in(&value, table).contains(&id)
+                && (references(text).is_empty()
+                    || !super::definition::named_columns(self, text, usage).await?.contains(&id))
+            {
                 continue;
             }
             match column.hidden {
