@@ -72,7 +72,7 @@ pub use definition::{Resolution, parse_placed_expression, with_resolutions};
 pub use dialect::operators::symmetric;
 pub use parts::{ALL_FIELDS, VARIADIC};
 pub use place::Overriding;
-pub use relation::{mentions_column, with_column_renamed};
+pub use relation::{mentions_column, normalized_expression, with_column_renamed};
 pub use respell::distinct_sets;
 pub use rows_from::ROWS_FROM;
 pub use script::Script;

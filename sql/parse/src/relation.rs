@@ -60,6 +60,11 @@ pub fn with_column_renamed(text: &str, from: &str, to: &str) -> SqlResult<String
     Ok(edited(text, &edits))
 }
 
+/// Spells an expression as CREATE INDEX and CHECK store it, so that copies compare equal.
+pub fn normalized_expression(text: &str) -> SqlResult<String> {
+    Ok(plainly(&crate::parse_expression(text)?.ast))
+}
+
 /// An expression as it is kept: names in lower case, and quoted only where they must be.
 pub(crate) fn plainly(expr: &Expr) -> String {
     let mut expr = expr.clone();

@@ -511,7 +511,11 @@ impl Work<'_> {
         let constant = match () {
             () if spec.computed.is_some() => None,
             () if spec.default.is_some() || is_generated || is_domain => {
-                self.constant_default(&table).await?
+                match self.constant_default(&table).await {
+                    // A default that violates its domain is an error only if a row receives it.
+                    Err(error) if !is_domain && error.state == SqlState::CHECK_VIOLATION => None,
+                    constant => constant?,
+                }
             }
             () => Some(Datum::Null),
         };

@@ -269,6 +269,7 @@ impl Work<'_> {
                 (Some(kept?) != resolved).then_some(explicit)
             };
             let explicit = self.bind_with(&[], |environment| Ok(with_casts(environment))).await?;
+            let explicit = explicit.as_deref().map(sql_parse::normalized_expression).transpose()?;
             let text = definition::expression(
                 self,
                 explicit.as_deref().unwrap_or(text),
