@@ -41,6 +41,8 @@ struct Written {
     pattern: String,
     opens: Vec<Open>,
     refers: bool,
+    /// True if a back reference precedes the end of its group, which is invalid.
+    refers_early: bool,
 }
 
 impl Written {
@@ -49,10 +51,13 @@ impl Written {
             pattern: String::with_capacity(pattern.len()),
             opens: Vec::new(),
             refers: false,
+            refers_early: false,
         };
         // Of each open parenthesis, whether something looks around within it.
         let mut looks = vec![false];
         let mut groups = 0;
+        // The number and nesting depth of each group that is still open.
+        let mut unclosed: Vec<(u32, usize)> = Vec::new();
         let mut rest = pattern;
         while let Some(c) = rest.chars().next() {
             let mut taken = c.len_utf8();
@@ -69,6 +74,8 @@ impl Written {
                                 char::from_u32(u32::from(REFERENCES) + number.min(0xff));
                             written.pattern.extend(reference);
                             written.refers = true;
+                            written.refers_early |=
+                                number > groups || unclosed.iter().any(|(open, _)| *open == number);
                             rest = &rest[1 + count..];
                             continue;
                         }
@@ -77,7 +84,10 @@ impl Written {
                 }
                 '[' => taken = class(rest),
                 '#' if ignores_blanks => taken = rest.find('\n').unwrap_or(rest.len()),
-                ')' if looks.len() > 1 => drop(looks.pop()),
+                ')' if looks.len() > 1 => {
+                    unclosed.pop_if(|(_, depth)| *depth == looks.len());
+                    looks.pop();
+                }
                 '(' => {
                     let within = looks.last().copied().unwrap_or_default();
                     let look = [
@@ -102,6 +112,7 @@ impl Written {
                             continue;
                         }
                         groups += 1;
+                        unclosed.push((groups, looks.len()));
                         written.opens.push(Open::Group);
                     }
                 }
@@ -217,6 +228,9 @@ impl Program {
         }
         let hir = syntax::parse_with(&written.pattern, &syntax);
         let hir = hir.map_err(|error| invalid(&error.to_string()))?;
+        if written.refers_early {
+            return Err(invalid("invalid backreference number"));
+        }
         let groups = written.opens.iter().filter(|open| matches!(open, Open::Group)).count() + 1;
         let mut program = Program {
             steps: vec![Step::Save(0)],
@@ -309,8 +323,7 @@ impl Program {
             }
             let group = (u32::from(c) - u32::from(REFERENCES)) as usize;
             if group >= self.groups {
-                let text = "invalid regular expression: invalid backreference number";
-                return Err(SqlError::new(SqlState::INVALID_REGULAR_EXPRESSION, text));
+                return Err(invalid("invalid backreference number"));
             }
             self.push(Step::Same(group))?;
         }
@@ -417,7 +430,9 @@ impl Matching<'_> {
                         found.is_ok().then(|| c.len_utf8())
                     }),
                     Step::Same(group) => match (places[group * 2], places[group * 2 + 1]) {
-                        (Some(from), Some(to)) => self.repeated(&self.text[from..to], rest),
+                        (Some(from), Some(to)) => {
+                            self.text.get(from..to).and_then(|known| self.repeated(known, rest))
+                        }
                         _ => None,
                     },
                     Step::At(look) => {
