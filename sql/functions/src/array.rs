@@ -107,14 +107,18 @@ fn positions(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn remove(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.reserve_elements(elements(args.first()).len())?;
     let [Datum::Array(values), unwanted, pattern @ ..] = args else { return Ok(Datum::Null) };
-    first_subscript(values, "removing elements from")?;
+    let lower = first_subscript(values, "removing elements from")?;
     let mut kept = Vec::with_capacity(values.len());
     for value in values.iter() {
         if !same_by(value, unwanted, pattern)? {
             kept.push(value.clone());
         }
     }
-    Ok(Datum::Array(if kept.len() == values.len() { values.clone() } else { kept.into() }))
+    if kept.len() == values.len() {
+        Ok(Datum::Array(values.clone()))
+    } else {
+        from_lower(kept, lower)
+    }
 }
 
 /// The same by a pattern, if there is one (`comparable`).
