@@ -127,11 +127,12 @@ fn is_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }
 
-/// A doubled quote is two ends and two starts, which comes to the same.
+/// Finds the end of a quoted string or name, in which a doubled quote stands for one.
 fn end_of_quoted(bytes: &[u8], mut at: usize, quote: u8, escapes: bool) -> Option<usize> {
     loop {
         match *bytes.get(at)? {
             b'\\' if escapes => at += 2,
+            byte if byte == quote && bytes.get(at + 1) == Some(&quote) => at += 2,
             byte if byte == quote => return Some(at + 1),
             _ => at += 1,
         }
@@ -167,6 +168,12 @@ fn dollar_tag(text: &str, at: usize) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn backslash_escapes_continue_after_a_doubled_quote() {
+        let text = r"select E'a''b\';c';";
+        assert_eq!(end_of_statement(text), Some(text.len()));
+    }
 
     #[test]
     fn statements_end_where_they_do() {
