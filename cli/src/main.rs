@@ -28,6 +28,8 @@ fn main() -> ExitCode {
         .with_max_level(args.log())
         .with_writer(std::io::stderr)
         .with_ansi(false)
+        // Its report of a failed write goes to stderr too, and panics if that disk is full.
+        .log_internal_errors(false)
         .init();
     library_log::install(args.log());
     let runtime = match tokio::runtime::Runtime::new() {

@@ -1,6 +1,7 @@
 //! `meridian start` and `meridian start-single-node`.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -17,6 +18,13 @@ use crate::args::{Start, StartSingleNode};
 /// How long a node may take to stop: longer than running statements are waited for. A thread that a disk keeps may take for
 /// ever, and nothing is lost by leaving it: what was acknowledged is on the disk.
 const STOP_MAX: Duration = Duration::from_secs(15);
+
+/// As `eprintln!`, but does not panic when stderr is a file on a full disk.
+macro_rules! report {
+    ($($argument:tt)*) => {
+        drop(writeln!(std::io::stderr(), $($argument)*))
+    };
+}
 
 /// Runs a node of a cluster until it is asked to end.
 pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
@@ -88,30 +96,30 @@ async fn serve(
         process = Process::start(options, |node| Sessions::new(node, memory)) => process?,
     };
     let env = process.node().node().env();
-    eprintln!("meridian node {} is ready", env.node_id);
-    eprintln!("  sql:   {}", url(process.sql_address()));
-    eprintln!("  rpc:   {}", process.rpc_address());
-    eprintln!("  store: {}", store.display());
+    report!("meridian node {} is ready", env.node_id);
+    report!("  sql:   {}", url(process.sql_address()));
+    report!("  rpc:   {}", process.rpc_address());
+    report!("  store: {}", store.display());
     if let Some(health) = &health {
-        eprintln!("  http:  http://{}/health", health.address());
+        report!("  http:  http://{}/health", health.address());
     }
     let status = tokio::select! {
         biased;
         ended = &mut end => {
             ended?;
-            eprintln!("stopping");
+            report!("stopping");
             if let Some(health) = &health {
                 health.set(Readiness::NotReady("stopping".into()));
             }
             ExitCode::SUCCESS
         }
         why = process.failed(health.as_ref()) => {
-            eprintln!("meridian: the store has stopped: {why}. {}", why.remedy());
+            report!("meridian: the store has stopped: {why}. {}", why.remedy());
             ExitCode::FAILURE
         }
     };
     if tokio::time::timeout(STOP_MAX, process.stop()).await.is_err() {
-        eprintln!("meridian: a part of the node does not stop; the process ends without it");
+        report!("meridian: a part of the node does not stop; the process ends without it");
         std::process::exit(1);
     }
     Ok(status)
