@@ -415,7 +415,19 @@ impl Printer<'_, '_> {
             E::Nested(inner) => return self.group(select, inner),
             E::Tuple(_) => return Err(unknown("a row in GROUP BY")),
             expr => {
-                let piece = self.expr(meant(select, expr, true))?;
+                // In GROUP BY, an input column takes precedence over an output of the same name.
+                let is_input = match (expr, self.binder.levels.last()) {
+                    (E::Identifier(ident), Some(level)) => {
+                        let name = name::fold(ident);
+                        level
+                            .scope
+                            .entries
+                            .iter()
+                            .any(|entry| entry.name == name && !entry.qualified)
+                    }
+                    _ => false,
+                };
+                let piece = self.expr(if is_input { expr } else { meant(select, expr, true) })?;
                 return Ok(self.key(&piece));
             }
         };
