@@ -82,6 +82,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             let (down, up) = steady(parts);
             // What is equal may look different: 1.0 on one side takes 1.00 of the other along, whatever the condition says of that.
             let left = Box::new(push(*left, down, facts));
+            let right = Box::new(push(*right, Vec::new(), facts));
             filtered(Node::SetOp(node::SetOp { left, right, except, all }), up)
         }
         Node::Scan(node::Scan {
