@@ -374,7 +374,8 @@ impl Binder<'_> {
             let text = "could not determine polymorphic type because input has type unknown";
             SqlError::new(SqlState::DATATYPE_MISMATCH, text).at_if(position)
         })?;
-        let content = format!("function {} {function:?} of {columns:?}", written.group);
+        // Functions are interned, so the address changes with attributes such as strictness.
+        let content = format!("function {} {function:p} of {columns:?}", written.group);
         let columns = kept(format!("columns of {content}"), columns)?;
         kept(content, Function { columns, ..*function })
     }
