@@ -27,14 +27,16 @@ pub(super) fn sent(model: &mut Model, node: NodeId, message: &RaftMessage) {
     let incarnation = model.process(node).incarnation;
     let Some(range) = model.ranges.get_mut(&RangeId(message.range_id)) else { return };
     let (call, support) = ((message.term, said.call), said.support);
-    let is_known = |known: &Pledge| (known.call, known.support) == (call, support);
+    // A pledge also travels on refusals to candidates, which must not hide the one to the leader.
+    let leader = NodeId(message.to_node);
+    let is_known =
+        |known: &Pledge| (known.leader, known.call, known.support) == (leader, call, support);
     if said.is_over {
         let is_ended = |p: &&mut Pledge| p.limit == u64::MAX && p.leader == node && p.call <= call;
         for pledge in range.pledges.iter_mut().filter(is_ended) {
             pledge.limit = model.supports.get(&pledge.support).copied().unwrap_or(0);
         }
     } else if support != 0 && !range.pledges.iter().rev().any(is_known) {
-        let leader = NodeId(message.to_node);
         range.pledges.push(Pledge {
             leader,
             follower: node,
