@@ -249,6 +249,8 @@ pub(crate) struct Shared {
     pub(crate) writes: bool,
     /// What the statement has written.
     pub(crate) pending: Pending,
+    /// Number of updates and deletes skipped because the statement had already written the row.
+    pub(crate) repeated_writes: u64,
     /// For what the fields above hold.
     pub(crate) held: Reservation,
 }
@@ -271,6 +273,7 @@ impl Shared {
             lazy_ctes: BTreeMap::new(),
             pace: Pace::BATCHES,
             writes: true,
+            repeated_writes: 0,
             pending: Pending::new(&pool),
             held,
             pool,

@@ -311,6 +311,18 @@ fn patch(tokens: &mut Vec<TokenWithSpan>) {
         return;
     }
     let creates = is(tokens.first(), Keyword::CREATE);
+    // `ROWS FROM` without a parenthesis behind it is a column named `rows` before the FROM clause.
+    let calls = tokens.windows(3).filter(|three| {
+        is(three.first(), Keyword::ROWS)
+            && is(three.get(1), Keyword::FROM)
+            && three[2].token == Token::LParen
+    });
+    let calls: Vec<_> = calls.map(|three| three[0].span).collect();
+    let is_column = |before: Option<&TokenWithSpan>| {
+        is(before, Keyword::AS)
+            || is(before, Keyword::SELECT)
+            || before.is_some_and(|before| before.token == Token::Period)
+    };
     let mut patched: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     let mut rest = std::mem::take(tokens).into_iter().peekable();
     while let Some(token) = rest.next() {
@@ -326,7 +338,10 @@ fn patch(tokens: &mut Vec<TokenWithSpan>) {
         if is(here, Keyword::TABLE) && starts_query && word_next {
             let words = [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")];
             patched.extend(words.into_iter().map(|word| TokenWithSpan::new(word, token.span)));
-        } else if is(here, Keyword::ROWS) && is(rest.peek(), Keyword::FROM) {
+        } else if is(here, Keyword::ROWS)
+            && calls.binary_search(&token.span).is_ok()
+            && !is_column(before)
+        {
             rest.next();
             let name = Token::make_word(ROWS_FROM, None);
             patched.push(TokenWithSpan::new(name, token.span));

@@ -27,6 +27,7 @@ impl Run<'_> {
             {
                 continue;
             }
+            let repeated_writes = self.shared.repeated_writes;
             let written = match action {
                 MergeAction::Nothing => return Ok(None),
                 MergeAction::Insert(exprs) => {
@@ -38,6 +39,10 @@ impl Run<'_> {
                 }
                 MergeAction::Delete => self.delete_row(table, leaves, input, rules).await?,
             };
+            if self.shared.repeated_writes == repeated_writes {
+                // A BEFORE trigger may have skipped the row.
+                return Ok(written);
+            }
             return written.map(Some).ok_or_else(|| {
                 let text = "MERGE command cannot affect row a second time";
                 SqlError::new(SqlState::CARDINALITY_VIOLATION, text)

@@ -163,7 +163,9 @@ impl Run<'_> {
         if self.shared.pending.is_touched() {
             self.check_untouched(table, row, Event::Update).await?;
         }
-        self.is_written(table, row)
+        let is_written = self.is_written(table, row)?;
+        self.shared.repeated_writes += u64::from(is_written);
+        Ok(is_written)
     }
 
     fn is_written(&self, table: &TableDescriptor, row: &[Datum]) -> SqlResult<bool> {

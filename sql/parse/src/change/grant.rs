@@ -149,11 +149,13 @@ fn on(cursor: &mut Cursor<'_>) -> SqlResult<GrantedOn> {
 
 fn granting(cursor: &mut Cursor<'_>, revokes: bool) -> SqlResult<Granting> {
     let mut option = revokes && (cursor.eat("grant option for") || cursor.eat("admin option for"));
+    let start = cursor.index;
     let said = privileges(cursor)?;
     let what = match cursor.eat("on") {
         true => Granted::Privileges(said, on(cursor)?),
         false if said.iter().all(|one| one.columns.is_empty()) => {
-            Granted::Roles(said.into_iter().map(|one| one.word.to_lowercase()).collect())
+            cursor.index = start;
+            Granted::Roles(cursor.list(|cursor| cursor.ident())?)
         }
         false => return Err(cursor.error()),
     };
