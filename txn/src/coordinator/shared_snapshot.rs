@@ -13,13 +13,12 @@ impl Txn {
     ///
     /// The snapshot first advances past the uncertainty interval, so that it contains every commit
     /// acknowledged before the transaction began. This waits for at most the maximum clock offset.
-    /// If earlier reads have changed by then, the snapshot stays where it is.
+    /// If earlier reads have changed by then, the transaction must be retried.
     pub async fn export_snapshot(&mut self) -> Result<Timestamp, TxnError> {
         self.ensure_open()?;
         if self.state.is_uncertain() {
             let advanced = self.end_uncertainty().await;
-            self.survives = false;
-            advanced.or_else(|error| if error.is_retry() { Ok(()) } else { Err(error) })?;
+            self.settle(advanced)?;
         }
         if self.isolation != Isolation::ReadCommitted {
             self.state.share(self.read_ts());
