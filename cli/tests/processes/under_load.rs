@@ -135,7 +135,7 @@ fn no_lock_is_granted_twice_across_lease_transfers() {
         move_leases(&nodes[0], &[("t", to)]);
     }
     let (locks, writes) = (lockers.stop(&runtime), writers.stop(&runtime));
-    println!("{transfers} transfers; lock attempts: {locks:?}; writes: {writes:?}");
+    eprintln!("{transfers} transfers; lock attempts: {locks:?}; writes: {writes:?}");
     assert!(locks.keys().eq(["55P03"]), "{locks:?}");
     assert!(writes.contains_key("00000"), "{writes:?}");
     for holder in holders {
@@ -195,6 +195,6 @@ fn dumps_and_sums_complete_beside_transfers() {
         assert_eq!((values.len(), values.iter().sum()), (1_000, 100_000_i64));
     }
     let writes = writers.stop(&runtime);
-    println!("{sums} sums, {dumps} dumps; transfers: {writes:?}");
+    eprintln!("{sums} sums, {dumps} dumps; transfers: {writes:?}");
     assert!(writes.keys().eq(["00000"]), "{writes:?}");
 }

@@ -220,11 +220,7 @@ impl Run {
             commit_wait: self.commit_wait,
             replace: self.replace,
         };
-        let outcome = live::run(world, &options, &|line| eprintln!("{line}"))?;
-        // Below this level clients rightly see what they would have to complain of.
-        let strict = ["serializable", live::MIXED].contains(&&self.isolation[..]);
-        let complaints = if strict { outcome.complaints } else { Vec::new() };
-        Ok(Outcome { complaints, ..outcome })
+        live::run(world, &options, &|line| eprintln!("{line}"))
     }
 
     /// The command that does the same again.

@@ -50,7 +50,10 @@ impl Servers for Asking {
     }
 
     fn complain(&self, what: String) {
-        self.servers.complain(what);
+        // The clients' own checks assume SERIALIZABLE. Process failures are reported at any level.
+        if self.isolation() == Some("serializable") {
+            self.servers.complain(what);
+        }
     }
 
     fn note(&self, line: &dyn Fn() -> String) {

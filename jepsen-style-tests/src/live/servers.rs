@@ -45,7 +45,7 @@ impl Url {
     /// # Errors
     /// When it is none, or names no host.
     pub fn parse(url: &str) -> anyhow::Result<Url> {
-        let config: Config = url.parse().with_context(|| format!("no URL of a server: {url}"))?;
+        let config: Config = url.parse().context("invalid server URL")?;
         let ports = config.get_ports();
         let port = |place: usize| ports.get(place).or(ports.first()).copied().unwrap_or(5432);
         let address = |(place, host): (usize, &Host)| match host {
@@ -56,7 +56,7 @@ impl Url {
         };
         let addresses: Vec<Address> = config.get_hosts().iter().enumerate().map(address).collect();
         if addresses.is_empty() {
-            bail!("the URL names no host: {url}");
+            bail!("the URL names no host");
         }
         Ok(Url { config, addresses, complaints: RefCell::default() })
     }
