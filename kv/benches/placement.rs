@@ -1,8 +1,9 @@
-//! What does a cluster's placement cost when it is large, and how much does it move?
+//! Measures planning time and data movement in a large cluster.
 //!
-//! A thousand nodes and a hundred thousand ranges live through a few years (`kv::sim::placement::phases`): `cargo bench -p kv --bench
-//! placement`, or with other numbers: `... -- NODES RANGES`, and behind them words of those phases that are to be run. Printed are the bytes
-//! that moved beside those that had to, and the time of a round of planning. The figures are in `docs/performance.md`.
+//! Simulates a few years of 1,000 nodes and 100,000 ranges (`kv::sim::placement::phases`). Run
+//! `cargo bench -p kv --bench placement`, optionally with `-- NODES RANGES` and words that select
+//! phases. Prints the bytes moved, the unavoidable minimum and the time per planning round. The
+//! figures are in `docs/performance.md`.
 
 #![allow(clippy::print_stdout, reason = "a benchmark says what it has found")]
 #![expect(clippy::disallowed_methods, reason = "it measures time")]

@@ -1,8 +1,8 @@
-//! What does a write to one range cost in a store that holds many others? It must not matter how many.
+//! Measures the cost of a write, which must not depend on the number of ranges in the store.
 //!
-//! A cluster of one, with engine and log in memory, and a clock that moves only when it is told to: what is measured is the
-//! work of the store's loops for one write, from the proposal to its answer, and of one tick, with nothing else in it. Run with
-//! `cargo bench -p kv --bench store_turn`; the figures are in `docs/performance.md`.
+//! One node with an in-memory engine and log and a paused clock isolates the store's work for one
+//! write (proposal to response) and for one tick. Run `cargo bench -p kv --bench store_turn`; the
+//! figures are in `docs/performance.md`.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails may simply stop")]
 #![expect(clippy::disallowed_methods, reason = "it has a runtime of its own")]
@@ -59,7 +59,7 @@ impl TimeSource for Paused {
     }
 }
 
-/// A cluster of one has nobody to talk to.
+/// Stub environment for a single-node cluster.
 struct Alone;
 
 impl Transport for Alone {
@@ -112,7 +112,7 @@ async fn store(idle: u64) -> StoreHandle {
         tasks: Arc::new(Alone),
         mutant: None,
     };
-    // Of the leases only the first one: how often they are extended is another question.
+    // Exclude lease extensions from the measurement.
     let lease_duration = Duration::from_secs(1_000_000);
     let config = StoreConfig {
         tick: TICK,
@@ -127,7 +127,7 @@ async fn store(idle: u64) -> StoreHandle {
     while handle.held_ranges().len() < 3 + idle as usize {
         tokio::time::sleep(TICK).await;
     }
-    // What the beginning has left is synced.
+    // Wait for the startup writes to be synced.
     tokio::time::sleep(Duration::from_secs(2)).await;
     handle
 }
@@ -142,7 +142,7 @@ async fn write(handle: &StoreHandle, ts: Timestamp) {
     handle.propose(eval, batch, ts, Box::new(())).await.unwrap();
 }
 
-/// The time that so many writes take. Between chunks of them, which does not count, log and engine get rid of what is old.
+/// Times `writes` writes, excluding log and engine cleanup between chunks.
 async fn write_in_chunks(handle: &StoreHandle, ts: Timestamp, writes: u64) -> Duration {
     let mut time = Duration::ZERO;
     let mut left = writes;

@@ -1,10 +1,9 @@
-//! The injected world: everything that is not a pure function of the inputs comes through here.
+//! The injected environment, which supplies all nondeterminism.
 //!
-//! Five sources of non-determinism have a trait each, with two implementations (the real one and the
-//! simulated one, both in `node`): time ([`TimeSource`](crate::clock::TimeSource)), randomness ([`Rng`]), the network ([`Transport`]),
-//! and tasks ([`TaskScope`]). The disk is the fifth, behind [`crate::engine::Engine`] and
-//! [`crate::log::RaftLog`]. No other module of this crate, nor any of `txn`, may reach a clock, a timer,
-//! a thread, a socket or a file.
+//! Time ([`TimeSource`](crate::clock::TimeSource)), randomness ([`Rng`]), the network
+//! ([`Transport`]) and tasks ([`TaskScope`]) each have a real and a simulated implementation in
+//! `node`. The disk is behind [`crate::engine::Engine`] and [`crate::log::RaftLog`]. No other
+//! module of this crate or `txn` may use a clock, timer, thread, socket or file directly.
 
 mod observer;
 
@@ -25,8 +24,8 @@ pub trait Rng: Send + Sync {
     /// The next 64 uniformly random bits.
     fn next_u64(&self) -> u64;
 
-    /// A uniformly random number below `bound`, which is not zero. The bias of the modulus is below 2^-32
-    /// for the small bounds used here.
+    /// Returns a random number below the non-zero `bound`. Modulo bias is below 2^-32 for small
+    /// bounds.
     fn below(&self, bound: u64) -> u64 {
         self.next_u64() % bound
     }
@@ -43,15 +42,15 @@ pub enum RpcError {
     Unknown,
 }
 
-/// Messages between nodes, of [`crate::rpc::MAX_MESSAGE_BYTES`] at most. Delivery may be late, out of order, or not at
-/// all; of Raft messages, also repeated.
+/// Carries messages of up to [`crate::rpc::MAX_MESSAGE_BYTES`]. They may be delayed, reordered or
+/// lost, and Raft messages may be duplicated.
 pub trait Transport: Send + Sync {
-    /// Queues Raft messages for `to`, in order, without waiting. Drops them when the bounded queue is full:
-    /// Raft repeats what matters.
+    /// Queues Raft messages in order without blocking. Drops them if the queue is full; Raft
+    /// retransmits.
     fn send_raft(&self, to: NodeId, messages: Vec<RaftMessage>);
-    /// Sends one request and waits for its answer. It is executed at most once, perhaps after the caller has
-    /// given up: a refusal that comes back is the request's only fate. The implementation notices that the other node
-    /// is gone; how long one that is there may take is the caller's to bound. Calls to the own node are legal.
+    /// Sends a request, possibly to this node, and awaits the response. It executes at most once,
+    /// perhaps after the caller gives up, so a refusal is final. The transport detects dead peers;
+    /// the caller must time out slow ones.
     fn call(
         &self,
         to: NodeId,
@@ -69,26 +68,23 @@ pub trait TaskScope: Send + Sync {
         self.spawn(name, task);
     }
 
-    /// Starts a long-lived `task` that may block its thread on the disk: in the real world it gets a thread of
-    /// its own.
+    /// Starts a long-lived `task` that may block on the disk. In production it gets its own thread.
     fn spawn_blocking_loop(&self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.spawn(name, task);
     }
 
-    /// A call to this node's own services from any task: runs as a part of that task, but lives and stops with the scope,
-    /// as a task of its own would. When the scope ends first, the call is dropped and this completes nevertheless.
+    /// Runs a local service call within the caller's task, but tied to this scope's lifetime. If
+    /// the scope ends first, the call is dropped and the future completes.
     fn enter(&self, call: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         call
     }
 
-    /// True while calls to this node's own services are begun: it has neither ended nor been stopped for a while. For what is
-    /// answered without being a call.
+    /// Returns true unless the node is stopped or paused. For fast paths that bypass service calls.
     fn is_running(&self) -> bool {
         true
     }
 
-    /// Completes when the other tasks of the caller's thread that can go on have been polled, and what has arrived for
-    /// it meanwhile has been noticed.
+    /// Yields until this thread has polled its other ready tasks and pending events.
     fn give_way(&self) -> BoxFuture<'static, ()> {
         let mut has_waited = false;
         Box::pin(std::future::poll_fn(move |cx| {
@@ -100,12 +96,12 @@ pub trait TaskScope: Send + Sync {
         }))
     }
 
-    /// The calling task has been computing for long and cannot give way yet: the other tasks of its thread go on
-    /// elsewhere, if there is another thread.
+    /// Moves this thread's other tasks to another thread, if any, during a computation that cannot
+    /// yield.
     fn hand_over(&self) {}
 
-    /// Asked where it matters that other threads go on while this one does not: the time for which it loses its processor here, if it
-    /// does. A world with one thread has no other way to let that happen; a real one needs none.
+    /// Returns a delay that simulates thread preemption. Only the single-threaded simulator needs
+    /// it.
     fn preemption(&self) -> Option<BoxFuture<'static, ()>> {
         None
     }
@@ -116,7 +112,7 @@ pub trait TaskScope: Send + Sync {
     }
 }
 
-/// One node's injected world. Cheap to clone.
+/// A node's injected environment. Cheap to clone.
 #[derive(Clone)]
 pub struct Env {
     /// This node.
@@ -134,7 +130,7 @@ pub struct Env {
 }
 
 impl Env {
-    /// A place at which other threads may go on: [`TaskScope::preemption`].
+    /// Marks a simulated preemption point: see [`TaskScope::preemption`].
     pub fn preemption(&self) -> OptionFuture<BoxFuture<'static, ()>> {
         self.tasks.preemption().into()
     }

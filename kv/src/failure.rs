@@ -1,4 +1,4 @@
-//! Why a store has stopped, cut by what a person has to do about it.
+//! Fatal store failures, classified by the operator action they require.
 
 use crate::engine::EngineError;
 use crate::log::LogError;
@@ -8,7 +8,7 @@ use crate::log::LogError;
 pub enum FailureKind {
     /// There is no room left on the disk.
     DiskFull,
-    /// What was read cannot be what was written.
+    /// Stored data is corrupt.
     Damaged,
     /// The disk does not read or write.
     Disk,
@@ -20,17 +20,17 @@ pub enum FailureKind {
     Outdated,
     /// A range's leader lacks entries that this store knows to be committed.
     Diverged,
-    /// A broken invariant of our own.
+    /// An internal invariant was violated.
     Bug,
 }
 
-/// Why a store has stopped. It serves nobody any more; its process is to end.
+/// Why a store has stopped serving. Its process must exit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct Failure {
-    /// What kind of failure.
+    /// The failure class.
     pub kind: FailureKind,
-    /// What went wrong, for people.
+    /// A human-readable description.
     pub what: String,
 }
 
@@ -40,7 +40,7 @@ impl Failure {
         Failure { kind, what: what.into() }
     }
 
-    /// PostgreSQL's code for it.
+    /// Returns the SQLSTATE.
     pub fn sqlstate(&self) -> &'static str {
         match self.kind {
             FailureKind::DiskFull => "53100",
@@ -52,7 +52,7 @@ impl Failure {
         }
     }
 
-    /// What an operator is to do.
+    /// Returns advice for the operator.
     pub fn remedy(&self) -> &'static str {
         match self.kind {
             FailureKind::DiskFull => {

@@ -26,7 +26,7 @@ id!(
     "n"
 );
 id!(
-    /// A disk of a node, with replicas of its own. The first store of a node has the node's number. Never zero.
+    /// A node's disk and its replicas. The first store has the node's ID. Never zero.
     StoreId,
     "s"
 );
@@ -36,7 +36,7 @@ id!(
     "r"
 );
 id!(
-    /// One copy of one range: the Raft peer id. Unique within its range for ever, never a node's id.
+    /// A replica's Raft peer ID. Never reused within its range, and unrelated to node IDs.
     ReplicaId,
     "p"
 );

@@ -1,5 +1,5 @@
-//! What lies in a store, for people (`meridian debug`): a line for each range, entry of a log, or key, so that grep and less are all
-//! that it takes. Nobody else may use the store meanwhile.
+//! Dumps a stopped store for `meridian debug`, one greppable line per range, log entry or key.
+//! Requires exclusive access.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use crate::range::descriptor::{Replica, ReplicaKind};
 use crate::range::merge::Merging;
 use crate::range::state::RangeState;
 
-/// Bytes of entries that are read at a time, about.
+/// Approximate bytes of entries per read.
 const PORTION: u64 = 1 << 20;
 
-/// Takes a line. False: that is enough.
+/// Receives a line. Returns false to stop.
 pub type Reader<'r> = &'r mut dyn FnMut(String) -> bool;
 
-/// Says what is stored under a user key: its space, the suffix, the value.
+/// Formats an entry from its space, suffix and value.
 pub type Describe<'d> = &'d dyn Fn(Space, &Bytes, &Bytes) -> String;
 
 /// Why a store cannot be shown.
@@ -35,26 +35,26 @@ pub enum InspectError {
     /// The log failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// It has nothing of this range.
+    /// The store does not have this range.
     #[error("{0} has nothing in this store")]
     NoRange(RangeId),
 }
 
-/// A store as it lies on the disk.
+/// A view of a store's on-disk state.
 pub struct StoreView {
-    /// Must outlive what is read of it.
+    /// Must outlive `entries`.
     _engine: Arc<dyn Engine>,
     entries: Arc<dyn EngineSnapshot>,
     log: Arc<dyn RaftLog>,
 }
 
 impl StoreView {
-    /// Of an engine and a log that belong together.
+    /// Creates a view of one store's engine and log.
     pub fn new(engine: Arc<dyn Engine>, log: Arc<dyn RaftLog>) -> StoreView {
         StoreView { entries: engine.snapshot(), _engine: engine, log }
     }
 
-    /// All ranges: their bounds and members, who serves them, how far their logs have come.
+    /// Lists each range's bounds, members, lease and log state.
     pub fn ranges(&self, read: Reader<'_>) -> Result<(), InspectError> {
         let states = RangeState::load_all(&*self.entries)?.into_iter();
         let states: BTreeMap<RangeId, RangeState> =

@@ -1,9 +1,9 @@
-//! Where a key lives in the engine (`docs/storage-format.md`).
+//! Engine key encoding (`docs/internals/storage-format.md`).
 //!
-//! An engine key is a space byte, then the escaped and terminated user key, then a suffix that the owner of the
-//! space chooses (a version's timestamp, a transaction's id). Escaping keeps the order and makes no encoded key
-//! a prefix of another, so that whatever the suffix, all entries of a key lie between the encodings of the key
-//! and of its successor: a span [a, b) is exactly one engine span a space, and no suffix crosses a boundary.
+//! An engine key is a space byte, the escaped and terminated user key, and a suffix chosen by the
+//! space's owner, such as a timestamp or transaction ID. The encoding preserves order and is
+//! prefix-free, so all entries of a key sort before its successor. A user span therefore maps to
+//! exactly one engine span per space.
 
 use std::ops::Range;
 
@@ -20,11 +20,11 @@ const TERMINATOR: u8 = 0x01;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Space {
-    /// What the store knows of itself. Not replicated.
+    /// Unreplicated store metadata.
     Store = 1,
-    /// What belongs to a range but to none of its keys: applied state, descriptor, lease, directory.
+    /// Range metadata: applied state, descriptor, lease, directory.
     RangeId = 2,
-    /// What is addressed by a key but is not data: transaction records, under their anchor key.
+    /// Key-addressed metadata: transaction records, under their anchor key.
     RangeLocal = 3,
     /// Locks and intents.
     Lock = 4,
@@ -32,8 +32,8 @@ pub enum Space {
     Data = 5,
     /// Older versions, where the MVCC layout moves them out of the way.
     History = 6,
-    /// What is erased a whole span at a time. An entry lies under the first key of its span, and its value begins with
-    /// the span's end (`kv::range::spans`): a split divides it, too.
+    /// Range tombstones, keyed by start, with the end in the value (`kv::range::spans`). Splits
+    /// divide them.
     Erased = 7,
     /// Locks that are replicated: each under its key, with its owner as the suffix.
     Held = 8,
@@ -53,7 +53,7 @@ impl Space {
 /// The engine key of `suffix` under `key`.
 pub fn engine_key(space: Space, key: &[u8], suffix: &[u8]) -> Bytes {
     let zeros = key.iter().filter(|byte| **byte == ESCAPE).count();
-    // To the byte: a vector with room to spare takes a second allocation to become `Bytes`.
+    // Allocate exactly: converting spare capacity to `Bytes` costs a second allocation.
     let mut out = Vec::with_capacity(key.len() + zeros + suffix.len() + 3);
     out.push(space as u8);
     let mut rest = key;
@@ -93,7 +93,7 @@ pub fn decode_engine_key(engine_key: &Bytes) -> Option<(Bytes, Bytes)> {
     Some((key.into(), engine_key.slice(engine_key.len() - suffix..)))
 }
 
-/// As [`decode_engine_key`], with the user key in the place of what `key` held before. Gives the suffix.
+/// Like [`decode_engine_key`], but overwrites `key` with the user key and returns the suffix.
 pub fn decode_engine_key_into<'k>(engine_key: &'k [u8], key: &mut Vec<u8>) -> Option<&'k [u8]> {
     key.clear();
     let mut rest = engine_key.get(1..)?;
@@ -110,7 +110,7 @@ pub fn decode_engine_key_into<'k>(engine_key: &'k [u8], key: &mut Vec<u8>) -> Op
     }
 }
 
-/// The engine key of something that belongs to a range as such.
+/// Returns the engine key of a range metadata entry.
 pub fn range_id_key(range: RangeId, suffix: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(9 + suffix.len());
     out.put_u8(Space::RangeId as u8);
@@ -119,7 +119,7 @@ pub fn range_id_key(range: RangeId, suffix: &[u8]) -> Bytes {
     out.freeze()
 }
 
-/// The engine span of everything that belongs to a range as such.
+/// Returns the engine span of a range's metadata.
 pub fn range_id_span(range: RangeId) -> Range<Bytes> {
     range_id_key(range, &[])..range_id_key(RangeId(range.0 + 1), &[])
 }

@@ -1,27 +1,26 @@
-//! The deliberate bugs by which the proof kit shows that it would find real ones: a row each.
+//! Deliberate bugs that show that the test harness would detect real ones.
 
 use std::cell::Cell;
 
 thread_local! {
-    /// How often the bug of this thread's world was come by. A world lives on one thread.
+    /// Times the selected mutant was reached. Each simulation runs on one thread.
     static REACHED: Cell<u64> = const { Cell::new(0) };
 }
 
-/// How often the code of a deliberate bug has run on this thread since this was last asked: one that is never reached cannot be seen,
-/// whatever the checkers do.
+/// Returns and resets this thread's mutant hit count. No checker can detect an unreached mutant.
 pub fn take_reached() -> u64 {
     REACHED.take()
 }
 
-/// The bug that is selected was come by.
+/// Counts a hit of the selected mutant.
 pub(crate) fn note_reached() {
     REACHED.set(REACHED.get().saturating_add(1));
 }
 
-/// Declares the deliberate bugs, one row each: the rule that it breaks, its name, and by which seeds it must be found.
+/// Declares each mutant with the rule it breaks, its name, its workload and its seed budget.
 macro_rules! mutants {
     ($($(#[$doc:meta])+ $mutant:ident $name:literal $through:ident $seeds:literal;)+) => {
-        /// A deliberate bug, to show that the proof kit would find it. Never active in the real environment.
+        /// A deliberate bug for validating the test harness. Never active in production.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Mutant { $($(#[$doc])+ $mutant,)+ }
 
@@ -34,7 +33,7 @@ macro_rules! mutants {
                 match self { $(Mutant::$mutant => $name,)+ }
             }
 
-            /// Where it is looked for, and in how many seeds it must be found there.
+            /// Returns the workload that must detect the mutant, and the number of seeds allowed.
             pub fn sought(self) -> (Sought, u64) {
                 match self { $(Mutant::$mutant => (Sought::$through, $seeds),)+ }
             }
@@ -42,102 +41,110 @@ macro_rules! mutants {
     };
 }
 
-/// By which clients a mutant is looked for. What both would find is looked for through keys, which is quicker.
+/// The workload used to detect a mutant. The key-value workload is faster and preferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sought {
-    /// Those that read and write keys.
+    /// Key-value clients.
     Keys,
-    /// Those that speak SQL.
+    /// SQL clients.
     Sql,
-    /// Those that read and write keys, with commit wait: what they see must be strictly serializable.
+    /// Key-value clients with commit wait, checked for strict serializability.
     Strict,
-    /// By none: its row says why no seed comes by what it takes.
+    /// No seeded workload. The mutant's documentation explains why.
     Nowhere,
 }
 
 mutants! {
-    /// The Raft log reports entries as durable before they are synced (breaks I1 of `kv::log`).
+    /// The Raft log reports entries as durable before syncing (breaks I1 of `kv::log`).
     AckBeforeFsync "ack-before-fsync" Sql 30;
-    /// A transaction moves its read timestamp without checking what it has read (breaks T2 of `coordinator::state`).
+    /// A transaction advances its read timestamp without a refresh (breaks
+    /// T2 of `coordinator::state`).
     SkipReadRefresh "skip-read-refresh" Sql 30;
-    /// Versions inside the uncertainty interval are treated as not yet written (breaks I1 of `mvcc::read`).
+    /// Reads ignore versions in the uncertainty interval (breaks I1 of `mvcc::read`).
     IgnoreUncertainty "ignore-uncertainty" Keys 30;
     /// A new lease holder starts with an empty timestamp cache (breaks I3 of `timestamp_cache`).
     TimestampCacheLostOnLeaseChange "timestamp-cache-lost-on-lease-change" Keys 10;
     /// A replica serves without a valid lease (breaks I1 of `kv::seam`).
     StaleLeaseRead "stale-lease-read" Keys 10;
-    /// A commit does not heed the end of the schema leases that it relies on (breaks L1 of `sql::catalog::lease`).
+    /// A commit ignores the expiration of its schema leases (breaks L1 of `sql::catalog::lease`).
     CommitPastSchemaLease "commit-past-schema-lease" Sql 60;
-    /// Who gets a lease handed over does not heed what was served under it (breaks I1 of `server::summary`).
+    /// The target of a lease transfer ignores the read summary (breaks I1 of `server::summary`).
     ReadSummaryLost "read-summary-lost" Keys 10;
-    /// Who gets a lease handed over forgets what is locked (breaks I4 of `server::summary`).
+    /// A lease transfer loses locks (breaks I4 of `server::summary`).
     LocksStayBehind "locks-stay-behind" Keys 10;
-    /// A lease holder closes timestamps over those who still write (breaks I1 of `range::tracker`).
+    /// The closed timestamp passes in-flight writes (breaks I1 of `range::tracker`).
     CloseOverWriters "close-over-writers" Keys 10;
-    /// A node goes on with a clock that agrees with nobody's (breaks C2 and C3 of `kv::clock`).
+    /// A node keeps running with a clock that agrees with no peer (breaks C2 and
+    /// C3 of `kv::clock`).
     TrustWrongClock "trust-wrong-clock" Keys 60;
-    /// Who leads does not heed what its voters have promised to a leader before it (breaks Q2 of
-    /// `store::support`).
+    /// A leader ignores its voters' promises to an earlier leader (breaks Q2 of `store::support`).
     PromisesForgotten "promises-forgotten" Keys 10;
-    /// Who is pledged votes for whoever was told to take over (breaks Q2 of `store::support`).
+    /// A fortified follower votes for a leadership transfer's target (breaks
+    /// Q2 of `store::support`).
     SleepersForced "sleepers-forced" Keys 10;
-    /// A range is split under a lease that rests on support, and its right side has what the log
-    /// says (breaks Q4 of `store::support`).
+    /// A split under a support-based lease gives the right range only the logged expiration (breaks
+    /// Q4 of `store::support`).
     LeaseLeftResting "lease-left-resting" Keys 10;
-    /// A replica shows a time that is not closed (breaks P1 of `store::closing`).
+    /// A replica serves a follower read above the closed timestamp (breaks P1 of `store::closing`).
     ReadAboveClosed "read-above-closed" Keys 10;
-    /// Versions are collected that somebody may still read (breaks X1 of `server::garbage`).
+    /// GC removes versions that are still readable (breaks X1 of `server::garbage`).
     CollectVisible "collect-visible" Keys 30;
-    /// One node's disk or memory makes other values of what is written (breaks V1 of `store::check`).
+    /// One node's disk or memory corrupts written values (breaks V1 of `store::check`).
     ValuesFlipped "values-flipped" Keys 10;
-    /// A replica that nobody answers takes itself for removed (breaks R1 of `store::removal`).
+    /// A replica treats a lack of responses as proof of removal (breaks R1 of `store::removal`).
     RemovalWithoutProof "removal-without-proof" Keys 10;
-    /// A log is reset before the engine is durable with the snapshot (breaks S4 of `store::snapshot`).
+    /// A log is reset before the snapshot is durable (breaks S4 of `store::snapshot`).
     LogResetBeforeSync "log-reset-before-sync" Keys 60;
-    /// A node that starts anew serves under the lease of its former life (breaks I2 of `range::lease`).
+    /// A restarted node serves under its previous incarnation's lease (breaks
+    /// I2 of `range::lease`).
     LeaseOfFormerLife "lease-of-former-life" Keys 10;
-    /// A request of unknown outcome is sent again, though it may not be repeated (breaks M3 of `coordinator::commit`).
+    /// A non-idempotent request is retried after an unknown outcome (breaks
+    /// M3 of `coordinator::commit`).
     UnknownSentAgain "unknown-sent-again" Keys 30;
     /// A reader does not wait for intents (breaks I2 of `mvcc::read`).
     IntentsPassedOver "intents-passed-over" Keys 10;
-    /// Scans take what is within the uncertainty interval for not yet written (breaks I1 of `mvcc::read`).
+    /// Scans ignore versions in the uncertainty interval (breaks I1 of `mvcc::read`).
     ScanWithoutUncertainty "scan-without-uncertainty" Keys 60;
-    /// A write does not heed who has read its key (breaks I1 of `command::put`).
+    /// A write ignores the timestamp cache (breaks I1 of `command::put`).
     WriteUnderReads "write-under-reads" Keys 10;
-    /// Latches are released before what was read is remembered (breaks I1 of `txn::server`).
+    /// Latches are released before reads enter the timestamp cache (breaks I1 of `txn::server`).
     LatchesOffBeforeReads "latches-off-before-reads" Keys 30;
-    /// Who reads without a latch is remembered once it has read (breaks I1 of `server::glance`). It takes threads, and a seed has one:
-    /// `server::tests::threads` has several.
+    /// A latch-free read is recorded only after reading (breaks I1 of `server::glance`). Needs
+    /// multiple threads: see `server::tests::threads`.
     GlanceRememberedLate "glance-remembered-late" Nowhere 0;
-    /// Who reads without a latch looks for no intent where there are none as far as is known (breaks I3 of `server::glance`). It takes threads,
-    /// as the one before.
+    /// A latch-free read skips the intent check when no intents are known (breaks
+    /// I3 of `server::glance`). Also needs multiple threads.
     GlanceOverIntents "glance-over-intents" Nowhere 0;
-    /// A range counts as free of intents although some were on their way when that was found out (breaks N1 of `server::intents`).
+    /// A range is marked intent-free while intents are in flight (breaks N1 of `server::intents`).
     IntentsUnderWay "intents-under-way" Keys 60;
-    /// Latches are released when a write is committed, and not when it is applied (breaks I1 of `server::propose`).
+    /// Latches are released at commit instead of application (breaks I1 of `server::propose`).
     LatchesOffAtCommit "latches-off-at-commit" Keys 30;
-    /// A locking read does not heed the locks of others (breaks I6 of `lock_table`).
+    /// A locking read ignores other transactions' locks (breaks I6 of `lock_table`).
     LockHeldTwice "lock-held-twice" Keys 10;
-    /// The timestamp cache forgets, and says nothing of it (breaks I3 of `timestamp_cache`).
+    /// The timestamp cache evicts reads without accounting for them (breaks
+    /// I3 of `timestamp_cache`).
     ReadsForgotten "reads-forgotten" Keys 60;
-    /// A transaction that others have given up commits nevertheless (breaks I1 of `server::records`).
+    /// A transaction commits after another has aborted it (breaks I1 of `server::records`).
     CommitAfterGivenUp "commit-after-given-up" Keys 60;
-    /// Who gets a lease does not read the locks that the range has (breaks L1 of `server::replicated`).
+    /// A new leaseholder does not load replicated locks (breaks L1 of `server::replicated`).
     ForgetReplicatedLocks "forget-replicated-locks" Sql 60;
-    /// A commit below SERIALIZABLE does not depend on what was locked (breaks V1 of `coordinator::isolation`). Clients of seeds write below
-    /// SERIALIZABLE what they have locked, and nothing by what else they have: `txn/testdata/transactions/lost_locks` does.
+    /// A commit below SERIALIZABLE does not validate locked reads (breaks
+    /// V1 of `coordinator::isolation`). Seeded clients write all keys that they lock, so
+    /// `txn/testdata/transactions/lost_locks` covers this.
     CommitOverLostLocks "commit-over-lost-locks" Nowhere 0;
-    /// That a replicated lock was held until a commit is remembered by nobody (breaks L5 of `server::replicated`). Clients of seeds write
-    /// what they have locked: `txn/testdata/transactions/replicated_locks` has one that does not.
+    /// Nothing records that a replicated lock was held until commit (breaks
+    /// L5 of `server::replicated`). Seeded clients write all keys that they lock, so
+    /// `txn/testdata/transactions/replicated_locks` covers this.
     LocksHeldForNothing "locks-held-for-nothing" Nowhere 0;
-    /// A write is answered when it is proposed, and not when it is committed (breaks I1 of `kv::store`).
+    /// A write is acknowledged when proposed instead of committed (breaks I1 of `kv::store`).
     AnswerWhenProposed "answer-when-proposed" Keys 30;
-    /// A committed batch counts as applied, whatever is applied before it (breaks I5 of `store::core`).
+    /// A batch is acknowledged at commit regardless of preceding entries (breaks
+    /// I5 of `store::core`).
     CertainTooSoon "certain-too-soon" Keys 60;
     /// Terms and votes are written, and not synced (breaks I1 of `kv::raft`).
     VotesUnsynced "votes-unsynced" Keys 10;
-    /// Whoever stands deposes a leader, and one that hears nobody leads on (breaks I4 of `store::core`). It costs time and no truth:
-    /// `kv/testdata/store/snapshot_brings_back` shows the terms.
+    /// Pre-vote and check-quorum are disabled (breaks I4 of `store::core`). Affects only liveness:
+    /// `kv/testdata/store/snapshot_brings_back` checks the terms.
     ElectionsUnchecked "elections-unchecked" Nowhere 0;
     /// A command is applied under another lease than it was proposed under (breaks I2 of
     /// `kv::range::machine`).
@@ -149,163 +156,181 @@ mutants! {
     BoundsUnchecked "bounds-unchecked" Keys 10;
     /// The right side of a split begins without a lease (breaks I2 of `store::core`).
     SplitWithoutLease "split-without-lease" Keys 10;
-    /// A range serves under a lease before the observer has heard of that (breaks I2 of `kv::store`). It takes threads, and a seed has one: the
-    /// observer of `kv/testdata/store` looks.
+    /// A range serves under a lease before notifying the observer (breaks I2 of `kv::store`). Seeds
+    /// are single-threaded, so the observer in `kv/testdata/store` checks this.
     ServedBeforeTold "served-before-told" Nowhere 0;
-    /// A clock follows another one, however far ahead that is (breaks I2 of `node::inbound`). Clocks of seeds drift, and their nodes stop
-    /// before they are that far off: `store::tests` has one that is.
+    /// A clock accepts timestamps arbitrarily far ahead (breaks I2 of `node::inbound`). Seeded
+    /// nodes stop before drifting that far, so `store::tests` covers this.
     ClockFollowsAnybody "clock-follows-anybody" Nowhere 0;
-    /// A move ends with the request that asks for it (breaks P5 of `service::placement`). Ranges of seeds are copied in a moment:
-    /// `sim::tests` of the harness has one that is not.
+    /// A replica move is abandoned when its request ends (breaks P5 of `service::placement`).
+    /// Seeded ranges copy too quickly, so the harness's `sim::tests` covers this.
     MovesForgotten "moves-forgotten" Nowhere 0;
-    /// A lease holder does not know what became of a request, and it is sent to another (breaks I2 of `kv::router`).
+    /// A request is sent elsewhere after the leaseholder reports an unknown outcome (breaks
+    /// I2 of `kv::router`).
     UnknownSentElsewhere "unknown-sent-elsewhere" Keys 60;
-    /// A lease holder that cannot be reached is not asked by way of another node (breaks D5 of `router::detour`). Seeds mend
-    /// links before anybody's patience is over: `sim::tests` of the harness has one that stays broken.
+    /// Requests to an unreachable leaseholder are not relayed (breaks D5 of `router::detour`).
+    /// Seeds heal links before any timeout, so the harness's `sim::tests` covers this.
     NoDetours "no-detours" Nowhere 0;
     /// A replica answers others before its log is synced (breaks I1 of `kv::raft`).
     AnswerBeforeSync "answer-before-sync" Sql 60;
-    /// A log is cut beyond what the engine is durable with (breaks I4 of `kv::log`).
+    /// A log is truncated beyond the durable applied index (breaks I4 of `kv::log`).
     LogCutBeforeSync "log-cut-before-sync" Keys 60;
-    /// What became of a command is unknown, and it is said that it was refused (breaks I3 of `kv::raft`).
+    /// A command with an unknown outcome is reported as rejected (breaks I3 of `kv::raft`).
     UnknownTakenForRefused "unknown-taken-for-refused" Keys 60;
-    /// A lease is given away by who goes on serving (breaks I1 of `store::hand_over`).
+    /// A leaseholder keeps serving during a transfer (breaks I1 of `store::hand_over`).
     HandOverWhileServing "hand-over-while-serving" Keys 10;
-    /// A later write moves the intent on its key up, and the gateway may not hear of it (breaks I1 of `command::put`). It takes a
-    /// statement that is cancelled while its writes are sent: `txn/testdata/transactions/cancelled_flush` has one.
+    /// A later write raises its intent's timestamp, possibly unknown to the gateway (breaks
+    /// I1 of `command::put`). Needs a cancellation during a flush: see
+    /// `txn/testdata/transactions/cancelled_flush`.
     IntentsMoveUp "intents-move-up" Nowhere 0;
-    /// Erasures go before what was written over meanwhile (breaks X4 of `server::garbage`). It takes a write within milliseconds of the
-    /// collection: `server::tests::erase` has it.
+    /// GC removes range tombstones before concurrently overwritten versions (breaks
+    /// X4 of `server::garbage`). Needs a write within milliseconds of GC: see
+    /// `server::tests::erase`.
     ErasuresGoFirst "erasures-go-first" Nowhere 0;
-    /// A lease is used to its very end, whatever other clocks show (breaks I1 of `kv::range::lease`).
+    /// A leaseholder serves during the stasis period (breaks I1 of `kv::range::lease`).
     LeaseToItsEnd "lease-to-its-end" Keys 10;
-    /// A range is asked for keys that it has no more, and answers (breaks I1 of `kv::seam`).
+    /// A range serves keys outside its bounds (breaks I1 of `kv::seam`).
     ServedBeyondRange "served-beyond-range" Keys 30;
-    /// A commit is at the time of the writes, and its reads stay where they were (breaks M2 of `coordinator::commit`).
+    /// A transaction commits at its write timestamp without refreshing reads (breaks
+    /// M2 of `coordinator::commit`).
     CommitWithOldReads "commit-with-old-reads" Keys 10;
-    /// Who moves its reads does not heed intents there (breaks T2 of `coordinator::state`).
+    /// A refresh ignores intents (breaks T2 of `coordinator::state`).
     RefreshOverIntents "refresh-over-intents" Keys 60;
-    /// That reads have moved is remembered by nobody (breaks I1 of `txn::server`).
+    /// A refresh does not update the timestamp cache (breaks I1 of `txn::server`).
     RefreshForgotten "refresh-forgotten" Keys 60;
-    /// The first of several spans that were read is not looked at when reads move (breaks T2 of `coordinator::state`).
+    /// A refresh skips the first of several read spans (breaks T2 of `coordinator::state`).
     FirstReadNotMoved "first-read-not-moved" Keys 30;
-    /// What scans have read is not remembered (breaks I1 of `txn::server`).
+    /// Scans do not update the timestamp cache (breaks I1 of `txn::server`).
     ScansForgotten "scans-forgotten" Keys 30;
-    /// The record of a commit goes before its intents are resolved (breaks C2 of `coordinator::cleanup`).
+    /// A committed record is deleted before its intents are resolved (breaks
+    /// C2 of `coordinator::cleanup`).
     RecordGoneBeforeIntents "record-gone-before-intents" Keys 30;
-    /// Whose commit got no answer is told that it failed (breaks M3 of `coordinator::commit`).
+    /// An unanswered commit is reported as failed (breaks M3 of `coordinator::commit`).
     UnknownTakenForFailed "unknown-taken-for-failed" Keys 30;
-    /// A commit in one phase leaves nothing behind that says so (breaks I1 of `command::query_txn`).
+    /// A one-phase commit leaves no evidence of its outcome (breaks I1 of `command::query_txn`).
     OnePhaseForgotten "one-phase-forgotten" Keys 60;
-    /// Who comes upon an intent takes the committed for aborted (breaks I1 of `command::push_txn`).
+    /// A push treats a committed transaction as aborted (breaks I1 of `command::push_txn`).
     CommittedTakenForAborted "committed-taken-for-aborted" Keys 10;
-    /// A sign of life makes a record that must not be made any more (breaks I1 of `server::records`).
+    /// A heartbeat creates a record after that is forbidden (breaks I1 of `server::records`).
     BeatAfterGivenUp "beat-after-given-up" Keys 60;
-    /// After an unknown outcome latches are released at once (breaks I1 of `server::quarantine`). A store does not know an outcome
-    /// when it ends, or gives a replica up: then nothing is served under the lease any more, and no other one sees the command. That others
-    /// are shown the key shows `txn/testdata/server/unknown_outcome`.
+    /// Latches are released immediately after an unknown outcome (breaks
+    /// I1 of `server::quarantine`). That occurs only when a store stops or drops a replica, after
+    /// which its lease serves nothing and no other lease sees the command.
+    /// `txn/testdata/server/unknown_outcome` covers this.
     LatchesOffWhenUnknown "latches-off-when-unknown" Nowhere 0;
     /// A write takes the place of another transaction's intent (breaks I2 of `mvcc::read`).
     IntentsOverwritten "intents-overwritten" Keys 10;
-    /// A write does not heed the locks of others (breaks I6 of `lock_table`).
+    /// A write ignores other transactions' locks (breaks I6 of `lock_table`).
     WriteOverLocks "write-over-locks" Keys 10;
-    /// What is known of one node's clock is taken for true of all (breaks T3 of `coordinator::state`).
+    /// One node's observed timestamp is applied to all nodes (breaks T3 of `coordinator::state`).
     ClockOfAnotherNode "clock-of-another-node" Keys 60;
-    /// A write counts as made when the lease holder's clock showed its timestamp, though that is of a clock ahead (breaks I1 of `mvcc::read`).
+    /// A write's timestamp, from a faster clock, is treated as the leaseholder's local write time
+    /// (breaks I1 of `mvcc::read`).
     WrittenAtItsTimestamp "written-at-its-timestamp" Keys 60;
-    /// A reading of a node's clock from before its lease is believed of what was written under the lease before (breaks I1 of `mvcc::read`).
+    /// An observed timestamp from before a lease is applied to the previous lease's writes (breaks
+    /// I1 of `mvcc::read`).
     ObservedBeforeLease "observed-before-lease" Keys 60;
-    /// A transaction does not see in a scan what it has written itself (breaks R1 of `coordinator::read`).
+    /// A scan misses its transaction's own writes (breaks R1 of `coordinator::read`).
     OwnWritesUnseen "own-writes-unseen" Keys 10;
-    /// A scan that goes on in the next range leaves out its first key (breaks R2 of `coordinator::read`).
+    /// A scan skips the first key of the next range (breaks R2 of `coordinator::read`).
     FirstKeyOfRangeSkipped "first-key-of-range-skipped" Keys 10;
-    /// Who goes back to a savepoint keeps what it has written since (breaks B2 of `coordinator::buffer`).
+    /// Rolling back to a savepoint keeps later writes (breaks B2 of `coordinator::buffer`).
     SavepointKeepsWrites "savepoint-keeps-writes" Sql 10;
-    /// What was undone after it was sent is committed (breaks B3 of `coordinator::buffer`).
+    /// Writes rolled back after being sent are committed (breaks B3 of `coordinator::buffer`).
     UndoneWritesCommitted "undone-writes-committed" Keys 10;
-    /// Who has lost a lock FOR KEY SHARE commits if the key was taken away at a later time (breaks V5 of `coordinator::isolation`). It takes a
-    /// lease that ends between two statements of a race: `txn/testdata/transactions/kept_key` has it.
+    /// A transaction that lost a FOR KEY SHARE lock commits although the key was removed at a later
+    /// timestamp (breaks V5 of `coordinator::isolation`). Needs a lease to end mid-race: see
+    /// `txn/testdata/transactions/kept_key`.
     KeptKeyUnchecked "kept-key-unchecked" Nowhere 0;
-    /// A read does not wait for its transaction's writes that are in flight (breaks P2 of `coordinator::pipeline`).
+    /// A read does not wait for its transaction's pipelined writes (breaks
+    /// P2 of `coordinator::pipeline`).
     ReadPassesWrites "read-passes-writes" Keys 30;
-    /// Writes that were refused in the background are not sent again (breaks P3 of `coordinator::pipeline`).
+    /// Rejected pipelined writes are not resent (breaks P3 of `coordinator::pipeline`).
     RefusedTakenForLanded "refused-taken-for-landed" Keys 30;
-    /// Every transaction is at READ COMMITTED, whatever it was asked to be (breaks V1 of `coordinator::isolation`).
+    /// Every transaction runs at READ COMMITTED (breaks V1 of `coordinator::isolation`).
     SerializableInName "serializable-in-name" Keys 10;
-    /// An index keeps what rows had before they were updated (breaks W8 of `sql_exec::write`).
+    /// An update leaves old index entries behind (breaks W8 of `sql_exec::write`).
     IndexEntryStays "index-entry-stays" Sql 10;
-    /// A row that is deleted keeps what it has got for its table's next form (breaks F3 of `ddl::transition`).
+    /// A delete leaves the row's data for the table's next schema version (breaks
+    /// F3 of `ddl::transition`).
     NextFormKeepsRow "next-form-keeps-row" Sql 30;
-    /// An UPDATE does not look whether a unique key is taken (breaks W2 of `sql_exec::write`).
+    /// An UPDATE skips the uniqueness check (breaks W2 of `sql_exec::write`).
     UniqueKeyTaken "unique-key-taken" Sql 30;
-    /// Who refers to a row does not lock it (breaks R2 of `work::constraints`).
+    /// A foreign key check does not lock the referenced row (breaks R2 of `work::constraints`).
     ReferredKeyUnlocked "referred-key-unlocked" Sql 60;
-    /// What a statement has not used of a sequence goes back, though others have taken values since (breaks N2 of
-    /// `work::sequences`).
+    /// Unused sequence values are returned after others have allocated later ones (breaks
+    /// N2 of `work::sequences`).
     SequenceSetBack "sequence-set-back" Sql 30;
-    /// A change of the schema does not wait for those who use the table as it was (breaks L3 of `sql::catalog::lease`).
+    /// A schema change does not wait for users of the old version (breaks
+    /// L3 of `sql::catalog::lease`).
     SchemaChangeDoesNotWait "schema-change-does-not-wait" Sql 30;
-    /// A client hears that it may try again, and nobody knows whether it has committed (breaks T4 of `work::transaction`).
+    /// An ambiguous commit is reported as retryable (breaks T4 of `work::transaction`).
     UnknownSaidRetry "unknown-said-retry" Sql 30;
-    /// A commit is acknowledged although a write lies later than its record says (breaks G1 of `coordinator::stage`).
+    /// A parallel commit is acknowledged with a write above its record's timestamp (breaks
+    /// G1 of `coordinator::stage`).
     AcknowledgeLateWrites "acknowledge-late-writes" Keys 60;
-    /// Intents of a staged transaction are resolved before its record says that it has committed (breaks G3 of `coordinator::stage`).
+    /// A staging transaction's intents are resolved before its record is committed (breaks
+    /// G3 of `coordinator::stage`).
     ResolveBeforeRecord "resolve-before-record" Keys 200;
-    /// Who recovers a transaction does not keep its missing writes from being laid (breaks Q1 of `command::query_writes`). It takes a
-    /// write that comes five seconds behind its record, which `coordinator::tests::stage` sends.
+    /// Transaction recovery does not prevent missing writes from landing (breaks
+    /// Q1 of `command::query_writes`). Needs a write five seconds after its record: see
+    /// `coordinator::tests::stage`.
     RecoverWithoutReads "recover-without-reads" Nowhere 0;
-    /// A commit that nobody waits for any more is left as it is (breaks C3 of `coordinator::cleanup`). Among faults five seconds of
-    /// waiting are nothing wrong: `sim::tests` of the harness has a cluster without any.
+    /// An abandoned commit is not cleaned up (breaks C3 of `coordinator::cleanup`). A five-second
+    /// wait is normal under faults, so the harness's `sim::tests` checks a fault-free cluster.
     InterruptedCommitLeft "interrupted-commit-left" Nowhere 0;
-    /// A transaction reads on although its intents may have been taken away (breaks R3 of `coordinator::read`). One seed of 500 saw it:
-    /// `txn/testdata/transactions/reads_of_the_aborted` does.
+    /// A transaction keeps reading after its intents may have been removed (breaks
+    /// R3 of `coordinator::read`). Only one seed in 500 detects this, so
+    /// `txn/testdata/transactions/reads_of_the_aborted` covers it.
     AbortedReadsOn "aborted-reads-on" Nowhere 0;
-    /// Two ranges become one before all replicas have the right one's keys (breaks M2 of `range::merge`).
+    /// A merge proceeds before all right replicas have caught up (breaks M2 of `range::merge`).
     MergeWithoutAll "merge-without-all" Keys 10;
-    /// Who finishes a merge for another node does not heed what that has served (breaks M5 of
-    /// `range::merge`).
+    /// A node that finishes another's merge ignores the reads it served (breaks
+    /// M5 of `range::merge`).
     MergedReadsForgotten "merged-reads-forgotten" Keys 10;
     /// A restarted store ignores its durable clock bound (breaks B2 of `store::clock_bound`).
     ClockBoundIgnored "clock-bound-ignored" Keys 10;
     /// A node reports its clock instead of its latest write (breaks H1 of `store::horizon`).
     HorizonFromClocks "horizon-from-clocks" Keys 10;
-    /// A feed does not keep others from writing beneath what it has told (breaks F1 of `command::changes`).
+    /// A change feed allows writes below timestamps that it has reported (breaks
+    /// F1 of `command::changes`).
     FeedWithoutReads "feed-without-reads" Keys 60;
-    /// Who hands a lease over does not wait for those whom it serves (breaks I3 of
-    /// `range::tracker`).
+    /// A lease transfer does not wait for in-flight requests (breaks I3 of `range::tracker`).
     HandOverWithoutWaiting "hand-over-without-waiting" Keys 10;
-    /// What was evaluated under one lease is proposed under the next (breaks I2 of
-    /// `kv::range::machine`).
+    /// A batch evaluated under one lease is proposed under the next (breaks
+    /// I2 of `kv::range::machine`).
     WriteOfFormerLease "write-of-former-lease" Keys 10;
-    /// Scans go on passing over a span in which something was written again (breaks D2 of `concurrency::dead_spans`).
+    /// Scans keep skipping a deleted span after it is rewritten (breaks
+    /// D2 of `concurrency::dead_spans`).
     DeadSpansStay "dead-spans-stay" Sql 60;
-    /// Who reads the past does not wait for intents (breaks H1 of `server::past`).
+    /// A historical read does not wait for intents (breaks H1 of `server::past`).
     PastOverIntents "past-over-intents" Keys 60;
-    /// A staged commit that met an error is reported as failed, whatever others have made of it (breaks G2 of `coordinator::stage`).
+    /// A parallel commit that hit an error is reported as failed, regardless of recovery (breaks
+    /// G2 of `coordinator::stage`).
     StagedTakenForFailed "staged-taken-for-failed" Keys 60;
-    /// With commit wait clients hear of a commit as soon as it has happened (breaks O1 of `coordinator::commit_wait`).
+    /// A commit is acknowledged without its commit wait (breaks O1 of `coordinator::commit_wait`).
     ToldTooSoon "told-too-soon" Strict 30;
     /// An INSERT looks for unique keys without locking them (breaks W2 of `sql_exec::write`).
     UniqueKeyUnlocked "unique-key-unlocked" Sql 60;
-    /// What constraints have put off until the commit is not looked at then (breaks R3 of `work::constraints`).
+    /// Deferred constraints are not checked at commit (breaks R3 of `work::constraints`).
     DeferredForgotten "deferred-forgotten" Sql 60;
-    /// A plan is run although its tables have changed since it was made (breaks P1 of `sql::work`).
+    /// A cached plan runs after its tables have changed (breaks P1 of `sql::work`).
     PlanOfOldSchema "plan-of-old-schema" Sql 60;
-    /// The rows at the end of a COPY's data are counted, and not inserted (breaks C1 of `session::copy_in`).
+    /// COPY counts its last rows without inserting them (breaks C1 of `session::copy_in`).
     CopyLosesItsEnd "copy-loses-its-end" Sql 10;
-    /// A text that is run again begins with what it has committed before (breaks R1 of `session::repeat`).
+    /// A retried query repeats statements that already committed (breaks R1 of `session::repeat`).
     CommittedRunAgain "committed-run-again" Sql 60;
-    /// A client that cancels a commit hears that nothing has happened (breaks I5 of `node::pg`).
+    /// A cancelled commit is reported as having had no effect (breaks I5 of `node::pg`).
     CancelledTakenForUndone "cancelled-taken-for-undone" Sql 60;
-    /// A statement is run again although some of its rows have left (breaks I4 of `node::pg`).
+    /// A statement is retried after some of its rows were sent (breaks I4 of `node::pg`).
     RowsSentAgain "rows-sent-again" Sql 60;
     /// After an error the rest of a pipeline is carried out (breaks I3 of `node::pg`).
     PipelineGoesOn "pipeline-goes-on" Sql 10;
-    /// A client hears that its pipeline is done before it has committed (breaks I7 of `node::pg`).
+    /// A pipeline is reported complete before it commits (breaks I7 of `node::pg`).
     ReadyBeforeCommit "ready-before-commit" Sql 30;
-    /// A client that leaves in the middle of a pipeline has what it did committed (breaks I7 of `node::pg`).
+    /// A disconnect in mid-pipeline commits the partial work (breaks I7 of `node::pg`).
     EndTakenForSync "end-taken-for-sync" Sql 10;
-    /// Who begins to listen hears nothing of transactions that are about to commit (breaks N2 of `sql::notify`).
+    /// A new listener misses transactions that are about to commit (breaks N2 of `sql::notify`).
     ListensTooLate "listens-too-late" Sql 60;
     /// A lease may start before its predecessor expires (breaks I1 of `kv::range::lease`).
     LeasesOverlap "leases-overlap" Keys 10;
@@ -320,13 +345,13 @@ mutants! {
     /// A leader extends its lease without the support of a majority (breaks Q1 of
     /// `store::support`).
     SupportOfMinority "support-of-minority" Keys 10;
-    /// Any candidate releases a replica from its pledge (breaks Q3 of `store::support`).
+    /// Any candidate releases a fortified follower (breaks Q3 of `store::support`).
     PledgeReleasedEarly "pledge-released-early" Keys 10;
     /// A restarted store votes as if it had promised no support (breaks Q5 of `store::support`).
     RestartForgetsPromises "restart-forgets-promises" Keys 10;
-    /// A leader stays asleep when the node of a member returns (breaks Q6 of `store::support`).
+    /// A leader stays quiesced when a member's node returns (breaks Q6 of `store::support`).
     SleeperIgnoresReturn "sleeper-ignores-return" Keys 10;
-    /// A leader falls asleep while a live member lacks entries (breaks Q6 of `store::support`).
+    /// A leader quiesces while a live member lacks entries (breaks Q6 of `store::support`).
     SleepsBeforeCatchUp "sleeps-before-catch-up" Keys 10;
     /// A command may lower the closed timestamp (breaks I2 of `range::tracker`).
     ClosedReopened "closed-reopened" Keys 10;

@@ -1,21 +1,20 @@
-//! The router: finds the lease holder of a key's range, and brings its answer back.
+//! Routes requests to the leaseholder of a key's range.
 //!
-//! - I1. A cached descriptor is only a guess. Whoever is asked checks range and bounds itself; the refusal
-//!   carries what it knows better, and the cache takes that under the directory's rule.
-//! - I2. What may have been executed is never sent again unless the caller says that it is repeatable.
-//! - I3. Everything ends at the deadline.
-//! - I4. A node that did not answer is not the first to be asked the next time: an attempt that failed, or whose caller
-//!   has gone (a cancel, a timeout), takes its node out of the cache of lease holders.
+//! - I1. Cached descriptors are hints. The recipient checks the range and bounds, and its refusal
+//!   carries newer descriptors, which the cache accepts by generation.
+//! - I2. A request that may have executed is retried only if the caller marks it repeatable.
+//! - I3. Every call ends by its deadline.
+//! - I4. A failed, cancelled or timed-out attempt evicts its node from the leaseholder cache.
 //!
-//! How long one attempt may take depends on what is asked. A lookup is answered from memory, so it has
-//! [`LOOKUP_TIMEOUT`] and then the next replica is asked. A batch may wait at its lease holder for what is in its way; that
-//! the holder is gone meanwhile is noticed by the transport, which then says so for all attempts at once.
+//! Lookups are served from memory, so the router tries the next replica after [`LOOKUP_TIMEOUT`].
+//! Batches may wait on conflicts, so they rely on the transport to detect a dead node and fail all
+//! attempts to it.
 //!
-//! A lease holder that only this node cannot reach is asked by a [`detour`].
+//! A leaseholder unreachable only from this node is contacted through a [`detour`].
 //!
-//! The directory itself is asked on any node of the meta range: a stale answer costs a redirect, no more.
+//! Any meta range replica serves lookups, since a stale answer only costs a redirect.
 //!
-//! A batch for the own node is neither encoded nor sent: it is evaluated within the caller's task, under the node's scope
+//! A local batch is evaluated without encoding, in the caller's task and the node's scope
 //! ([`crate::env::TaskScope::enter`]).
 
 mod detour;
@@ -47,16 +46,16 @@ use crate::shown::{list, with_addresses};
 use crate::store::horizon::HorizonPoller;
 use crate::store::{SharedRef, StoreHandle};
 
-/// Pause before asking again when nobody could answer; doubles up to the maximum.
+/// Initial retry delay, which doubles up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// Longest wait for one replica's answer to a lookup.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Redirects followed without a pause.
 const REDIRECTS_MAX: usize = 3;
-/// Nodes that are asked for the meta range when nobody answers who had it.
+/// Other nodes to ask when no known meta range replica responds.
 const OTHERS_MAX: usize = 5;
-/// Descriptors in the cache; at the bound it starts anew.
+/// Maximum cached descriptors. The cache is cleared at this limit.
 const CACHE_ENTRIES_MAX: usize = 100_000;
 /// Time allowed for the router's own requests.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,9 +71,9 @@ impl<P: Protocol> Clone for Router<P> {
 
 struct Inner<P: Protocol> {
     env: Env,
-    /// Of the own store. Not its handle: who holds a gateway must not hold the engine's files.
+    /// Local store state. A store handle would keep the engine's files open as long as the gateway.
     shared: SharedRef,
-    /// What answers batches on the own node, once it does. Not its owner, for the same reason.
+    /// The local batch service, once registered. Weak for the same reason.
     own: OnceLock<Weak<dyn RangeService<P>>>,
     /// The meta range as it was when the node started.
     first_meta: RangeDescriptor,
@@ -106,7 +105,7 @@ impl<P: Protocol> Drop for Doubt<'_, P> {
     }
 }
 
-/// What is asked of a node.
+/// A request to a node.
 #[allow(clippy::large_enum_variant, reason = "there is one for each call, and it is not moved")]
 enum Ask<P: Protocol> {
     /// To evaluate a batch on a range.
@@ -116,7 +115,7 @@ enum Ask<P: Protocol> {
 }
 
 impl<P: Protocol> Ask<P> {
-    /// As it is sent.
+    /// Encodes the request.
     fn request(&self) -> RpcRequest {
         let body = match self {
             Ask::Batch(range, request) => {
@@ -128,7 +127,7 @@ impl<P: Protocol> Ask<P> {
         RpcRequest { body: Some(body) }
     }
 
-    /// What a call with it has come to.
+    /// Classifies the result of an RPC.
     fn attempt_of(&self, result: Result<RpcResponse, RpcError>) -> Attempt<P> {
         match (result.map(|response| response.body), self) {
             (Ok(Some(ResponseBody::Refused(refusal))), _) => Attempt::Refused(refusal),
@@ -140,19 +139,20 @@ impl<P: Protocol> Ask<P> {
             }
             (Ok(Some(body)), Ask::Own(_)) => Attempt::Answer(Answer::Own(body)),
             (Err(RpcError::NotSent), _) => Attempt::NotSent,
-            // Or an answer of a later version. Whatever it says, it may have been done.
+            // An unrecognized response, as from a newer version, may also mean that the request
+            // executed.
             (Err(RpcError::Unknown) | Ok(_), _) => Attempt::Unknown,
         }
     }
 }
 
-/// What a node answers.
+/// A node's response.
 enum Answer<P: Protocol> {
     Batch(P::Response),
     Own(ResponseBody),
 }
 
-/// What one attempt at one node came to.
+/// The outcome of one attempt.
 enum Attempt<P: Protocol> {
     Answer(Answer<P>),
     Refused(Refusal),
@@ -161,8 +161,7 @@ enum Attempt<P: Protocol> {
 }
 
 impl<P: Protocol> Router<P> {
-    /// A router of the node with this store, which knows where the meta range is. It knows nobody who evaluates batches on
-    /// its own node before [`Router::serve`].
+    /// Creates a router with an initial meta descriptor. Local batches require [`Router::serve`].
     pub fn new(env: Env, store: &StoreHandle, first_meta: RangeDescriptor) -> Self {
         let (shared, own, state) = (store.shared(), OnceLock::new(), Mutex::default());
         Router(Arc::new(Inner {
@@ -185,13 +184,13 @@ impl<P: Protocol> Router<P> {
         })
     }
 
-    /// From now on batches for the own node go there, for as long as somebody else keeps it.
+    /// Registers the service for local batches, without keeping it alive.
     pub fn serve(&self, own: Weak<dyn RangeService<P>>) {
-        // Whoever came first stays: a node has one.
+        // A node has one service, so the first registration wins.
         let _ = self.0.own.set(own);
     }
 
-    /// A node whose store has stopped sends nothing any more: it could not finish what it begins.
+    /// Fails if the store has stopped, since the node could not finish new work.
     fn ensure_running(&self) -> Result<(), SendError> {
         match self.0.shared.failure.get() {
             Some(failure) => Err(SendError::Stopped(failure.clone())),
@@ -211,8 +210,8 @@ impl<P: Protocol> Router<P> {
         self.0.env.clock.monotonic() + ADMIN_TIMEOUT
     }
 
-    /// Takes fresh range ids from the meta range; returns the first. An unknown outcome is repeated: lost ids
-    /// do no harm.
+    /// Allocates range IDs and returns the first. Retries unknown outcomes, as lost IDs are
+    /// harmless.
     pub async fn allocate_ids(&self, count: u64) -> Result<u64, SendError> {
         match self
             .ask_holder(&self.meta(), &RequestBody::AllocateIds(AllocateIds { count }))
@@ -229,22 +228,22 @@ impl<P: Protocol> Router<P> {
         self.ask_holder(&self.meta(), &body).await.map(|_| ())
     }
 
-    /// What a range is now, by whoever has its lease.
+    /// Fetches a range's current descriptor from its leaseholder.
     pub async fn describe(&self, known: &RangeDescriptor) -> Result<RangeDescriptor, SendError> {
         let body = RequestBody::Describe(known.range_id);
         self.one_descriptor(self.ask_holder(known, &body).await?)
     }
 
-    /// The range that has a key now, by whoever has its lease.
+    /// Fetches the descriptor of the range containing `key` from its leaseholder.
     pub async fn covering(&self, key: Bytes) -> Result<RangeDescriptor, SendError> {
         let range = self.lookup_key(&key, self.deadline()).await?;
         self.describe(&range).await
     }
 
-    /// Asks the lease holder of the range that holds `key` to make one of that and its right neighbour; gives the range as it is then.
+    /// Merges the range containing `key` with its right neighbour and returns the result.
     ///
     /// # Errors
-    /// [`SendError::Invalid`] with the reason when they stay apart. An unknown outcome is not tried again.
+    /// [`SendError::Invalid`] with the reason if the merge fails. Unknown outcomes are not retried.
     pub async fn merge(&self, key: Bytes) -> Result<RangeDescriptor, SendError> {
         let deadline = self.deadline();
         let range = self.lookup_key(&key, deadline).await?;
@@ -255,16 +254,16 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Moves the replicas of the range that begins at `start` to these places; gives the range as it is then. Repeatable.
+    /// Moves the range that starts at `start` to `places` and returns its descriptor. Idempotent.
     ///
     /// # Errors
-    /// [`SendError::Moved`] if no range is known to begin there, or the one that did is no more.
+    /// [`SendError::Moved`] if no range is known to start there any more.
     pub async fn move_replicas(
         &self,
         start: Bytes,
         places: Vec<Place>,
     ) -> Result<RangeDescriptor, SendError> {
-        // What the cache has from before a split is the left neighbour by now, which is to stay where it is.
+        // A cached pre-split descriptor names the left neighbour, which must not move.
         let find = |known: &Directory| known.lookup(&start).filter(|at| at.start == start).cloned();
         self.lookup_key(&start, self.deadline()).await?;
         if find(&self.state().directory).is_none() {
@@ -281,7 +280,7 @@ impl<P: Protocol> Router<P> {
         self.ask_holder(range, &RequestBody::GiveLease(request)).await.map(drop)
     }
 
-    /// Asks about the cluster's nodes, or says something of them. Repeatable.
+    /// Queries or updates the node registry. Idempotent.
     pub async fn nodes(&self, request: NodesRequest) -> Result<NodesAnswer, SendError> {
         match self.ask_holder(&self.meta(), &RequestBody::Nodes(request)).await? {
             ResponseBody::Nodes(answer) => Ok(answer),
@@ -289,7 +288,7 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Asks one node, whatever it holds.
+    /// Sends a request to a specific node.
     pub(crate) async fn ask_node(
         &self,
         node: NodeId,
@@ -311,7 +310,7 @@ impl<P: Protocol> Router<P> {
         found.items.into_iter().next().ok_or(SendError::Unavailable)
     }
 
-    /// Asks the lease holder of a range something that may be asked again, wherever the range has moved.
+    /// Sends an idempotent request to the leaseholder, following range moves.
     async fn ask_holder(
         &self,
         range: &RangeDescriptor,
@@ -326,7 +325,8 @@ impl<P: Protocol> Router<P> {
                 Err(SendError::Moved) => {
                     let known = || self.state().directory.of(range.id()).cloned();
                     if known().is_none() {
-                        // Its neighbours may have taken its place in the cache. It begins where it always has.
+                        // Neighbours may have evicted the range from the cache, but its start key
+                        // never changes.
                         self.look_again(&range, deadline).await;
                     }
                     let now = known();
@@ -338,8 +338,7 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Asks the lease holder of the range that holds `key` to split there. Returns both sides. A range that
-    /// already begins at `key` is left as it is.
+    /// Splits at `key` and returns both sides. A range that already starts there is left unchanged.
     pub async fn split(&self, key: Bytes) -> Result<Vec<RangeDescriptor>, SendError> {
         let deadline = self.deadline();
         loop {
@@ -379,8 +378,8 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// The nodes with a replica of a range, from the own one on: it answers at once or is the one that is gone, and
-    /// different gateways begin with different nodes.
+    /// Returns the replicas' nodes, rotated to start at this node. Local calls are fastest, and
+    /// gateways start at different nodes.
     fn own_first(&self, range: &RangeDescriptor) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = range.replicas.iter().map(|r| NodeId(r.node_id)).collect();
         nodes.sort_unstable();
@@ -389,7 +388,7 @@ impl<P: Protocol> Router<P> {
         nodes
     }
 
-    /// The node does not seem to hold the range's lease, or does not answer.
+    /// Evicts `node` as the range's cached leaseholder.
     fn forget(&self, range: RangeId, node: NodeId) {
         let mut state = self.state();
         if state.lease_holders.get(&range) == Some(&node) {
@@ -417,14 +416,14 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Asks the directory about a range that is cached. True: there is something newer.
+    /// Refreshes a cached descriptor. Returns true if it changed.
     async fn look_again(&self, range: &RangeDescriptor, deadline: Duration) -> bool {
         let key = &range.start;
         let is_newer = |known: &Directory| known.lookup(key).is_some_and(|now| now != range);
         Box::pin(self.ask_directory(key, deadline, is_newer)).await
     }
 
-    /// Asks one node after the other what the directory has of a key, until the cache has what is wanted. False: it has not.
+    /// Looks up `key` on successive nodes until the cache satisfies `has`. Returns whether it does.
     async fn ask_directory(
         &self,
         key: &Bytes,
@@ -453,7 +452,7 @@ impl<P: Protocol> Router<P> {
         false
     }
 
-    /// Nodes that may know where the meta range is when all are gone that had it.
+    /// Returns fallback nodes that may know the meta range's new location.
     fn some_others(&self, nodes: &[NodeId]) -> Vec<NodeId> {
         let known = self.0.shared.nodes();
         let is_there = |node: &&NodeDescriptor| {
@@ -502,7 +501,7 @@ impl<P: Protocol> Router<P> {
         ask.attempt_of(answer.unwrap_or(Err(RpcError::Unknown)))
     }
 
-    /// An attempt at the own node.
+    /// Executes a batch on the local node.
     async fn attempt_here(
         &self,
         range: RangeId,
@@ -523,7 +522,7 @@ impl<P: Protocol> Router<P> {
                 Err(refusal) => Attempt::Refused(refusal),
             });
         };
-        // Too late, or the node has ended: what was noted so far tells.
+        // After a timeout or shutdown, the last recorded outcome applies.
         let _ = env.clock.timeout(left, env.tasks.enter(Box::pin(call))).await;
         let mut attempt = attempt.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *attempt, Attempt::Unknown)
@@ -538,7 +537,7 @@ impl<P: Protocol> Router<P> {
         deadline: Duration,
     ) -> Result<(Answer<P>, NodeId), SendError> {
         let nodes = self.own_first(range);
-        // Whom anybody can answer, the own node answers first, or another that is not the same for all.
+        // If any replica can serve, start with the local node or a gateway-specific one.
         let is_for_any = matches!(ask, Ask::Batch(_, request) if P::is_for_any(request));
         let mut next = match is_for_any {
             true => None,
@@ -552,7 +551,7 @@ impl<P: Protocol> Router<P> {
         let mut pause = PAUSE_MIN;
         loop {
             self.ensure_running()?;
-            // Whoever is only guessed at is not worth a detour.
+            // Relay only to a likely leaseholder, not to a guess.
             let ways = if next.is_some() { &nodes[..] } else { &[] };
             let node = next.take().unwrap_or_else(|| {
                 turn += 1;
@@ -580,15 +579,14 @@ impl<P: Protocol> Router<P> {
                 }
             }
             redirects += 1;
-            // A round of redirects and of all nodes, then patience: an election takes a second or two.
+            // Follow a few redirects, then back off: an election takes a second or two.
             if next.is_some() && redirects <= REDIRECTS_MAX {
                 continue;
             }
             if redirects >= REDIRECTS_MAX + nodes.len() {
                 redirects = 0;
             }
-            // Somebody has the range no more, and knows nothing better. Or all are gone that had it when this node heard of it
-            // last, and others may have it now.
+            // The range may have moved if a node no longer has it or all known replicas are silent.
             may_have_moved |= silent >= nodes.len();
             if std::mem::take(&mut may_have_moved) && self.look_again(range, deadline).await {
                 return Err(SendError::Moved);
@@ -597,7 +595,7 @@ impl<P: Protocol> Router<P> {
         }
     }
 
-    /// Where to go after a refusal, if it says.
+    /// Returns the node to try after a refusal, if it names one.
     fn redirect(
         &self,
         range: &RangeDescriptor,
@@ -613,14 +611,15 @@ impl<P: Protocol> Router<P> {
                 let is_meta = *range == self.meta();
                 let mut state = self.state();
                 state.lease_holders.remove(&range.id());
-                // As long as the cache says the same of the range, this replica is behind: it has not applied the split yet
-                // that made the range. Others may have. It may say nothing any more, of a left side whose right side is all
-                // that the refusal tells of.
+                // If the cached descriptor is unchanged, this replica has not applied the range's
+                // split, but others may have. The entry may also be gone, if the refusal described
+                // only a split's right side.
                 let is_same = is_meta || state.directory.of(range.id()) == Some(range);
                 if is_same { Ok(None) } else { Err(SendError::Moved) }
             }
             RefusalReason::NotLeaseHolder => {
-                // The holder serves as long as its lease lasts, whoever leads; after that only a leader can take it.
+                // Prefer the holder of an unexpired lease. After expiration, only the leader can
+                // acquire one.
                 let now = self.0.env.clock.now();
                 let lease = refusal.lease.filter(|lease| now < lease.expiration_ts());
                 let holder = lease.map(|lease| NodeId(lease.node_id)).filter(|node| *node != from);

@@ -1,7 +1,8 @@
-//! Messages between nodes, as protobuf. Fields are only ever added; tags are never reused.
+//! Protobuf messages between nodes. Fields are only added, and tags are never reused.
 //!
-//! raft-rs's own protobuf 2 messages never cross the network, because their decoder recurses without a bound
-//! on hostile input: [`RaftMessage`] carries the same content, and `crate::raft::wire` converts.
+//! raft-rs's protobuf 2 messages never cross the network, because their decoder recurses without
+//! bound on hostile input. [`RaftMessage`] carries the same content, and `crate::raft::wire`
+//! converts it.
 
 mod health;
 
@@ -15,12 +16,11 @@ use crate::range::lease::Lease;
 use crate::range::members::Place;
 use crate::range::nodes::NodeDescriptor;
 
-/// Bytes of an encoded message at most, of whatever kind. Transports send anything up to it, in both worlds, and nothing
-/// beyond it. Whoever makes messages keeps them below: commands by [`crate::range::command::MAX_COMMAND_BYTES`], requests
-/// and answers by their own bounds.
+/// Maximum encoded message size in real and simulated transports. Commands stay below it through
+/// [`crate::range::command::MAX_COMMAND_BYTES`], and other messages through their own limits.
 pub const MAX_MESSAGE_BYTES: usize = (32 << 20) - 1024;
 
-// One entry and what a Raft message says besides it.
+// One entry plus Raft message overhead must fit.
 const _: () = assert!(crate::range::command::MAX_COMMAND_BYTES + (64 << 10) <= MAX_MESSAGE_BYTES);
 
 /// A Raft message of one range. `kind` and the fields are those of the etcd family's messages.
@@ -74,50 +74,50 @@ pub struct RaftMessage {
     /// Node of the sending replica.
     #[prost(uint64, tag = "16")]
     pub from_node: u64,
-    /// Its store.
+    /// Store of the sending replica.
     #[prost(uint64, tag = "17")]
     pub from_store: u64,
     /// Node of the receiving replica.
     #[prost(uint64, tag = "18")]
     pub to_node: u64,
-    /// Its store.
+    /// Store of the receiving replica.
     #[prost(uint64, tag = "19")]
     pub to_store: u64,
-    /// The range's first key, in appends to a replica of which the leader does not know what it has: that one may have
-    /// nothing yet, and the range that it comes from may be with it.
+    /// The range's start key, sent in probes so that an uninitialised replica can detect a pending
+    /// split.
     #[prost(bytes = "bytes", tag = "20")]
     pub start_key: Bytes,
-    /// In messages of leaders that call or have called, and in the answers of whoever is pledged.
+    /// Fortification state, from a leader or a fortified follower.
     #[prost(message, optional, tag = "21")]
     pub pledge: Option<Pledge>,
-    /// With a vote, the request for one, or the end of a call: until when the sender has relied on others, or a former leader may rely on it.
-    /// A timestamp.
+    /// Timestamp until which the sender relied on support, or a former leader may rely on the
+    /// sender. Sent with votes, vote requests and the end of fortification.
     #[prost(fixed64, tag = "22")]
     pub promised: u64,
 }
 
-/// What a leader says of its calls, and whoever is pledged by one: see `store::support`.
+/// A fortification request or response: see `store::support`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Pledge {
-    /// The number of a call, in the leader's term.
+    /// The fortification round within the leader's term.
     #[prost(uint64, tag = "1")]
     pub call: u64,
-    /// This one and all before it are over.
+    /// This round and all earlier ones have ended.
     #[prost(bool, tag = "2")]
     pub is_over: bool,
-    /// In an answer: the number of the support for the leader's node by which the replica is pledged.
+    /// In a response, the follower's support epoch for the leader's node.
     #[prost(fixed64, tag = "3")]
     pub support: u64,
 }
 
 impl RaftMessage {
-    /// True iff it brings a part of a log, or says how far one is committed: such messages of a group are worth most in the
-    /// order in which they were sent. All others (heartbeats, votes, acknowledgements) are small and pass them.
+    /// Returns true for appends, which are best delivered in order. Other messages are small and
+    /// may overtake them.
     pub fn is_append(&self) -> bool {
         self.kind == MessageType::MsgAppend.value()
     }
 
-    /// True iff only a leader says it.
+    /// Returns true for appends and heartbeats.
     pub fn is_leaders(&self) -> bool {
         self.is_append() || self.kind == MessageType::MsgHeartbeat.value()
     }
@@ -128,7 +128,7 @@ impl RaftMessage {
         [MsgRequestPreVote, MsgRequestVote].iter().any(|kind| kind.value() == self.kind)
     }
 
-    /// True iff it answers something.
+    /// Returns true for responses.
     pub fn is_answer(&self) -> bool {
         use MessageType::{
             MsgAppendResponse, MsgHeartbeatResponse, MsgRequestPreVoteResponse,
@@ -143,13 +143,13 @@ impl RaftMessage {
         answers.iter().any(|kind| kind.value() == self.kind)
     }
 
-    /// True iff it says that a replica needs a snapshot: its leader has cut off what that lacks. It crosses no network;
-    /// `crate::store` sends the snapshot itself.
+    /// Returns true if Raft requests a snapshot. The message stays local; `crate::store` sends the
+    /// data.
     pub fn is_snapshot(&self) -> bool {
         self.kind == MessageType::MsgSnapshot.value()
     }
 
-    /// True iff a leader or a candidate says it of its own accord: by such a message a replica may learn that it exists.
+    /// Returns true for requests from a leader or candidate, which may create a replica.
     pub fn is_unasked(&self) -> bool {
         use MessageType::{MsgAppend, MsgHeartbeat, MsgRequestPreVote, MsgRequestVote};
         [MsgAppend, MsgHeartbeat, MsgRequestPreVote, MsgRequestVote]
@@ -173,15 +173,15 @@ pub struct LogEntry {
     /// The encoded command; empty for a leader's first entry.
     #[prost(bytes = "bytes", tag = "4")]
     pub data: Bytes,
-    /// The command of an entry that changes members, whose data are Raft's; empty otherwise.
+    /// The command of a configuration change, whose `data` belongs to Raft. Otherwise empty.
     #[prost(bytes = "bytes", tag = "5")]
     pub context: Bytes,
 }
 
-/// A request to another node (or to the own one).
+/// A request to a local or remote node.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RpcRequest {
-    /// What is asked for. A request without a body comes from a newer version and is refused.
+    /// The request. `None` indicates a newer version and is refused.
     #[prost(
         oneof = "RequestBody",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 20, 21, 25, 26, 27, 28, 30, 31, 32, 33, 40, 41, 50"
@@ -195,10 +195,10 @@ pub enum RequestBody {
     /// To the lease holder of a range: evaluate a batch.
     #[prost(message, tag = "1")]
     Range(RangeRequest),
-    /// To the lease holder of the meta range: which ranges hold the keys from here on?
+    /// Asks a meta range replica for the descriptors from a key onwards.
     #[prost(message, tag = "2")]
     DirectoryLookup(DirectoryLookup),
-    /// To the lease holder of the meta range: this is what a range says of itself.
+    /// Reports a descriptor to the meta range's leaseholder.
     #[prost(message, tag = "3")]
     DirectoryUpsert(RangeDescriptor),
     /// To the lease holder of the meta range: hand out fresh range ids.
@@ -207,43 +207,43 @@ pub enum RequestBody {
     /// To the lease holder of the range that holds the key: split there.
     #[prost(message, tag = "5")]
     Split(SplitRequest),
-    /// To a replica of this range: would it take the lease?
+    /// Offers this range's lease to a replica.
     #[prost(uint64, tag = "6")]
     LeaseOffer(u64),
     /// To the store of a replica: a part of the snapshot that it needs.
     #[prost(message, tag = "7")]
     Snapshot(SnapshotPart),
-    /// To the lease holder of this range: what is it now?
+    /// Asks this range's leaseholder for its descriptor.
     #[prost(uint64, tag = "8")]
     Describe(u64),
     /// To the lease holder of a range: move its replicas.
     #[prost(message, tag = "9")]
     MoveReplicas(MoveReplicas),
-    /// To the lease holder of this range: how is it?
+    /// Asks this range's leaseholder for its status.
     #[prost(uint64, tag = "20")]
     Status(u64),
     /// To the lease holder of the meta range: about the cluster's nodes.
     #[prost(message, tag = "21")]
     Nodes(NodesRequest),
-    /// To a node with replicas of ranges on which nothing happens: what their lease holder, who sends it, has closed there.
+    /// Sends a leaseholder's closed timestamps for idle ranges.
     #[prost(message, tag = "25")]
     Closed(ClosedTimestamps),
     /// To the lease holder of a range: give the lease to another.
     #[prost(message, tag = "30")]
     GiveLease(GiveLease),
-    /// To a node with which the sender shares ranges: until when is it supported?
+    /// Requests store liveness support.
     #[prost(message, tag = "26")]
     Support(SupportRequest),
-    /// To a node with a replica: what does it hold? The lease holder compares.
+    /// Requests a replica's digest for a consistency check.
     #[prost(message, tag = "27")]
     Digest(DigestRequest),
-    /// To a node with a replica: that holds something else than a majority.
+    /// Tells a node that its replica differs from the majority.
     #[prost(message, tag = "28")]
     Differs(Differs),
-    /// To the lease holder of this range: take the right neighbour's keys.
+    /// Asks this range's leaseholder to merge it with its right neighbour.
     #[prost(uint64, tag = "31")]
     Merge(u64),
-    /// To a node with a replica of this range: how much of its log is applied, and durable then?
+    /// Asks a replica of this range to sync and return its durable applied index.
     #[prost(uint64, tag = "32")]
     MakeDurable(u64),
     /// To any node: ask another one, which the sender cannot reach.
@@ -261,7 +261,7 @@ pub enum RequestBody {
 }
 
 impl RpcRequest {
-    /// True iff it brings much, and nobody waits for it: it must not stand before what somebody waits for.
+    /// Returns true for large background requests, which must not delay foreground traffic.
     pub fn is_bulk(&self) -> bool {
         matches!(self.body, Some(RequestBody::Snapshot(_)))
     }
@@ -287,7 +287,7 @@ pub struct CancelRequest {
 /// A request that is to be passed on: see `router::detour`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Relay {
-    /// Whom it is for.
+    /// The destination node.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
     /// An encoded [`RpcRequest`].
@@ -295,13 +295,13 @@ pub struct Relay {
     pub request: Bytes,
 }
 
-/// A node asks for support: leases of ranges that sleep rest on it.
+/// A store liveness heartbeat, which requests support for the sender's leases.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct SupportRequest {
-    /// Of the sender's life.
+    /// The sender's incarnation.
     #[prost(fixed64, tag = "1")]
     pub incarnation: u64,
-    /// Until when, by its clock.
+    /// Requested end of support, by the sender's clock.
     #[prost(fixed64, tag = "2")]
     pub until: u64,
 }
@@ -309,10 +309,10 @@ pub struct SupportRequest {
 /// A node supports another.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct SupportAnswer {
-    /// Another one after each break.
+    /// The support epoch, which changes after each interruption.
     #[prost(fixed64, tag = "1")]
     pub number: u64,
-    /// Until when, at least as long as was asked for.
+    /// End of support. Earlier than requested only if the supporter's clock bound limits it.
     #[prost(fixed64, tag = "2")]
     pub until: u64,
 }
@@ -323,7 +323,7 @@ pub struct DigestRequest {
     /// The range.
     #[prost(uint64, tag = "1")]
     pub range_id: u64,
-    /// As of the entry of its log with this index, which says that the replicas are compared.
+    /// Log index of the consistency check command.
     #[prost(uint64, tag = "2")]
     pub index: u64,
     /// First engine key.
@@ -334,10 +334,10 @@ pub struct DigestRequest {
     pub to: Bytes,
 }
 
-/// What a replica holds.
+/// A digest of a replica's entries.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DigestAnswer {
-    /// CRC-32 of the entries, each with the lengths of its key and value (8 bytes, big-endian) before them.
+    /// CRC-32 of all keys and values, each prefixed by its length (8 bytes, big-endian).
     #[prost(fixed32, tag = "1")]
     pub digest: u32,
     /// The first of their engine keys; empty if there is none.
@@ -345,44 +345,44 @@ pub struct DigestAnswer {
     pub first: Bytes,
 }
 
-/// A replica holds something else than a majority of the others.
+/// Reports that a replica differs from the majority.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Differs {
     /// The range.
     #[prost(uint64, tag = "1")]
     pub range_id: u64,
-    /// As of the entry of its log with this index.
+    /// Log index of the consistency check command.
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// What differs, for people.
+    /// A human-readable description of the difference.
     #[prost(string, tag = "3")]
     pub what: String,
 }
 
-/// What a lease holder has closed on ranges on which nothing happens. Says what has changed since the message before.
+/// A closed timestamp update for idle ranges, as a delta from the previous message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ClosedTimestamps {
-    /// Of the sender's life.
+    /// The sender's incarnation.
     #[prost(fixed64, tag = "1")]
     pub incarnation: u64,
     /// The message's number among those to this node: one more than that of the message before.
     #[prost(uint64, tag = "2")]
     pub number: u64,
-    /// What was said before is void.
+    /// Discards all earlier updates.
     #[prost(bool, tag = "3")]
     pub begins: bool,
-    /// On all ranges that are quiet, nothing is written at or below it behind the ends of their logs.
+    /// The closed timestamp of every idle range, valid at its announced log position.
     #[prost(fixed64, tag = "4")]
     pub closed_ts: u64,
-    /// Ranges that have become quiet, or whose logs have other ends.
+    /// Ranges that became idle or have a new log position.
     #[prost(message, repeated, tag = "5")]
     pub quiet: Vec<QuietRange>,
-    /// Ranges of which that is no longer said.
+    /// Ranges that are no longer idle.
     #[prost(uint64, repeated, tag = "6")]
     pub busy: Vec<u64>,
 }
 
-/// A range on which nothing happens, and where its log ends.
+/// An idle range and its log position.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct QuietRange {
     /// The range.
@@ -396,19 +396,19 @@ pub struct QuietRange {
     pub lease_index: u64,
 }
 
-/// A part of a snapshot of a range for one replica. Parts come one after the other: the next one when this is answered.
+/// One part of a snapshot. The sender awaits a response before sending the next.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotPart {
-    /// A random number of the whole snapshot.
+    /// Random ID of the snapshot.
     #[prost(fixed64, tag = "1")]
     pub snapshot: u64,
     /// The range.
     #[prost(uint64, tag = "2")]
     pub range_id: u64,
-    /// The replica that needs it.
+    /// The receiving replica.
     #[prost(uint64, tag = "3")]
     pub replica_id: u64,
-    /// Its store.
+    /// The receiving store.
     #[prost(uint64, tag = "4")]
     pub store_id: u64,
     /// The part's number, from zero.
@@ -417,18 +417,18 @@ pub struct SnapshotPart {
     /// CRC-32 of the entries.
     #[prost(fixed32, tag = "6")]
     pub checksum: u32,
-    /// Entries of the engine, as `crate::range::snapshot` says.
+    /// Engine entries in the format of `crate::range::snapshot`.
     #[prost(bytes = "bytes", tag = "7")]
     pub entries: Bytes,
-    /// In the first part.
+    /// Metadata, set in the first part.
     #[prost(message, optional, tag = "8")]
     pub head: Option<SnapshotHead>,
-    /// There are no more. The answer says whether the replica has it now.
+    /// Marks the last part, whose response reports the installation result.
     #[prost(bool, tag = "9")]
     pub is_last: bool,
 }
 
-/// What a snapshot is of.
+/// Snapshot metadata.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotHead {
     /// The range's bounds and members at the applied index.
@@ -483,13 +483,13 @@ pub struct SplitRequest {
     pub key: Bytes,
 }
 
-/// Asks that a range has one replica at each of these places, and no others. Repeatable.
+/// Moves a range's replicas to exactly these targets. Idempotent.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MoveReplicas {
     /// The addressed range.
     #[prost(uint64, tag = "1")]
     pub range_id: u64,
-    /// Where its replicas are to be; one at least.
+    /// The targets. Must not be empty.
     #[prost(message, repeated, tag = "2")]
     pub places: Vec<Place>,
 }
@@ -500,58 +500,58 @@ pub struct GiveLease {
     /// The addressed range.
     #[prost(uint64, tag = "1")]
     pub range_id: u64,
-    /// The node with the replica that is to have it.
+    /// The target node.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
 }
 
-/// Says something about a node, or only asks who there is. Repeatable.
+/// Queries or updates the node registry. Idempotent.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct NodesRequest {
-    /// Whoever gets it asks the lease holder of the meta range, wherever that is.
+    /// The recipient forwards the request to the meta range's leaseholder.
     #[prost(bool, tag = "1")]
     pub pass_on: bool,
-    /// The last change of nodes that the asker knows; zero for none.
+    /// The latest revision that the caller knows, or zero.
     #[prost(uint64, tag = "2")]
     pub known_revision: u64,
-    /// The answer is to say how the nodes are, too.
+    /// Include node reports in the response.
     #[prost(bool, tag = "3")]
     pub with_reports: bool,
-    /// What is said or wanted; nothing if it only asks.
+    /// The operation, or `None` for a plain query.
     #[prost(oneof = "NodeWish", tags = "4, 5, 6, 7, 8, 9")]
     pub wish: Option<NodeWish>,
 }
 
-/// What is said of a node, or wanted of it.
+/// An operation on a node.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum NodeWish {
-    /// By a node, of itself, again and again: it is there.
+    /// A node's periodic status report.
     #[prost(message, tag = "4")]
     Report(NodeReport),
-    /// By an empty store: it wants to be a node. Its number is zero; the answer says which it has.
+    /// An empty store's join request, with node ID zero. The response assigns the ID.
     #[prost(message, tag = "5")]
     Join(NodeReport),
-    /// By an operator: whether a node stays.
+    /// Sets a node's membership status.
     #[prost(message, tag = "6")]
     Stand(NodeStanding),
-    /// By an operator: this node is to give its leases to others, and take none until it is started again.
+    /// Drains a node: it sheds its leases and accepts none until restarted.
     #[prost(uint64, tag = "7")]
     Drain(u64),
-    /// By an operator: what prevents stopping this node?
+    /// Checks whether a node can be stopped.
     #[prost(uint64, tag = "8")]
     CheckStop(u64),
-    /// By an operator: what prevents moving the replicas off this node?
+    /// Checks whether a node's replicas can be moved away.
     #[prost(uint64, tag = "9")]
     CheckRemoval(u64),
 }
 
-/// What a node says of itself.
+/// A node's status report.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct NodeReport {
-    /// Its number.
+    /// The node ID.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// Drawn when its store was created.
+    /// Random identity assigned when the store was created.
     #[prost(fixed64, tag = "2")]
     pub identity: u64,
     /// Where it listens for other nodes.
@@ -572,18 +572,18 @@ pub struct NodeReport {
     /// It gives its leases away, and takes none.
     #[prost(bool, tag = "8")]
     pub is_draining: bool,
-    /// Where it is: a `crate::placement::Locality`.
+    /// The node's `crate::placement::Locality`.
     #[prost(string, tag = "9")]
     pub locality: String,
-    /// How those of the ranges are that it serves of which there is something new to say; or some of them.
+    /// Changed statistics for some or all ranges leased to the node.
     #[prost(message, repeated, tag = "10")]
     pub served: Vec<ServedRange>,
-    /// How much room it has on its disk.
+    /// Disk space status.
     #[prost(enumeration = "crate::range::nodes::Room", tag = "11")]
     pub room: i32,
 }
 
-/// How a range is, as its lease holder says.
+/// Range statistics reported by the leaseholder.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct ServedRange {
     /// The range.
@@ -595,21 +595,21 @@ pub struct ServedRange {
     /// Requests a second, of late.
     #[prost(uint64, tag = "3")]
     pub requests: u64,
-    /// Of these, those that other nodes have asked.
+    /// The part of `requests` that comes from other nodes.
     #[prost(uint64, tag = "4")]
     pub foreign: u64,
-    /// Of the lease under which it is served.
+    /// The lease sequence.
     #[prost(uint64, tag = "5")]
     pub sequence: u64,
 }
 
-/// Whether a node is to stay.
+/// A membership status change.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct NodeStanding {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// How it stands from now on: a `crate::range::nodes::Standing`.
+    /// The new `crate::range::nodes::Standing`.
     #[prost(int32, tag = "2")]
     pub standing: i32,
 }
@@ -617,17 +617,17 @@ pub struct NodeStanding {
 /// The answer to a [`NodesRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct NodesAnswer {
-    /// The nodes that have changed since what the asker knows.
+    /// Nodes changed since the caller's revision.
     #[prost(message, repeated, tag = "1")]
     pub nodes: Vec<NodeDescriptor>,
-    /// What they have last said of themselves, if that was asked for: of those that were heard since the meta range's lease has
-    /// this holder. How many replicas they have is said by the directory, of all.
+    /// If requested, the latest reports received by this meta leaseholder. Replica counts come from
+    /// the directory and cover all nodes.
     #[prost(message, repeated, tag = "2")]
     pub reports: Vec<NodeReport>,
-    /// The number of whoever wanted to join.
+    /// The ID assigned to a joining node.
     #[prost(uint64, tag = "3")]
     pub joined_as: u64,
-    /// Another number than before, and nothing is remembered of earlier reports.
+    /// Changes when the responder has lost all earlier reports.
     #[prost(fixed64, tag = "4")]
     pub census: u64,
     /// With reports: the nodes whose report is overdue and that did not answer a probe.
@@ -641,7 +641,7 @@ pub struct NodesAnswer {
 /// The answer to an [`RpcRequest`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct RpcResponse {
-    /// What came of it. No body comes from a later version, and then nobody knows.
+    /// The result. `None` indicates a newer version and an unknown outcome.
     #[prost(oneof = "ResponseBody", tags = "1, 2, 3, 4, 5, 20, 21, 26, 27, 32, 33, 41, 50")]
     pub body: Option<ResponseBody>,
 }
@@ -652,28 +652,28 @@ pub enum ResponseBody {
     /// The transaction layer's encoded response.
     #[prost(bytes = "bytes", tag = "1")]
     Payload(Bytes),
-    /// Directory entries, in key order; also the answer to a split: both sides. None: it is done.
+    /// Directory entries in key order, or both sides of a split. Empty for a plain acknowledgement.
     #[prost(message, tag = "2")]
     Descriptors(Descriptors),
     /// First of the allocated ids.
     #[prost(uint64, tag = "3")]
     FirstId(u64),
-    /// It was not done, or nobody knows.
+    /// The request failed or has an unknown outcome.
     #[prost(message, tag = "4")]
     Refused(Refusal),
-    /// It would take the lease.
+    /// The replica accepts a lease offer.
     #[prost(message, tag = "5")]
     LeaseTaker(LeaseTaker),
-    /// How a range is.
+    /// A range's status.
     #[prost(message, tag = "20")]
     Status(RangeStatus),
-    /// Who there is.
+    /// The node registry.
     #[prost(message, tag = "21")]
     Nodes(NodesAnswer),
     /// The node that asked is supported.
     #[prost(message, tag = "26")]
     Support(SupportAnswer),
-    /// What a replica holds.
+    /// A digest for a consistency check.
     #[prost(message, tag = "27")]
     Digest(DigestAnswer),
     /// The log is applied through this index, durably.
@@ -724,7 +724,7 @@ pub struct RangeStatus {
 /// A replica that would take its range's lease.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct LeaseTaker {
-    /// Of its process's life. No other life may have the lease.
+    /// The only process incarnation that may receive the lease.
     #[prost(fixed64, tag = "1")]
     pub incarnation: u64,
     /// How far it has applied its log.
@@ -740,27 +740,27 @@ pub struct Descriptors {
     pub items: Vec<RangeDescriptor>,
 }
 
-/// Why a node did not do what it was asked.
+/// Why a request failed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Refusal {
-    /// The reason, which says what the caller should do.
+    /// The reason, which determines the caller's next step.
     #[prost(enumeration = "RefusalReason", tag = "1")]
     pub reason: i32,
-    /// Who may hold the lease, if known.
+    /// The last known lease.
     #[prost(message, optional, tag = "2")]
     pub lease: Option<Lease>,
     /// Node of the Raft leader, or zero when unknown.
     #[prost(uint64, tag = "3")]
     pub leader_node: u64,
-    /// What this node knows of the ranges around the addressed key.
+    /// Known descriptors around the requested key.
     #[prost(message, repeated, tag = "4")]
     pub descriptors: Vec<RangeDescriptor>,
-    /// For people.
+    /// A human-readable description.
     #[prost(string, tag = "5")]
     pub message: String,
 }
 
-/// What a caller does after a refusal.
+/// Refusal reasons, by the caller's next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum RefusalReason {
@@ -774,6 +774,6 @@ pub enum RefusalReason {
     Unknown = 3,
     /// Certainly not executed, and no other node will do it either.
     Invalid = 4,
-    /// Certainly not executed: what was to be read is below the range's floor.
+    /// Certainly not executed: the read is at or below the GC threshold.
     BelowFloor = 5,
 }

@@ -1,23 +1,24 @@
-//! What kv offers to the transaction layer above it, and asks of it in return. Nothing else crosses.
+//! The complete API between kv and the transaction layer.
 //!
-//! Flow of a request at the lease holder: the transaction server latches, then [`Ranges::begin`]s (is this
-//! replica allowed to serve at that time? here is a snapshot, and a slot that says that somebody evaluates), evaluates,
-//! [`Ranges::propose`]s the resulting batch if it has one, with its latches, which are released when it is applied. The answer
-//! may come before that: once the batch is committed and nothing can make it fail.
+//! At the leaseholder, the transaction server takes latches and calls [`Ranges::begin`], which
+//! checks the lease and returns a snapshot and a slot. It evaluates the request and passes any
+//! writes, with the latches, to [`Ranges::propose`]. Latches are released on application. The
+//! response may come earlier, once the batch is committed and cannot fail.
 //!
-//! - I1. `begin` succeeds only while this replica holds a lease that it acquired itself in this process, for
-//!   a timestamp below the lease's stasis (expiration minus maximum offset).
-//! - I2. The snapshot holds every command that was applied under the lease so far, and everything before it.
-//! - I3. A proposed batch is applied only under the lease sequence it was evaluated under, and only if all its
-//!   keys still lie in the range; otherwise it is rejected, and then it certainly never takes effect.
-//! - I4. Events reach [`RangeObserver`] in the order of their application, before the range serves under
-//!   what they announce.
-//! - I5. What is written lies above all that was closed when its evaluation began, and nothing at or above it is closed before
-//!   it has its place in the log ([`crate::range::tracker`]).
-//! - I6. Nothing is read at or below the range's floor: what is there may be incomplete.
-//! - I7. A lease that was handed over says what was served under it, whatever its start ([`RangeEvent::LeaseAcquired`]).
-//! - I8. What hangs on a batch hears what became of it, whoever still waits for the answer ([`Consequences`]).
-//! - I9. What is shown of the past is all that there ever will be of it ([`Ranges::look_back`]; `crate::store`).
+//! - I1. `begin` requires a lease of this process incarnation, and a timestamp before its stasis
+//!   period (expiration minus maximum offset).
+//! - I2. The snapshot includes all commands applied so far, under this and earlier leases.
+//! - I3. A batch applies only under the lease sequence of its evaluation, and only if its keys are
+//!   still in the range. Otherwise it is rejected and never takes effect.
+//! - I4. [`RangeObserver`] receives events in apply order, before the range serves the new state.
+//! - I5. A write is above the closed timestamp at the start of its evaluation, and holds it back
+//!   until the write has a log position ([`crate::range::tracker`]).
+//! - I6. Reads at or below the GC threshold are refused, since versions may be missing.
+//! - I7. A transferred lease carries a read summary, regardless of its start
+//!   ([`RangeEvent::LeaseAcquired`]).
+//! - I8. A batch's [`Consequences`] learn its outcome even if the proposer stops waiting.
+//! - I9. A follower read sees all writes that will ever exist at its timestamp
+//!   ([`Ranges::look_back`]; `crate::store`).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -58,23 +59,23 @@ pub struct RangeSnapshot {
 }
 
 impl RangeSnapshot {
-    /// A view of the half-open user span of an engine snapshot, of whose keys nothing is said by spans.
+    /// Creates a view of a half-open user span, without range tombstones.
     pub fn new(engine: Arc<dyn EngineSnapshot>, start: Bytes, end: Bytes) -> Self {
         RangeSnapshot { engine, start, end, spans: Arc::default() }
     }
 
-    /// With what is said of spans of the range: as of the engine's snapshot, or before it if nobody can have said anything
-    /// of this span since.
+    /// Attaches range tombstones. They may predate the engine snapshot if none in this span changed
+    /// since.
     pub fn with_spans(self, spans: Arc<SpanEntries>) -> Self {
         RangeSnapshot { spans, ..self }
     }
 
-    /// How many entries the whole range has that are about spans.
+    /// Counts the span entries of the entire range.
     pub fn span_entries(&self) -> usize {
         self.spans.len()
     }
 
-    /// What is said of spans that have keys in the half-open one. Their own bounds may lie outside of it.
+    /// Returns the span entries that overlap the half-open span, unclipped.
     ///
     /// # Panics
     /// When the span is not within the snapshot's.
@@ -159,8 +160,7 @@ impl RangeSnapshot {
         self.engine.scan_reverse(keys::engine_span(space, start, end)).map(range_entry)
     }
 
-    /// Shows the entries of a space without suffixes in the half-open user span, ascending or `reverse`, until it is told
-    /// to stop. As [`EngineSnapshot::visit`], with user keys.
+    /// Like [`EngineSnapshot::visit`], with user keys, for a space without suffixes.
     ///
     /// # Panics
     /// When the span is not within the snapshot's.
@@ -199,12 +199,12 @@ fn range_entry(entry: Result<(Bytes, Bytes), EngineError>) -> Result<RangeEntry,
     Ok((key, suffix, value))
 }
 
-/// What an evaluation is about to do.
+/// The keys and timestamps that an evaluation accesses.
 #[derive(Clone, Copy, Debug)]
 pub struct Access<'a> {
     /// The half-open span of user keys.
     pub span: (&'a [u8], &'a [u8]),
-    /// The highest timestamp that is acted upon: the lease must be good for it.
+    /// The highest timestamp used, which the lease must cover.
     pub ts: Timestamp,
     /// The lowest timestamp that is read at, if the past is read.
     pub oldest_read: Option<Timestamp>,
@@ -224,18 +224,18 @@ impl<'a> Access<'a> {
     }
 }
 
-/// Proof that this replica may serve a span at a timestamp, and the state to serve from. To be kept for as long as it is
-/// evaluated, and no longer: others wait for that.
+/// Permission to serve a span at a timestamp, with the state to read. Drop it promptly after
+/// evaluation, since other work waits for it.
 pub struct Eval {
     /// The lease under which the evaluation runs.
     pub lease: Lease,
     /// The range as it was at `begin`.
     pub descriptor: Arc<RangeDescriptor>,
-    /// What to read.
+    /// The data to read.
     pub snapshot: RangeSnapshot,
-    /// The place of the evaluation among those under way.
+    /// Registers the evaluation as in flight.
     pub slot: Slot,
-    /// Nobody reads at or below it any more, here or anywhere. What such a read alone would see is garbage.
+    /// The GC threshold. Versions visible only at or below it are garbage.
     pub floor: Timestamp,
 }
 
@@ -246,17 +246,16 @@ pub struct HeldRange {
     pub descriptor: Arc<RangeDescriptor>,
     /// As [`Eval::floor`].
     pub floor: Timestamp,
-    /// What its versions take.
+    /// The range's size.
     pub size: Size,
-    /// How many entries it has that are about spans.
+    /// Number of span entries.
     pub span_entries: usize,
-    /// The last entry of its log that is applied here: as long as that is the same, so is all that it has.
+    /// The applied index. The range's contents change only when it does.
     pub applied_index: u64,
 }
 
 impl Eval {
-    /// What is written must be at or above it: what the access has named, or later because that was closed. Zero where nothing
-    /// may be written.
+    /// Returns the requested write timestamp, raised above the closed timestamp. Zero for reads.
     pub fn min_write_ts(&self) -> Timestamp {
         self.slot.min_write_ts()
     }
@@ -273,10 +272,10 @@ pub enum ProposeError {
     Unknown,
 }
 
-/// What has become of a proposed batch.
+/// The outcome of a proposed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Settled {
-    /// It is applied here: whoever reads now sees it.
+    /// Applied locally and visible to reads.
     Applied,
     /// It certainly never takes effect.
     Never,
@@ -284,29 +283,29 @@ pub enum Settled {
     Unknown,
 }
 
-/// What hangs on a proposed batch: latches, above all. Called by the loops of the store: must not block. Dropped without a
-/// call, the batch was never proposed.
+/// Callbacks for a proposal, mainly to release latches. They run on store loops and must not block.
+/// If dropped uncalled, the batch was never proposed.
 pub trait Consequences: Send {
-    /// The batch is certain to be applied, and is not yet: its keys still read as before. Called at most once, before whoever
-    /// has proposed it is told so.
+    /// Signals that the batch will apply but is not yet visible. Called at most once, before the
+    /// proposer is notified.
     fn certain(&mut self);
-    /// The end.
+    /// Delivers the final outcome.
     fn settled(self: Box<Self>, outcome: Settled);
 }
 
-/// Nothing hangs on it.
+/// No-op callbacks.
 impl Consequences for () {
     fn certain(&mut self) {}
     fn settled(self: Box<Self>, _: Settled) {}
 }
 
-/// The lease holder's side of ranges: what a transaction server stands on. Implemented by
-/// `crate::store::StoreHandle`, and by the transaction layer's tests.
+/// The leaseholder-side API for the transaction server. Implemented by `crate::store::StoreHandle`
+/// and by tests.
 pub trait Ranges: Send + Sync {
-    /// May this replica serve that? Never waits.
+    /// Begins an evaluation if this replica may serve it. Never blocks.
     fn begin(&self, range: RangeId, access: &Access<'_>) -> Result<Eval, Refusal>;
-    /// [`Ranges::begin`] by a thread that is [preempted](crate::env::TaskScope::preemption) between its look at the lease and its snapshot.
-    /// Where the two are one step, it is preempted before.
+    /// Like [`Ranges::begin`], but [preempted](crate::env::TaskScope::preemption) between the lease
+    /// check and the snapshot, or before both if they are atomic.
     fn begin_preempted<'a>(
         &'a self,
         range: RangeId,
@@ -318,12 +317,13 @@ pub trait Ranges: Send + Sync {
             self.begin(range, access)
         })
     }
-    /// As [`Ranges::begin`] on whichever range has the span; none where that cannot be served here, whatever the reason is.
+    /// Like [`Ranges::begin`] on the local range containing the span. Returns `None` on any
+    /// refusal.
     fn begin_here(&self, _access: &Access<'_>) -> Option<Eval> {
         None
     }
-    /// A span of a range as it was at a time, if all that was ever written up to there is applied here: by any replica, and whoever
-    /// writes need not heed it. None where that is not so. Never waits.
+    /// Returns a follower read snapshot if the timestamp is closed and applied here, or else
+    /// `None`. Writers need not track the read. Never blocks.
     fn look_back(
         &self,
         _range: RangeId,
@@ -334,20 +334,21 @@ pub trait Ranges: Send + Sync {
     }
     /// The ranges that this replica's node may serve now, by id.
     fn held(&self) -> Vec<HeldRange>;
-    /// On which terms ranges are, by what is said of spans of keys. None: nobody has read that yet, and nothing is to be collected or
-    /// moved by guesses.
+    /// Returns the zone configurations, or `None` before they are loaded. GC and placement must
+    /// wait until then.
     fn rules(&self) -> Option<Arc<SpanRules>> {
         Some(Arc::default())
     }
-    /// These are all rules that there are, each with its half-open span.
+    /// Replaces all zone configurations, each with its half-open span.
     fn learn_rules(&self, _rules: Vec<(Range<Bytes>, Rule)>) {}
-    /// Raises a range's floor, as far as nothing is written there any more: says how far. It never sinks.
+    /// Raises the GC threshold, at most to the closed timestamp, and returns the value used. It
+    /// never decreases.
     fn raise_floor(
         &self,
         range: RangeId,
         floor: Timestamp,
     ) -> BoxFuture<'static, Result<Timestamp, ProposeError>>;
-    /// Who lacks room for what is written to a range, if somebody does: then no rows are to be added there.
+    /// Returns a replica's node that is low on disk space, in which case no rows may be added.
     fn shortage(&self, _range: &RangeDescriptor) -> Option<Shortage> {
         None
     }
@@ -355,12 +356,12 @@ pub trait Ranges: Send + Sync {
     fn is_split_overdue(&self, _range: RangeId) -> bool {
         false
     }
-    /// What was read makes no sense: this replica is damaged. The store stops, so that the others take over.
+    /// Reports corruption and stops the store, so that other replicas take over.
     fn damaged(&self, error: &EngineError);
-    /// Replicates a batch that was evaluated under `eval`. `write_ts` is the highest timestamp in it; it must
-    /// be below the lease's expiration and at or above [`Eval::min_write_ts`], or the proposal is rejected; so is a batch of
-    /// more than [`MAX_BATCH_BYTES`]. Resolves when it is certain to take effect, or not to, or when nobody knows; for what is
-    /// to wait until it is applied on this replica there are `consequences`.
+    /// Replicates a batch evaluated under `eval`. Its highest timestamp, `write_ts`, must be at
+    /// least [`Eval::min_write_ts`] and below the lease's expiration, and its size at most
+    /// [`MAX_BATCH_BYTES`]. Resolves once the outcome is certain or unknowable. Use `consequences`
+    /// to wait for local application.
     fn propose(
         &self,
         eval: Eval,
@@ -373,23 +374,22 @@ pub trait Ranges: Send + Sync {
 /// A node whose disk is full, or nearly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortage {
-    /// Which.
+    /// The node.
     pub node: NodeId,
-    /// How bad it is.
+    /// The severity.
     pub room: Room,
 }
 
-/// What happened to a range on this node.
+/// An event on a local replica.
 #[derive(Clone, Debug)]
 pub enum RangeEvent {
-    /// This replica acquired the lease (not: extended it). Whatever earlier holders served, they served below
-    /// `lease.start`, or it is in the summary.
+    /// This replica acquired a new lease. Earlier reads are below `lease.start` or in the summary.
     LeaseAcquired {
         /// The range at that moment.
         descriptor: RangeDescriptor,
         /// The new lease.
         lease: Lease,
-        /// What the earlier holder has served, if it has handed the lease over: that may be above `lease.start`.
+        /// After a transfer, the previous leaseholder's reads, which may be above `lease.start`.
         summary: Option<ReadSummary>,
     },
     /// This replica's lease was succeeded by another's.
@@ -408,46 +408,46 @@ pub enum RangeEvent {
     Merged {
         /// The range as it is now.
         merged: RangeDescriptor,
-        /// The neighbour, which is no more.
+        /// The subsumed right range.
         right: RangeDescriptor,
-        /// Until when others may have served the neighbour; none if this node has, in this life, until it was frozen.
+        /// Until when others may have served the right range. `None` if this process served it
+        /// until the freeze.
         served_until: Option<Timestamp>,
     },
-    /// A snapshot has taken the place of what this replica had, if it had anything. It held no lease.
+    /// A snapshot replaced this replica's contents. The replica held no lease.
     Installed {
-        /// The range as it came.
+        /// The snapshot's descriptor.
         descriptor: RangeDescriptor,
     },
 }
 
-/// What was served on a range that is about to be handed over.
+/// The transaction layer's state for a lease transfer.
 pub struct Served {
-    /// For the next lease holder.
+    /// The read summary for the next leaseholder.
     pub summary: ReadSummary,
-    /// Nothing is lost when the lease changes hands. Otherwise it does so only where it has to.
+    /// The transfer loses no state. If false, the lease is transferred only when necessary.
     pub is_whole: bool,
-    /// Keeps everybody off the range until it is dropped.
+    /// Blocks all requests to the range until dropped.
     pub held: Box<dyn Send>,
 }
 
-/// The transaction layer's ear. It is told synchronously while a command is applied, and must not block then.
+/// Receives range events synchronously during application, and must not block.
 pub trait RangeObserver: Send + Sync {
     /// `event` has been applied; the range does not serve under it before this returns.
     fn on_event(&self, event: &RangeEvent);
-    /// The lease on the range is about to be handed over: no evaluation is under way on it, and none begins. Resolves once all
-    /// is remembered that was begun on its keys before, on whatever range that was, with what there is to remember.
+    /// Summarizes a drained range for a lease transfer. Resolves once all earlier requests to its
+    /// keys are recorded, including those begun on another range.
     fn hand_over(&self, range: &RangeDescriptor) -> BoxFuture<'static, Served>;
 }
 
-/// What the layer above says to ranges, and what they answer. kv brings it there and does not look into it; only between
-/// nodes is it bytes.
+/// The upper layer's request and response types. Opaque to kv, and encoded only between nodes.
 pub trait Protocol: Send + Sync + 'static {
-    /// To the lease holder of a range.
+    /// A request to a range.
     type Request: Message + Default + 'static;
-    /// From it.
+    /// The range's response.
     type Response: Message + Default + 'static;
 
-    /// True iff any replica may answer, and not the lease holder alone: then the nearest is asked first.
+    /// Returns true if any replica may serve the request. The nearest is then tried first.
     fn is_for_any(_request: &Self::Request) -> bool {
         false
     }
@@ -487,10 +487,10 @@ pub enum SendError {
     /// Certainly not executed; the request itself is wrong.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// Certainly not executed: what was to be read is no longer kept.
+    /// Certainly not executed: the read is at or below the GC threshold.
     #[error("the data as of that time are no longer kept")]
     TooOld,
-    /// Certainly not executed: the store of the node that was to send it has stopped, and the node ends.
+    /// Certainly not executed: the local store has stopped and the node is exiting.
     #[error("this node has stopped: {0}")]
     Stopped(Failure),
 }
@@ -498,16 +498,15 @@ pub enum SendError {
 /// The gateway's side of ranges: finding and addressing lease holders. Implemented by
 /// `crate::router::Router`, and by the transaction layer's tests.
 pub trait Routing<P: Protocol>: Send + Sync {
-    /// The range that holds `key`, as far as is known; waits for the directory at most until `deadline`
-    /// (of [`crate::clock::Clock::monotonic`]).
+    /// Returns the last known range for `key`, waiting for the directory until `deadline`
+    /// ([`crate::clock::Clock::monotonic`]).
     fn lookup(
         &self,
         key: Bytes,
         deadline: std::time::Duration,
     ) -> BoxFuture<'static, Result<RangeDescriptor, SendError>>;
-    /// Sends a batch to the lease holder of a range: follows redirects and waits out elections until
-    /// `deadline`. Returns the answer and the node that gave it. With `repeatable`, an unknown outcome is
-    /// tried again too.
+    /// Sends a batch to the leaseholder, retrying through redirects and elections until `deadline`.
+    /// Returns the response and its node. Unknown outcomes are retried only if `repeatable`.
     fn send(
         &self,
         descriptor: RangeDescriptor,
@@ -517,7 +516,7 @@ pub trait Routing<P: Protocol>: Send + Sync {
     ) -> BoxFuture<'static, Result<(P::Response, NodeId), SendError>>;
     /// Divides the range that holds `key`, so that one begins there, if none does.
     fn split(&self, key: Bytes) -> BoxFuture<'static, Result<(), SendError>>;
-    /// The latest time as of which the ranges with replicas on this node can be read here, all of them; none if there are no such.
+    /// Returns the lowest closed timestamp of the local replicas, or `None` if there are none.
     fn closed_here(&self) -> Option<Timestamp> {
         None
     }
@@ -528,11 +527,11 @@ pub trait Routing<P: Protocol>: Send + Sync {
     }
     /// The range that holds `key`, as its lease holder has it.
     fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>>;
-    /// The terms of ranges of which no rule says anything.
+    /// Returns the default zone configuration.
     fn terms(&self) -> Arc<Terms> {
         Arc::default()
     }
-    /// The cluster's nodes, and how they are. None where there is no cluster.
+    /// Returns the cluster's nodes and their status. Empty without a cluster.
     fn nodes(&self) -> BoxFuture<'static, Result<NodesAnswer, SendError>> {
         Box::pin(std::future::ready(Ok(NodesAnswer::default())))
     }

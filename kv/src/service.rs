@@ -1,7 +1,8 @@
-//! What a node answers when another (or itself) asks: batches go to the transaction server, the rest is kv's. And what it does
-//! for the ranges that it holds without being asked: it tells the directory of them, [`splits`] those that are too large, [`merges`] those that are small, and
-//! [`checks`] that all replicas hold the same. With
-//! the meta range it keeps the cluster's [`nodes`], and sees to the [`placement`] of all replicas.
+//! A node's request handler and background maintenance.
+//!
+//! Batches go to the transaction server, and kv handles other requests. For its leased ranges, a
+//! node updates the directory and runs [`splits`], [`merges`] and consistency [`checks`]. The meta
+//! range's leaseholder also manages [`nodes`] and [`placement`].
 
 mod checks;
 mod figures;
@@ -44,7 +45,7 @@ const ALLOCATION_MAX: u64 = 1_000;
 /// Replicas of one range.
 const PLACES_MAX: usize = 16;
 
-/// Ranges of which the directory is told at the same time.
+/// Maximum concurrent directory updates.
 const REPORTS_AT_ONCE: usize = 32;
 
 /// Intervals between two reports of all that a node holds.
@@ -83,8 +84,8 @@ impl<P: Protocol> RangeService<P> for Service<P> {
     }
 }
 
-/// What is answered without waiting for the disk is answered. Whoever waits for it goes elsewhere; what was proposed goes on
-/// without them.
+/// Returns an unknown outcome if the disk stalls before `answer` is ready, so the caller can go
+/// elsewhere. Any proposal continues.
 async fn unless_stalled<T>(
     store: &StoreHandle,
     answer: BoxFuture<'_, Result<T, Refusal>>,
@@ -131,7 +132,7 @@ impl<P: Protocol> Service<P> {
             Some(RequestBody::DirectoryLookup(lookup)) => {
                 let mut items = self.store.directory_from(&lookup.key, LOOKUP_ENTRIES_MAX);
                 if items.is_empty() {
-                    // The meta range has moved, or was never here. Others may know less of where it is.
+                    // The meta range is not here. Return its last known location.
                     items.push(self.router.meta());
                 }
                 Ok(ResponseBody::Descriptors(Descriptors { items }))
@@ -152,7 +153,7 @@ impl<P: Protocol> Service<P> {
             }
             Some(RequestBody::Split(split)) => {
                 let key = self.policy.boundary(&split.key);
-                // Who asks for it wants it to stay.
+                // A manual split is never merged automatically.
                 let items = self.split(RangeId(split.range_id), key, u64::MAX).await?;
                 Ok(ResponseBody::Descriptors(Descriptors { items }))
             }
@@ -225,7 +226,8 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Splits a range that this node holds, at a legal boundary. The sides do not merge by themselves until then.
+    /// Splits a locally leased range at a legal key, preventing automatic merges until
+    /// `kept_until_ms`.
     async fn split(
         &self,
         range: RangeId,
@@ -245,9 +247,9 @@ impl<P: Protocol> Service<P> {
         self.store.propose_command(range, kind).await.map_err(to_refusal)
     }
 
-    /// Tells the directory what has changed here (leases that were acquired, ranges that were split) at once, and again
-    /// every `interval` what did not get through. Every [`ROUNDS_BETWEEN_ALL`] intervals, all that this node holds. What the
-    /// local copy of the directory says already is not told: in a quiet cluster nobody says anything.
+    /// Reports descriptors to the directory after lease acquisitions and splits. Retries every
+    /// `interval`, and covers all leased ranges every [`ROUNDS_BETWEEN_ALL`] intervals. Skips
+    /// entries already in the local directory, so an idle cluster sends nothing.
     pub async fn report_loop(self, env: Env, interval: std::time::Duration) {
         let shared = self.store.shared();
         let mut untold = BTreeSet::new();
@@ -268,7 +270,7 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Asks about replicas here that hear of no leader, or know that they are no members: those end for which it is proved.
+    /// Checks leaderless or excluded replicas with their leaseholders, and destroys removed ones.
     pub async fn removal_loop(self, env: Env) {
         let shared = self.store.shared();
         loop {
@@ -290,7 +292,7 @@ impl<P: Protocol> Service<P> {
                             known.descriptor.without(own.id())
                         })
                     }
-                    // By R1 of `store::removal` it stays.
+                    // Without proof of removal, keep the replica (R1 of `store::removal`).
                     Err(_) => continue,
                 };
                 self.store.learn_members(now);
@@ -298,8 +300,8 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Tells the directory of those of the ranges whose last holder this node is; what did not get through is `untold`. A lease that
-    /// may not be used just now can be again without any entry, so that nothing would bring its range here another time.
+    /// Reports the ranges last leased to this node, adding failures to `untold`. Includes currently
+    /// unusable leases, which can revive without a log entry to trigger another report.
     async fn tell(&self, ranges: BTreeSet<RangeId>, untold: &mut BTreeSet<RangeId>) {
         let held = ranges.into_iter().filter_map(|range| self.store.own_range(range));
         let news: Vec<_> = held.filter(|range| !self.store.directory_has(range)).collect();

@@ -1,4 +1,4 @@
-//! What people are shown of a cluster's nodes, by SHOW CLUSTER and `meridian node status` alike.
+//! Node status for SHOW CLUSTER and `meridian node status`.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -11,58 +11,58 @@ use crate::rpc::{NodeReport, NodesAnswer};
 /// Items that a message lists before it abbreviates.
 const LISTED_MAX: usize = 9;
 
-/// How a node is.
+/// A node's liveness status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// It is heard.
+    /// The node is responding.
     Live,
-    /// It is heard, and serves nothing until it is started again.
+    /// The node is responding, but takes no leases until restarted.
     Draining,
     /// It has just stopped answering.
     Suspect,
-    /// Nothing was heard of it for so long.
+    /// The node has been silent for this long.
     Silent(Duration),
     /// It was removed.
     Gone,
 }
 
-/// A node, for people.
+/// A node's status for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeInfo {
-    /// Its number.
+    /// The node ID.
     pub id: u64,
     /// Where it listens for other nodes.
     pub address: String,
-    /// How it is.
+    /// Liveness status.
     pub condition: Condition,
     /// It is being decommissioned.
     pub is_leaving: bool,
-    /// Its disk is nearly full, as it said last: its ranges take no more rows.
+    /// The node last reported a nearly full disk, so its ranges reject new rows.
     pub is_full: bool,
-    /// Ranges that have a replica on it which votes; of a node that leaves, whatever is left on it.
+    /// Number of established replicas, or of all remaining ones while decommissioning.
     pub replicas: u64,
-    /// Ranges that it serves, as it said last.
+    /// Last reported lease count.
     pub leases: u64,
-    /// Bytes of versions that it holds, as it said last.
+    /// Last reported bytes of versions.
     pub bytes: u64,
     /// The version of its build.
     pub build: String,
-    /// Where it is: `region=eu,zone=a`. Empty: nobody has said.
+    /// The locality, such as `region=eu,zone=a`. Empty if unset.
     pub locality: String,
 }
 
 impl NodeInfo {
-    /// It can have replicas, and keeps them.
+    /// Returns true unless the node is decommissioning or removed.
     pub fn stays(&self) -> bool {
         self.condition != Condition::Gone && !self.is_leaving
     }
 
-    /// Where it is.
+    /// Returns the parsed locality.
     pub fn place(&self) -> Locality {
         Locality::known(&self.locality)
     }
 
-    /// How it is, in words.
+    /// Formats the status.
     pub fn status(&self) -> String {
         let condition = match self.condition {
             Condition::Live => "live".to_owned(),

@@ -1,4 +1,4 @@
-//! Cutting the torn tail of a file of records: what both stores on a real disk need after a power loss.
+//! Truncates torn file tails after a power loss, for the on-disk engine and log.
 
 #![allow(
     clippy::disallowed_methods,
@@ -10,8 +10,7 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Holds a store's own lock file until dropped; `None` when the store has none yet. A store in use is not torn,
-/// it is being written.
+/// Locks a store's lock file, if it exists, so that active writes are not mistaken for a torn tail.
 pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
     match OpenOptions::new().read(true).write(true).open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -25,8 +24,8 @@ pub(crate) fn lock(path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// Cuts the file, which holds `bytes`, to its valid beginning. What is cut is kept beside it with the extension
-/// `torn` (the latest cut of that file only). The copy is durable before the cut, the cut before this returns.
+/// Durably truncates a file containing `bytes` to length `valid`. First syncs the tail to a `.torn`
+/// file, replacing any earlier one.
 pub(crate) fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
     let end = valid + end_of_data(&bytes[valid..]);
     let copy = path.with_extension("torn");
@@ -49,8 +48,8 @@ pub(crate) fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Writes what a file has once more, and syncs it: what was read of it may be in the kernel's memory alone. After a sync that has failed
-/// Linux keeps such pages and takes them for written, so that no further sync makes up for it.
+/// Rewrites and syncs a file whose contents may be only in the page cache. After a failed sync,
+/// Linux marks such pages clean, so another sync alone would not write them.
 pub(crate) fn make_certain(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).open(path)?;
     file.write_all(&bytes[..end_of_data(bytes)])?;

@@ -1,4 +1,4 @@
-//! The engines and a plain ordered map answer the same script alike; a crash leaves a prefix of batches.
+//! Compares the engines with an ordered map, and checks that a crash keeps a prefix of batches.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -21,7 +21,7 @@ use kv::sim::engine::SimEngine;
 type Model = BTreeMap<Bytes, Bytes>;
 type Entries = Vec<(Bytes, Bytes)>;
 
-/// Few keys, so that they are written often; some are prefixes of others, and two thirds go through the row cache.
+/// Draws from a few keys, some prefixes of others. Two thirds use the row cache.
 fn key(rng: &Seeded) -> Bytes {
     let mut key = vec![[Space::Lock, Space::Data, Space::History][rng.index(3)] as u8];
     key.extend((0..rng.index(4)).map(|_| [0, 1, 0xff][rng.index(3)]));
@@ -165,7 +165,7 @@ fn a_crash_leaves_all_synced_batches_and_a_prefix_of_the_rest() {
         for _cycle in 0..12 {
             let engine = SimEngine::open_with(disk.clone(), 3000).unwrap();
             assert_eq!(all(&*engine.snapshot()), model);
-            // What may be found after the crash: the state at the last sync, and each one after it.
+            // Valid states after the crash: the last synced one and each later one.
             let mut states = vec![model.clone()];
             for _ in 0..rng.index(40) {
                 if rng.below(12) == 0 {

@@ -15,7 +15,7 @@ use kv::sim::disk::SimDisk;
 use kv::sim::log::SimLog;
 use raft::eraftpb::{Entry, HardState};
 
-/// What one group should hold, in the plainest way: entries by index.
+/// A simple model of one group's log.
 #[derive(Clone, Debug, PartialEq)]
 struct Group {
     hard_state: HardState,
@@ -212,7 +212,7 @@ fn the_simulated_log_is_a_log() {
     }
 }
 
-/// One node's life: writes and syncs, then a power loss. True iff everything acknowledged as synced is there.
+/// Runs cycles of writes and power losses. Returns true if all synced writes survive.
 fn crash_cycles(seed: u64, mutant: bool) -> bool {
     let rng = Seeded::new(seed);
     let disk = SimDisk::new();

@@ -1,4 +1,4 @@
-//! Opening a store that has lost more than a crash may take.
+//! Tests opening stores that have lost synced data.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -25,7 +25,7 @@ use kv::sim::log::SimLog;
 use kv::store::{OpenError, Store, StoreConfig};
 use raft::eraftpb::HardState;
 
-/// A world in which nothing moves.
+/// An environment with a frozen clock and no network.
 struct Still;
 
 impl TimeSource for Still {
@@ -54,7 +54,7 @@ impl TaskScope for Still {
     fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) {}
 }
 
-/// Opens a fresh store whose log has this beside it.
+/// Opens a fresh store after adding `write` to its log.
 fn open_with(range: RangeId, write: GroupWrite) -> Result<Store, OpenError> {
     open_changed(range, write, |_| {})
 }
@@ -119,7 +119,8 @@ fn stores_of_other_formats_are_refused_with_a_sentence() {
     }
 }
 
-/// They have nothing that it has not. What is written from now on, builds of theirs would read wrongly.
+/// Older formats are subsets of the current one. The upgrade keeps old builds from misreading new
+/// data.
 #[test]
 fn stores_of_formats_2_and_3_become_stores_of_the_present_format() {
     let disk = SimDisk::new();

@@ -1,4 +1,4 @@
-//! What was removed leaves the disk, and nothing else does.
+//! Checks that reclamation frees deleted data and preserves everything else.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![allow(
@@ -27,7 +27,7 @@ fn all(snapshot: &dyn EngineSnapshot) -> Model {
     snapshot.scan(range).map(Result::unwrap).collect()
 }
 
-/// All of it.
+/// Runs reclamation to completion.
 fn reclaim(engine: &FjallEngine) {
     let mut more = engine.reclaim(true).unwrap();
     while more {
@@ -48,7 +48,7 @@ fn tables(path: &Path) -> u64 {
 }
 
 fn value(rng: &Seeded, bytes: usize) -> Bytes {
-    // Nothing that gets smaller.
+    // Incompressible data.
     (0..bytes / 8).flat_map(|_| rng.next_u64().to_be_bytes()).collect()
 }
 

@@ -1,4 +1,4 @@
-//! The simulated stores where time and failure come in: slow syncs, dropped futures, a refusing disk, replay.
+//! Tests simulated storage with slow syncs, cancellation, disk errors and replay.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -21,7 +21,7 @@ use kv::sim::engine::SimEngine;
 use kv::sim::log::SimLog;
 use raft::eraftpb::{Entry, HardState};
 
-/// A clock on which nothing ever ends.
+/// A clock whose timers never fire.
 struct Frozen;
 
 impl TimeSource for Frozen {

@@ -1,5 +1,5 @@
-//! A power loss in the middle of fjall's journal, page by page. The crash image is a copy of the directory
-//! taken while the store is open, with un-synced pages zeroed or cut off.
+//! Simulates power losses in fjall's journal by copying an open store and zeroing or truncating
+//! unsynced pages.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 #![allow(clippy::disallowed_methods, reason = "the crash images are made by hand")]
@@ -68,7 +68,7 @@ fn newest_journal(dir: &Path) -> PathBuf {
     journals.pop().unwrap()
 }
 
-/// The journal up to its last page that is not zero. What follows is pre-allocated.
+/// Reads the journal without its trailing preallocated pages.
 fn journal(dir: &Path) -> Vec<u8> {
     let mut bytes = fs::read(newest_journal(dir)).unwrap();
     let pages = bytes.chunks(PAGE).rposition(|page| page != &[0; PAGE][..page.len()]);
@@ -76,11 +76,11 @@ fn journal(dir: &Path) -> Vec<u8> {
     bytes
 }
 
-/// A store of which batch 0 is synced and the others are not, and where in the journal each batch ends.
+/// A store in which only batch 0 is synced.
 struct Image {
     _live: (FjallEngine, tempfile::TempDir),
     dir: PathBuf,
-    /// Offsets: end of batch 0, then of as many others as the journal holds whole.
+    /// Journal offset of the end of batch 0.
     synced_end: usize,
     journal: Vec<u8>,
 }
@@ -101,7 +101,7 @@ fn image(sizes: &[(usize, usize)]) -> Image {
 }
 
 impl Image {
-    /// The store as it would be found with this journal, which is as long on disk as it was.
+    /// Copies the store, replacing its journal with `journal` at file length `len`.
     fn crashed(&self, journal: &[u8], len: u64) -> tempfile::TempDir {
         let to = tempfile::tempdir().unwrap();
         copy(&self.dir, to.path());
@@ -129,7 +129,7 @@ fn copy(from: &Path, to: &Path) {
 
 const PREALLOCATED: u64 = 64 << 20;
 
-/// Opens the crashed store, checks all-or-nothing and the order of batches, writes, and opens again.
+/// Opens the crashed store, checks batch atomicity and order, writes, and reopens it.
 fn survives(dir: &Path, sizes: &[(usize, usize)]) -> usize {
     let engine = FjallEngine::open(dir).unwrap();
     let found = counts(&engine, sizes.len() + 1);
@@ -225,7 +225,7 @@ fn damage_in_a_sealed_journal_is_refused() {
     fs::write(&newer, &image.journal[..image.synced_end]).unwrap();
     assert!(matches!(FjallEngine::open(dir.path()), Err(EngineError::Corrupt(_))));
     assert_eq!(fs::metadata(&sealed).unwrap().len(), PREALLOCATED, "nothing was cut");
-    // Where nothing has come behind it, the batch was never whole: the disk was full, and had room again a moment later.
+    // With an empty successor, the partial batch is attributed to a briefly full disk.
     fs::write(&newer, []).unwrap();
     assert_eq!(survives(dir.path(), &[(50, 20_000)]), 0);
 }

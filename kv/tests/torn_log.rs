@@ -91,7 +91,7 @@ fn any_lost_page_leaves_a_prefix_of_batches() {
                 last - 10,
                 "case {case}: every entry that is there is readable"
             );
-            // What is written after the cut is found again.
+            // Writes after the truncation must survive reopening.
             append(&log, 1, vec![entry(last + round + 1, noise(&rng, 300))], true);
             if round == 0 {
                 seen[whole.expect("a prefix of batches")] += 1;
@@ -103,7 +103,7 @@ fn any_lost_page_leaves_a_prefix_of_batches() {
 
 #[test]
 fn two_logs_read_on_one_thread_keep_their_own_entries() {
-    // The same places in the same files: raft-engine's cache of the last block knows them only by place.
+    // Use identical file positions, which are the only key of raft-engine's block cache.
     let dirs: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let logs: Vec<_> = dirs.iter().map(|dir| RaftEngineLog::open(dir.path()).unwrap()).collect();
     for index in 11..30 {

@@ -1,23 +1,24 @@
-//! Hybrid logical time.
+//! The hybrid logical clock.
 //!
-//! Promised: [`Clock::now`] never returns the same timestamp twice nor a smaller one within a process; it is
-//! at least every timestamp that [`Clock::update`] accepted, and at least this node's *steady time*.
+//! [`Clock::now`] strictly increases within a process. It is never below a timestamp that
+//! [`Clock::update`] accepted, or below this node's *steady time*.
 //!
-//! The steady time is the wall clock's as long as that goes on as the monotonic one does. When it jumps by more than the
-//! maximum offset, either way, the steady time goes on from where it was: a wrong future must not get into timestamps,
-//! which never go back. Who is right is found out by the other nodes ([`peers`]):
+//! Steady time follows the wall clock while that advances with the monotonic clock. It ignores
+//! jumps beyond the maximum offset in either direction, because timestamps could never return from
+//! a wrong future time. The other nodes decide which time is right ([`peers`]):
 //!
-//! - C1. A jump that a majority's wall clocks have made too is followed; one that a majority's steady time contradicts is
-//!   not. A node alone follows after a minute, if the clock has not come back by then.
-//! - C2. After a jump ahead the node does not serve before one of the two is known ([`Clock::distrust`]): perhaps it was
-//!   stopped, and its monotonic clock with it, and its leases have ended meanwhile.
-//! - C3. A clock whose steady time agrees with no majority is wrong, and the node stops ([`Clock::complaint`]).
+//! - C1. A node follows a jump that a majority of wall clocks also made, and ignores one that a
+//!   majority's steady time contradicts. A single node follows a jump that persists for a minute.
+//! - C2. After a forward jump, the node does not serve until that is decided ([`Clock::distrust`]).
+//!   It may have been suspended, along with its monotonic clock, while its leases expired.
+//! - C3. A node stops if its steady time agrees with no majority ([`Clock::complaint`]).
 //!
-//! A timestamp is 42 bits of milliseconds since hlc-gen's epoch and 22 bits of counter. hlc-gen generates;
-//! the drift check is ours, because hlc-gen's has no way around it when a persisted bound is restored.
+//! A timestamp has 42 bits of milliseconds since hlc-gen's epoch and a 22-bit counter. hlc-gen
+//! generates timestamps. This module checks drift, because hlc-gen's check cannot be skipped when
+//! restoring a persisted bound.
 //!
-//! HAZARD: uncertainty intervals, leases and the single-key guarantee all assume that no two clocks of the
-//! cluster differ by more than [`Clock::max_offset`]. A message from beyond it is refused.
+//! HAZARD: uncertainty intervals, leases and the single-key guarantee assume that no two clocks
+//! differ by more than [`Clock::max_offset`]. Messages from further ahead are rejected.
 
 mod peers;
 mod source;
@@ -39,7 +40,7 @@ pub use timestamp::Timestamp;
 use crate::ids::NodeId;
 use peers::{Peers, difference};
 
-/// How long the wall clock of a node alone must stay where it has jumped to.
+/// How long a wall clock jump must persist before a single node follows it.
 const ALONE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A remote timestamp lies too far ahead of this node's physical clock to be trusted.
@@ -70,16 +71,16 @@ struct Inner {
     hlc: Mutex<HlcGenerator<ManualClock>>,
 }
 
-/// The steady time, and what may be wrong with it.
+/// Steady time and the state of jump detection.
 struct Steady {
-    /// What the steady time was when it last followed the wall clock, and the monotonic time then.
+    /// Steady and monotonic time when steady time last followed the wall clock.
     anchor_ms: u64,
     anchor_at: Duration,
-    /// The monotonic time at the last look.
+    /// Monotonic time of the last reading.
     read_at: Duration,
-    /// How far the wall clock has jumped away, and when that was seen.
+    /// Size of the wall clock's jump, and when it was detected.
     jump: Option<(i64, Duration)>,
-    /// The jump, if there is one, was judged: the steady time is right.
+    /// A majority has confirmed the steady time since the jump.
     confirmed: bool,
     peers: Peers,
 }
@@ -176,24 +177,24 @@ impl Clock {
         self.steady().peers.corroborate(self.monotonic(), self.0.max_offset)
     }
 
-    /// A time that the clocks of all nodes have left behind, if none is further off than the maximum offset.
+    /// Returns a timestamp that every clock within the maximum offset has passed.
     pub fn passed_everywhere(&self) -> Timestamp {
         let offset_ms = u64::try_from(self.0.max_offset.as_millis()).unwrap_or(u64::MAX);
-        // The last of the millisecond before.
+        // The last timestamp of the previous millisecond.
         Timestamp::from_wall_ms(self.steady_ms().saturating_sub(offset_ms))
             .prev()
             .unwrap_or_default()
     }
 
-    /// Microseconds since the Unix epoch, for people to read: the milliseconds are those of [`Clock::now`], so they
-    /// never go back; the rest is the physical clock's where the two agree.
+    /// Returns Unix microseconds for display. The milliseconds come from [`Clock::now`] and never
+    /// decrease. The fraction comes from the physical clock if the two agree.
     pub fn now_us(&self) -> u64 {
         let physical = self.0.source.wall_us();
         let ms = self.now().wall_ms();
         if physical / 1_000 == ms { physical } else { ms.saturating_mul(1_000) }
     }
 
-    /// The generator, which goes by this steady time.
+    /// Locks the generator and sets its physical time to `steady_ms`.
     fn generator_at(&self, steady_ms: u64) -> MutexGuard<'_, HlcGenerator<ManualClock>> {
         let hlc = self.0.hlc.lock().expect("no panic while the clock is held");
         let wall = steady_ms.max(Timestamp::ZERO.wall_ms());
@@ -239,12 +240,12 @@ impl Clock {
         expected
     }
 
-    /// The store's ranges are on so many nodes, this one included.
+    /// Sets the number of nodes that hold this store's ranges, including this node.
     pub fn set_members(&self, members: usize) {
         self.steady().peers.set_members(members);
     }
 
-    /// What a message to `peer` says of this clock.
+    /// Returns the clock reading to attach to a message for `peer`.
     pub fn reading_for(&self, peer: NodeId) -> ClockReading {
         let mut steady = self.steady();
         let steady_ms = self.follow(&mut steady);
@@ -254,7 +255,7 @@ impl Clock {
         ClockReading { steady_ms, jump_ms, lead_ms, course, lead_course }
     }
 
-    /// A message from `peer` said this of its clock.
+    /// Records a clock reading received from `peer`.
     pub fn observe(&self, peer: NodeId, reading: ClockReading) {
         let mut steady = self.steady();
         let steady_ms = self.follow(&mut steady);
@@ -271,7 +272,7 @@ impl Clock {
         }
     }
 
-    /// True iff neither [`Clock::distrust`] nor [`Clock::complaint`] has anything to say: for who asks often.
+    /// Checks in one call that [`Clock::distrust`] and [`Clock::complaint`] are both `None`.
     pub fn is_trusted(&self) -> bool {
         let mut steady = self.steady();
         self.follow(&mut steady);
@@ -279,28 +280,28 @@ impl Clock {
         is_trusted && steady.peers.complaint(steady.read_at, self.0.max_offset).is_none()
     }
 
-    /// Why the node must not serve now, if so: C2.
+    /// Returns a reason not to serve while a forward jump is unresolved (C2).
     pub fn distrust(&self) -> Option<String> {
         let mut steady = self.steady();
         self.follow(&mut steady);
         steady.distrust()
     }
 
-    /// Why the node must stop, if so: C3.
+    /// Returns a reason to stop if the clock agrees with no majority (C3).
     pub fn complaint(&self) -> Option<String> {
         let mut steady = self.steady();
         self.follow(&mut steady);
         steady.peers.complaint(steady.read_at, self.0.max_offset)
     }
 
-    /// Makes every later reading greater than `ts`, however far ahead: for what this node itself has promised in an
-    /// earlier life, when nobody else's clock matters.
+    /// Advances the clock past `ts` without an offset check. Restores a bound from before a restart
+    /// when no other node's clock matters.
     pub fn forward(&self, ts: Timestamp) {
         forward(&self.0.hlc.lock().expect("no panic while the clock is held"), ts);
     }
 
-    /// Refuses a timestamp that is further ahead of the steady time than the maximum offset: one broken clock must not drag
-    /// the others along.
+    /// Rejects a timestamp more than the maximum offset ahead of steady time, so that one faulty
+    /// clock cannot advance the others.
     pub fn check(&self, remote: Timestamp) -> Result<(), ClockError> {
         self.check_at(self.steady_ms(), remote)
     }
@@ -337,8 +338,8 @@ impl Clock {
         self.0.source.sleep(duration)
     }
 
-    /// A new timestamp that is not below `ts`, as soon as there is one. What another node has committed may lie up to the maximum offset
-    /// ahead of this clock even when it has been read here: that messages move clocks is nothing to rely on.
+    /// Waits until the clock reaches `ts` and returns a new timestamp. A remote commit can be up to
+    /// the maximum offset ahead even after it was read here: messages need not advance the clock.
     pub async fn reach(&self, ts: Timestamp) -> Timestamp {
         loop {
             let now = self.now();
@@ -349,7 +350,7 @@ impl Clock {
         }
     }
 
-    /// Completes after about `period`, with other loops if that can be: [`TimeSource::pace`].
+    /// Sleeps for about `period`, coalescing wakeups: see [`TimeSource::pace`].
     pub fn pace(&self, period: Duration) -> BoxFuture<'static, ()> {
         self.0.source.pace(period)
     }
@@ -357,7 +358,7 @@ impl Clock {
     /// `future`'s output, or `None` when `limit` of this node's time passes first.
     pub async fn timeout<T>(&self, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
         let (mut future, start) = (std::pin::pin!(future), self.monotonic());
-        // Most of what has a limit is done at once, and needs no timer.
+        // Most futures are ready immediately and need no timer.
         let mut timer = None;
         std::future::poll_fn(|cx| {
             if let Poll::Ready(value) = future.as_mut().poll(cx) {
@@ -470,7 +471,7 @@ mod tests {
         clock.observe(NodeId(3), reading(T0 + 3_600_000, 0));
         assert_eq!(clock.distrust(), None);
         assert_eq!(clock.now().wall_ms(), T0 + 3_600_000);
-        // A jump of all clocks is followed by all, although nobody's steady time shows it.
+        // All nodes follow a common jump, although no steady time reflects it.
         source.jump(7_200_000);
         clock.observe(NodeId(2), reading(T0 + 3_600_000, 7_200_000));
         assert_eq!(clock.now().wall_ms(), T0 + 10_800_000);
@@ -483,7 +484,7 @@ mod tests {
         clock.observe(NodeId(2), reading(T0 + 700, 0));
         assert_eq!(clock.complaint(), None);
         assert_eq!(clock.reading_for(NodeId(2)).lead_ms, 700);
-        // The other one has seen it the other way round; that is its own affair.
+        // The second peer reports an offset in the opposite direction.
         let lead_course = clock.reading_for(NodeId(3)).course;
         clock.observe(NodeId(3), ClockReading { lead_ms: 650, lead_course, ..reading(T0, 0) });
         let said = clock.complaint().unwrap();

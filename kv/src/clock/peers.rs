@@ -1,15 +1,16 @@
-//! What is known of the other nodes' clocks, and whether the own one may be trusted.
+//! Tracks peer clock offsets and decides whether the local clock can be trusted.
 //!
-//! Every message says what its sender's clock shows, and by how much the receiver's is ahead of it as far as the sender
-//! has seen. A message takes time and never less than none, so each is a lower bound: a clock that seems ahead is. Both
-//! directions together find an offset of either sign, without any measuring of round trips; a slow network hides an
-//! offset for as long as it is slow, but makes up none.
+//! Each message carries the sender's time and the receiver's lead as observed by the sender. Delays
+//! are never negative, so both give a lower bound on a clock's lead. Together they detect an offset
+//! of either sign without measuring round trips. A slow network can hide an offset but cannot cause
+//! a false one.
 //!
-//! - P1. A clock that does not agree with a majority of the cluster's nodes, itself included, is wrong: its node stops.
-//!   Those in agreement go on, also when others of them are down.
-//! - P2. Agreement ends at [`TOLERATED_PERCENT`] of the maximum offset: the node stops before the promise is broken.
-//! - P3. What was seen before a jump of the own clock, in an earlier life of its node, or too long ago, says nothing. So a
-//!   node numbers the *courses* of its clock, and whoever tells it of its lead says which one was seen.
+//! - P1. A node stops if its clock does not agree with a majority of nodes, itself included. Nodes
+//!   that agree continue, even when some of them are down.
+//! - P2. Clocks disagree beyond [`TOLERATED_PERCENT`] of the maximum offset, so a node stops before
+//!   it violates the bound.
+//! - P3. Observations are ignored if they are stale or predate a local clock jump or restart. Each
+//!   node numbers its clock epochs (`course`), and a peer reports a lead together with its epoch.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,22 +19,22 @@ use crate::ids::NodeId;
 
 /// Beyond this share of the maximum offset a node stops itself.
 const TOLERATED_PERCENT: u64 = 80;
-/// Observations older than this do not count. Peers show themselves twice a second on a stream, and every second or so
-/// in refusing one.
+/// Maximum age of an observation. Peers send readings twice a second on a stream, and about once a
+/// second when rejecting one.
 const FRESH: Duration = Duration::from_secs(5);
 
-/// What a message says of clocks, beside its hybrid reading.
+/// Clock information that a message carries besides its hybrid timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClockReading {
-    /// What the sender goes by, in milliseconds of the Unix epoch.
+    /// The sender's steady time in Unix milliseconds.
     pub steady_ms: u64,
-    /// How far the sender's wall clock is ahead of that: a jump that it does not follow.
+    /// Lead of the sender's wall clock over its steady time, after an ignored jump.
     pub jump_ms: i64,
     /// How far the receiver's clock is ahead of the sender's, at least, as the sender has seen it.
     pub lead_ms: i64,
-    /// The course of the sender's clock: another one after each start, and each jump that was followed.
+    /// The sender's clock epoch. Changes on each start and each followed jump.
     pub course: u64,
-    /// The course of the receiver's clock of which the lead was seen; zero is none.
+    /// The receiver's clock epoch in which the lead was observed, or zero.
     pub lead_course: u64,
 }
 
@@ -42,9 +43,9 @@ struct Seen {
     course: u64,
     /// How far the peer is ahead, at least.
     ahead_ms: i64,
-    /// How far the peer's wall clock is ahead of the own steady time.
+    /// Lead of the peer's wall clock over the local steady time.
     wall_ahead_ms: i64,
-    /// How far the own clock is ahead, at least; the smallest number if the peer has not seen this course of it.
+    /// Lower bound on the local clock's lead, or `i64::MIN` if the peer has not seen this epoch.
     behind_ms: i64,
 }
 
@@ -53,13 +54,13 @@ struct Seen {
 pub(super) struct Peers {
     /// Nodes of the cluster, this one included; zero while unknown.
     members: usize,
-    /// Of the own clock.
+    /// The local clock epoch.
     course: u64,
     seen: BTreeMap<NodeId, Seen>,
 }
 
 impl Peers {
-    /// Nobody is known, and nobody has seen the own clock since `start_ms`.
+    /// Starts with no peers, using `start_ms` as the clock epoch.
     pub(super) fn new(start_ms: u64) -> Self {
         Peers { course: start_ms, ..Peers::default() }
     }
@@ -72,12 +73,12 @@ impl Peers {
         self.members = members;
     }
 
-    /// True iff nobody else's time matters.
+    /// Returns true if no other member is known.
     pub(super) fn alone(&self) -> bool {
         self.members <= 1
     }
 
-    /// Notes a peer's reading, given what the own clock goes by at a moment of the monotonic one.
+    /// Records a peer's reading, received at steady time `steady_ms` and monotonic time `at`.
     pub(super) fn note(
         &mut self,
         peer: NodeId,
@@ -93,7 +94,7 @@ impl Peers {
         self.seen.insert(peer, seen);
     }
 
-    /// How far a peer is ahead, at least, as far as is known, and in which course of its clock.
+    /// Returns a lower bound on the peer's lead, and the peer's clock epoch.
     pub(super) fn lead_of(&self, peer: NodeId) -> (i64, u64) {
         self.seen.get(&peer).map_or((0, 0), |seen| (seen.ahead_ms, seen.course))
     }
@@ -109,13 +110,13 @@ impl Peers {
         self.fresh(Duration::ZERO, now).any(|(_, seen)| seen.ahead_ms >= -lag_max)
     }
 
-    /// The own clock goes by another time now: P3.
+    /// Discards observations and starts a new epoch after following a jump (P3).
     pub(super) fn forget(&mut self) {
         self.seen.clear();
         self.course += 1;
     }
 
-    /// True iff a majority of the nodes, this one included, agrees with the own steady time, as seen since `since`.
+    /// Returns true if a majority, including this node, has confirmed steady time since `since`.
     pub(super) fn confirm(&self, since: Duration, now: Duration, max_offset: Duration) -> bool {
         let tolerated = tolerated_ms(max_offset);
         let agree = self.fresh(since, now).filter(|(_, seen)| !seen.is_off(tolerated)).count();
@@ -138,7 +139,7 @@ impl Peers {
         (agree + 1) * 2 > self.nodes(now)
     }
 
-    /// Why the own clock is wrong, if it is (P1).
+    /// Describes the offsets if the local clock agrees with no majority (P1).
     pub(super) fn complaint(&self, now: Duration, max_offset: Duration) -> Option<String> {
         let tolerated = tolerated_ms(max_offset);
         let off: Vec<(&NodeId, &Seen)> =
@@ -161,8 +162,7 @@ impl Peers {
         ))
     }
 
-    /// How many nodes have a say: those that share ranges with this one, heard or not, or all that were heard lately if those
-    /// are more.
+    /// Counts the nodes that share ranges with this one, or those heard from recently if more.
     fn nodes(&self, now: Duration) -> usize {
         self.members.max(self.fresh(Duration::ZERO, now).count() + 1)
     }
@@ -187,7 +187,7 @@ fn tolerated_ms(max_offset: Duration) -> i64 {
     i64::try_from(max_offset.as_millis() as u64 * TOLERATED_PERCENT / 100).unwrap_or(i64::MAX)
 }
 
-/// `a - b`, cut to what fits.
+/// Returns `a - b`, saturating.
 pub(super) fn difference(a: u64, b: u64) -> i64 {
     let size = i64::try_from(a.abs_diff(b)).unwrap_or(i64::MAX);
     if a >= b { size } else { -size }
@@ -201,12 +201,12 @@ mod tests {
     const NOW: Duration = Duration::from_secs(100);
     const T0: u64 = 1_800_000_000_000;
 
-    /// A node among `members`, which has seen its peers so far ahead (and, negative, so far behind).
+    /// Builds a node that has observed these peer offsets (positive means ahead).
     fn peers(members: usize, offsets: &[i64]) -> Peers {
         let mut peers = Peers::default();
         peers.set_members(members);
         for (n, offset) in offsets.iter().enumerate() {
-            // What is behind is seen by the peer, since its messages take time.
+            // Only the peer can detect its lag, because locally it looks like message delay.
             let reading = ClockReading {
                 steady_ms: T0.saturating_add_signed(*offset),
                 jump_ms: 0,

@@ -29,7 +29,7 @@ impl Timestamp {
         self.0
     }
 
-    /// The first timestamp of a millisecond, given since the Unix epoch. Earlier than 2024 saturates to zero.
+    /// Returns the first timestamp of a Unix millisecond. Times before 2024 saturate to zero.
     pub fn from_wall_ms(unix_ms: u64) -> Self {
         Timestamp(unix_ms.saturating_sub(EPOCH_UNIX_MS).min(MILLIS_MAX) << COUNTER_BITS)
     }
@@ -62,13 +62,13 @@ impl Timestamp {
         Timestamp(((self.0 >> COUNTER_BITS) + 1) << COUNTER_BITS)
     }
 
-    /// This timestamp moved ahead by `duration`, rounded down to milliseconds, counter kept. Saturates.
+    /// Adds the whole milliseconds of `duration`, keeping the counter. Saturates.
     pub fn saturating_add(self, duration: Duration) -> Self {
         let millis = u64::try_from(duration.as_millis()).unwrap_or(MILLIS_MAX).min(MILLIS_MAX);
         Timestamp(self.0.saturating_add(millis << COUNTER_BITS))
     }
 
-    /// This timestamp moved back by `duration`, rounded down to milliseconds, counter kept. Saturates at zero.
+    /// Subtracts the whole milliseconds of `duration`, keeping the counter. Saturates at zero.
     pub fn saturating_sub(self, duration: Duration) -> Self {
         let millis = u64::try_from(duration.as_millis()).unwrap_or(MILLIS_MAX).min(MILLIS_MAX);
         Timestamp(self.0.saturating_sub(millis << COUNTER_BITS))

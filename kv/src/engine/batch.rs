@@ -39,7 +39,7 @@ impl EngineBatch {
         self.ops.push(EngineOp::Delete(key));
     }
 
-    /// Makes room for so many more changes.
+    /// Reserves capacity for `changes` more operations.
     pub fn reserve(&mut self, changes: usize) {
         self.ops.reserve(changes);
     }

@@ -1,33 +1,31 @@
-//! `FjallEngine`: the engine of a real node, one keyspace of one fjall database.
+//! `FjallEngine`: the production engine, a single keyspace in a fjall database.
 //!
-//! - F1. `apply` is one fjall batch, written to the journal's buffer and never fsynced: the Raft log makes a
-//!   command durable, and replays what the journal loses.
+//! - F1. `apply` writes one fjall batch to the journal buffer without fsync. The Raft log makes
+//!   commands durable and replays any that the journal loses.
 //! - F2. `sync` is one fsync of the journal. It blocks its caller, but not `apply`
 //!   (`fjall_journal`).
-//! - F3. A torn journal never keeps a store from opening: its tail is cut first (`fjall_repair`). Damage anywhere
-//!   else is reported, and the node rebuilds the store from its peers.
-//! - F4. One keyspace, so that the order of batches is the order of durability. A flush writes a memtable that
-//!   ends at a batch, since batches and rotations exclude each other by the journal's lock, and takes
-//!   all sealed memtables at once, one flush at a time: tables hold a prefix of the batches.
-//! - F5. While a batch is applied, whoever looks is shown the state before it. fjall publishes a batch by one number, but so it does with a
-//!   flush or a compaction, which may end in the batch's midst.
+//! - F3. A torn journal tail is truncated on open (`fjall_repair`). Other corruption is reported,
+//!   and the node rebuilds the store from its peers.
+//! - F4. With one keyspace, batches become durable in order. The journal lock makes each memtable
+//!   end at a batch boundary, and flushes run one at a time and take all sealed memtables. Tables
+//!   therefore hold a prefix of the batches.
+//! - F5. While a batch is applied, readers get the preceding snapshot. fjall publishes a batch by
+//!   advancing a sequence number, but a flush or compaction can also advance it mid-batch.
 //! - F6. Memtables and journals are bounded (`fjall_pressure`).
 //!
-//! Hazards, read in fjall 3.1.13:
+//! Hazards, from the source of fjall 3.1.13:
 //!
-//! - A journal is fsynced (`SyncAll`) before it is sealed, and the directory after the next one is made. So a
-//!   sealed journal has no legal torn tail, and the newest journal is the only one that does; but for what a full disk leaves
-//!   (`fjall_repair`).
-//! - A flush first syncs the journal, or seals it once it exceeds 64 MB. Both block `apply`.
-//!   Recovery skips a batch at or below the tables' highest sequence number, and new numbers
-//!   start above both, so a truncated journal and newer tables agree.
-//! - The journal is buffered in the process: a killed process loses the last few KiB of batches, not only a
-//!   lost power supply.
-//! - Closing fsyncs. A test that wants a crash copies the directory while the store is open.
-//! - `apply` may stall (back-pressure), and a failed journal write poisons the database, as does a flush or compaction
-//!   that fails in the background: every later call fails with `Poisoned`, which does not say why. The reason is then
-//!   found by writing to the disk what a flush would (`FjallEngine::explain`); the node stops.
-//! - Blocks are checked when they are read from a file, not when they come from the cache.
+//! - fjall syncs a journal (`SyncAll`) before sealing it, and the directory after creating the
+//!   next. Only the newest journal can have a torn tail, unless the disk was full (`fjall_repair`).
+//! - A flush first syncs the journal, or seals it above 64 MB. Both block `apply`. Recovery skips
+//!   batches at or below the tables' highest sequence number, and new numbers start above both, so
+//!   a truncated journal is consistent with newer tables.
+//! - The journal is buffered in the process, so even a process kill loses the last few KiB.
+//! - Closing syncs. To simulate a crash, copy the directory while the store is open.
+//! - `apply` may stall under backpressure. After a failed journal write, flush or compaction, every
+//!   call returns `Poisoned` without a cause. `FjallEngine::explain` finds the cause with a probe
+//!   write, and the node stops.
+//! - Blocks are verified when read from a file, but not when read from the cache.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -53,15 +51,14 @@ use super::{
 };
 
 const KEYSPACE: &str = "meridian";
-/// A value longer than this is handed out as it is; a shorter one is copied, which costs less than to count
-/// its owners and frees the block it may point into.
+/// Shorter values are copied, which is cheaper than reference counting and releases their block.
 const COPY_BELOW: usize = 1024;
 
 /// Written and removed again to find out why the database is poisoned.
 const PROBE: &str = "probe";
 const PROBE_BYTES: usize = 4 << 20;
 
-/// What may be tuned.
+/// Tuning options.
 #[derive(Clone, Debug)]
 pub struct FjallOptions {
     /// Bytes of the block cache.
@@ -70,14 +67,14 @@ pub struct FjallOptions {
     pub row_cache_bytes: u64,
     /// Runs the point reads and seeks that the row cache does not answer.
     pub read_pool: Option<Arc<dyn ReadPool>>,
-    /// Bytes of journals at which fjall flushes to be rid of the oldest.
+    /// Total journal size at which fjall flushes so that it can delete the oldest journal.
     pub journal_bytes: u64,
     /// Size at which a memtable is sealed; at most 64 MiB.
     pub memtable_bytes: u64,
     /// Table files that fjall keeps open.
     pub open_files: usize,
-    /// Threads that flush and compact. One: of several, fjall's first leaves compactions to the others, and while those
-    /// are busy it takes each waiting one from the queue and puts it back, without a pause, which costs a whole core.
+    /// Flush and compaction threads. Defaults to one: with more, fjall's first thread spins on a
+    /// core, requeuing compactions while the others are busy.
     pub worker_threads: usize,
 }
 
@@ -104,19 +101,19 @@ pub struct FjallEngine {
     ages: Ages,
     pressure: Pressure,
     journal: JournalSync,
-    /// Held by whoever applies a batch.
+    /// Held while applying a batch.
     applying: Mutex<()>,
     rows: Arc<RowCache>,
     shown: Mutex<Shown>,
     pool: Option<Arc<dyn ReadPool>>,
 }
 
-/// What whoever looks is shown.
+/// The state visible to readers.
 #[derive(Default)]
 struct Shown {
     /// Batches that were applied since the engine was opened.
     batches: u64,
-    /// The state behind them, if somebody has asked for it. It stays while the next batch is applied: F5.
+    /// Lazily created snapshot after those batches. Readers use it during the next batch (F5).
     snapshot: Option<Arc<FjallSnapshot>>,
 }
 
@@ -158,15 +155,15 @@ impl FjallEngine {
     }
 
     fn shown(&self) -> MutexGuard<'_, Shown> {
-        // Each change is one operation.
+        // Poisoning is harmless: each update is a single operation.
         self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One for all who look between two batches.
+    /// Returns the snapshot shared by all readers between two batches.
     fn present(&self) -> Arc<FjallSnapshot> {
         let Shown { batches, snapshot } = &mut *self.shown();
         let take = || {
-            // Before the view, which is of this age or a later one.
+            // Enter the epoch first, so that the view is no older than it.
             let _age = self.ages.enter();
             let (space, hot, rows) = (self.space.clone(), self.hot.clone(), self.rows.clone());
             let (view, batches) = (self.db.snapshot(), *batches);
@@ -183,7 +180,7 @@ impl FjallEngine {
         snapshot.get_or_insert_with(take).clone()
     }
 
-    /// Where nothing is written, the snapshot that is shown would keep for ever what flushes and compactions have replaced.
+    /// Drops the cached snapshot, which would pin obsolete tables indefinitely on an idle store.
     fn let_go(&self) {
         if let Ok(_applying) = self.applying.try_lock() {
             self.shown().snapshot = None;
@@ -201,7 +198,7 @@ impl FjallEngine {
         write_out()
     }
 
-    /// What a failed write means. A poisoned database has forgotten why: something failed in the background.
+    /// Converts a write error, probing the disk for the cause if the database is poisoned.
     fn explain(&self, error: fjall::Error) -> EngineError {
         if !matches!(error, fjall::Error::Poisoned) {
             return error.into();
@@ -276,7 +273,7 @@ impl Engine for FjallEngine {
             false => fjall_reclaim::step(&self.db, &self.space, &self.ages),
         };
         match done.map_err(|error| self.explain(error)) {
-            // Compactions need room before they give some. Everything is as it was.
+            // A compaction needs space before it frees any. The failure changed nothing.
             Err(EngineError::Full(why)) => {
                 tracing::warn!(why, "no room to compact: what was removed stays on the disk");
                 Ok(false)
@@ -286,10 +283,10 @@ impl Engine for FjallEngine {
     }
 }
 
-/// All operations of a fjall batch share one sequence number, so of two on one key none is "later": only the
-/// last one of each key goes in.
+/// Keeps only the last operation per key. Operations in a fjall batch share a sequence number and
+/// so have no order.
 fn last_of_each_key(ops: Vec<EngineOp>) -> Vec<EngineOp> {
-    // Hardly ever is a key there twice, and then two hashes are equal. To sort numbers is cheap, and keys is not.
+    // Duplicates are rare, and sorting hashes is cheaper than sorting keys.
     let mut hashes: Vec<u64> = ops.iter().map(|op| xxh3_64(op.key())).collect();
     hashes.sort_unstable();
     if hashes.windows(2).all(|pair| pair[0] != pair[1]) {
@@ -310,7 +307,7 @@ struct FjallSnapshot {
     hot: Arc<HotKeys>,
     rows: Arc<RowCache>,
     pool: Option<Arc<dyn ReadPool>>,
-    /// Given back after the view.
+    /// Dropped after `view`.
     _age: Arc<()>,
 }
 
@@ -327,7 +324,7 @@ impl FjallSnapshot {
         pooled_scan(self.pool.as_deref(), next)
     }
 
-    /// The only entry of a part that is a key.
+    /// Looks up the entry for a `Part::Key`.
     fn one(&self, key: Bytes) -> Option<Entry> {
         let found = self.read(&key);
         found.map(|value| value.map(|value| (key, to_bytes(value)))).map_err(Into::into).transpose()

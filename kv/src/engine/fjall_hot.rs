@@ -1,12 +1,12 @@
-//! Keys that are written again and again.
+//! Detects frequently written (*hot*) keys so that scans can skip their old versions.
 //!
-//! fjall keeps every write in its memtable until that is flushed, and a scan passes over all those of one key: beside a row that was
-//! updated 40,000 times, three rows cost as much as 40,000. A lookup finds the last write at once. So it is counted how
-//! often keys are written, and scans go around the few that are *hot*, and look them up.
+//! fjall keeps every write in the memtable until a flush, and a scan visits them all: a row updated
+//! 40,000 times costs as much as 40,000 rows. A point lookup finds the latest write directly, so
+//! scans are split around hot keys and look those up.
 //!
-//! A key that is taken for hot and is not costs a lookup, and one that is not taken for hot costs what it did before: so counting
-//! may be rough. Each place of a small table has the key that is written most of those that fall into it (by a majority vote: others
-//! count against it), and all is forgotten after as many bytes as a memtable has, but for the hot keys of the time before.
+//! Counts can be approximate: a false positive costs one lookup, and a false negative an ordinary
+//! scan. Each slot of a small hash table tracks its most written key by majority vote. Counts reset
+//! after a memtable's worth of bytes, but the previous period's hot keys are kept.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -17,13 +17,13 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::EngineOp;
 
-/// Writes that make a key hot: to pass over them costs about what a lookup does.
+/// Writes that make a key hot. Scanning this many costs about as much as a lookup.
 const WRITES: u32 = 64;
 const PLACES: usize = 4_096;
-/// Hot keys at a time, and the longest that is one.
+/// Maximum number and length of hot keys.
 const KEYS_MAX: usize = 256;
 const KEY_BYTES_MAX: usize = 1 << 10;
-/// fjall flushes a memtable at the latest when it has so many bytes.
+/// Maximum memtable size before fjall flushes.
 const MEMTABLE_BYTES: usize = 64 << 20;
 
 #[derive(Default)]
@@ -34,7 +34,7 @@ struct Counts {
     /// Hashes of keys, and their votes.
     places: Vec<(u64, u32)>,
     hot: BTreeSet<Bytes>,
-    /// What was hot when the last memtable was full.
+    /// Hot keys of the previous period.
     before: BTreeSet<Bytes>,
     bytes: usize,
 }
@@ -48,11 +48,11 @@ pub(super) enum Part {
 
 impl HotKeys {
     fn counts(&self) -> MutexGuard<'_, Counts> {
-        // Rough as they are, counts have no state that could be half-way.
+        // Poisoning is harmless: the counts are approximate.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// These are written.
+    /// Counts the writes in `ops`.
     pub(super) fn note(&self, ops: &[EngineOp]) {
         let mut counts = self.counts();
         let Counts { places, hot, before, bytes } = &mut *counts;

@@ -1,12 +1,13 @@
-//! Giving back to the disk what was removed.
+//! Reclaims the disk space of deleted keys.
 //!
-//! fjall removes a key by one more entry. The old one stays in its table until the two meet in a compaction, and compactions are made for
-//! the sake of reads: where nothing more is written, what was removed stays for ever. So all that lies above the last level is
-//! pushed down into it, step by step, by fjall's own strategy for leveled tables with levels that may hold nothing. That
-//! rewrites the tables over whose keys something was written or removed, and no others.
+//! A deleted entry stays on disk until a compaction merges it with its tombstone, which never
+//! happens without further writes. This module compacts everything into the last level in steps,
+//! using fjall's leveled strategy with zero-capacity upper levels. Only tables that overlap writes
+//! or deletes are rewritten.
 //!
-//! A table that is no longer needed is deleted once no snapshot may read it. fjall counts its snapshots and does not say which is
-//! the oldest; so the engine knows roughly, by *ages* that each has a first sequence number and the snapshots that were taken in it.
+//! An obsolete table is deleted once no snapshot can read it. fjall does not expose its oldest
+//! snapshot, so the engine approximates it with epochs (`Ages`), each with a first sequence number
+//! and a count of open snapshots.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use fjall::compaction::Leveled;
 use fjall::{AbstractTree, Database, Keyspace, SeqNo};
 
-/// When snapshots were taken. Each holds its age.
+/// Snapshot epochs. Each snapshot holds a reference to its epoch.
 pub(super) struct Ages(Mutex<VecDeque<(SeqNo, Arc<()>)>>);
 
 impl Default for Ages {
@@ -25,16 +26,16 @@ impl Default for Ages {
 
 impl Ages {
     fn ages(&self) -> MutexGuard<'_, VecDeque<(SeqNo, Arc<()>)>> {
-        // Each change is one operation.
+        // Poisoning is harmless: each update is a single operation.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A snapshot is about to be taken: it is of the present age, or later.
+    /// Pins the current epoch. Call this before taking a snapshot.
     pub(super) fn enter(&self) -> Arc<()> {
         self.ages().back().map(|(_, age)| age.clone()).unwrap_or_default()
     }
 
-    /// A new age begins. Returns the first sequence number of the oldest in which a snapshot is still open.
+    /// Starts an epoch. Returns the first sequence number of the oldest epoch still in use.
     fn turn(&self, now: SeqNo) -> SeqNo {
         let mut ages = self.ages();
         ages.push_back((now, Arc::default()));
@@ -45,12 +46,12 @@ impl Ages {
     }
 }
 
-/// The first step: what was removed is to be in tables.
+/// Starts reclamation by sealing the memtable, so that its tombstones are flushed.
 pub(super) fn begin(space: &Keyspace) -> Result<(), fjall::Error> {
     space.rotate_memtable().map(drop)
 }
 
-/// One more step. False: there is nothing left to do.
+/// Runs one compaction step. Returns false when finished.
 pub(super) fn step(db: &Database, space: &Keyspace, ages: &Ages) -> Result<bool, fjall::Error> {
     if space.sealed_memtable_count() > 0 {
         return Ok(true);
@@ -63,7 +64,7 @@ pub(super) fn step(db: &Database, space: &Keyspace, ages: &Ages) -> Result<bool,
     if space.tree.current_version().id() != before {
         return Ok(true);
     }
-    // Tables go with the versions that name them.
+    // Dropping old versions deletes the tables that only they reference.
     let oldest = ages.turn(db.visible_seqno());
     space.tree.get_version_history_lock().maintenance(space.path(), oldest)?;
     Ok(false)

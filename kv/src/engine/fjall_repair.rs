@@ -1,23 +1,24 @@
-//! Makes a fjall store openable after a power loss: cuts the torn tail of the newest journal.
+//! Truncates a torn journal tail so that fjall can open after a power loss.
 //!
-//! A journal is pre-allocated, so after a power loss a page of the last, un-synced batches may be zero while
-//! later pages hold what was written. fjall 3.1.13 ends its recovery at a torn header, but refuses to open at
-//! all when a value was torn (`JournalRecovery(ChecksumMismatch)`), and with it refuses everything that was
-//! synced. Therefore, before fjall sees the store:
+//! Journals are preallocated, so a power loss can leave an unsynced page zeroed while later pages
+//! are intact. fjall 3.1.13 ends recovery at a torn header, but fails to open on a torn value
+//! (`JournalRecovery(ChecksumMismatch)`), making synced data inaccessible too. Repair therefore
+//! runs first:
 //!
-//! - R1. The newest journal that has anything is cut at the end of its last batch in an unbroken row of valid ones. What is cut
-//!   is kept beside it as `<journal>.torn` (the latest cut of that journal only), and a warning says so.
-//! - R2. An older journal was fsynced before the newer one was made: anything but zeros behind its valid row is
-//!   damage, and the store is refused. fjall itself would end its replay there without a word, and replay the
-//!   next journal over the hole. (Of a disk that was full for a moment, the last sealed one may end in half a batch; then nothing has come
-//!   behind it yet.)
-//! - R3. Nothing is touched while another process holds the store's lock.
-//! - R4. What is left of the newest journal is on the disk before anybody builds on it, whatever became of the syncs of the process before.
+//! - R1. The newest non-empty journal is truncated to its prefix of valid batches, with a warning.
+//!   Its most recently removed tail is saved as `<journal>.torn`.
+//! - R2. Older journals were synced before their successors were created, so non-zero bytes after
+//!   their valid prefix are corruption, and opening fails. fjall would silently skip to the next
+//!   journal. (A briefly full disk can leave a partial batch in the last sealed journal, but then
+//!   no data follows it.)
+//! - R3. Nothing is modified while another process holds the store's lock.
+//! - R4. The remainder of the newest journal is made durable before use, even if the previous
+//!   process's syncs failed.
 //!
-//! That the cut takes nothing which was synced cannot be seen here: a disk that lies about its syncs looks
-//! like a torn tail. The Raft log's durable applied index is the witness; the store compares it at start.
+//! Synced data lost by a faulty disk looks like a torn tail here. The store detects such loss at
+//! startup by comparing with the durable applied index in the Raft log.
 //!
-//! The format, as fjall writes it (little endian):
+//! fjall's journal format (little endian):
 //!
 //! ```text
 //! batch = start item* end
@@ -46,17 +47,16 @@ use crate::torn::{cut, end_of_data, lock, make_certain};
 
 const TRAILER: &[u8] = b"FJL\x03";
 
-/// What a journal holds.
+/// The result of scanning a journal.
 #[derive(Debug, PartialEq, Eq)]
 struct Examined {
-    /// End of the unbroken row of valid batches from the beginning.
+    /// Length of the prefix of valid batches.
     valid: usize,
-    /// There is something else than zeros behind it.
+    /// Non-zero bytes follow that prefix.
     torn: bool,
 }
 
-/// Examines all journals of the store in `dir` and cuts the newest if it is torn. A directory without a store
-/// is left alone.
+/// Checks the journals in `dir`, if any, and truncates the newest if it is torn.
 pub(super) fn repair(dir: &Path) -> Result<(), EngineError> {
     let mut journals = journals(dir)?;
     if journals.is_empty() {
@@ -114,7 +114,7 @@ fn examine(bytes: &[u8]) -> Examined {
     Examined { valid: bytes.len() - rest.len(), torn: end_of_data(rest) > 0 }
 }
 
-/// What follows the valid batch at the beginning, if there is one.
+/// Skips one valid batch and returns the remaining bytes.
 fn batch(mut rest: &[u8]) -> Option<&[u8]> {
     if rest.try_get_u8().ok()? != 1 {
         return None;
@@ -130,7 +130,7 @@ fn batch(mut rest: &[u8]) -> Option<&[u8]> {
     rest.strip_prefix(TRAILER).filter(|_| ended)
 }
 
-/// What follows the item at the beginning, if it is one by its form.
+/// Skips one well-formed item and returns the remaining bytes.
 fn item(mut rest: &[u8]) -> Option<&[u8]> {
     match rest.try_get_u8().ok()? {
         2 => {
@@ -156,7 +156,7 @@ mod tests {
 
     use super::*;
 
-    /// R4. What a journal has does not say whether it is on the disk: only that it was written again does.
+    /// Readable contents need not be durable, so repair must rewrite them (R4).
     #[test]
     fn the_newest_journal_with_a_batch_is_written_again() {
         let dir = tempfile::tempdir().unwrap();

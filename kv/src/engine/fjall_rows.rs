@@ -1,12 +1,14 @@
-//! The row cache: the present values of keys that were read or written lately.
+//! The row cache: current values of recently read or written keys.
 //!
-//! A lookup in fjall walks a skip list, and a filter, an index and a block of each table that may have the key: a third of a point read, all
-//! of it waiting for memory. This is one look into a hash table, as RocksDB's row cache is. Batches are numbered, and a snapshot knows
-//! the number of its last one.
+//! A fjall lookup walks a skip list and each candidate table's filter, index and block. These
+//! memory stalls take a third of a point read. As in RocksDB, the row cache replaces them with one
+//! hash lookup. Batches are numbered, and each snapshot knows its last batch.
 //!
-//! - K1. An entry is what its key has from a batch on, until now: a batch comes here before any snapshot shows it.
-//! - K2. A snapshot that is older than an entry does not use it.
-//! - K3. What a snapshot has read is entered only if no later batch has written the key. That is known roughly, by stripes of hashes.
+//! - K1. An entry is valid from its batch to the present. A batch updates the cache before any
+//!   snapshot can see it.
+//! - K2. A snapshot ignores entries newer than itself.
+//! - K3. A read fills the cache only if no later batch wrote the key, tracked conservatively per
+//!   hash stripe.
 
 use std::hash::{BuildHasherDefault, Hasher};
 use std::sync::{Mutex, MutexGuard};
@@ -20,18 +22,18 @@ use super::EngineOp;
 use crate::keys::Space;
 
 const SHARDS: usize = 16;
-/// Of each shard.
+/// Stripes per shard.
 const STRIPES: usize = 64;
-/// A key and its value have so many bytes at most: beside larger ones a lookup costs little.
+/// Maximum size of a cached key and value. For larger rows, the lookup cost is minor.
 const ROW_BYTES_MAX: usize = 1 << 10;
-/// What an entry takes beside those, about.
+/// Approximate overhead per entry.
 const ENTRY_BYTES: u64 = 96;
 
-/// See the module.
+/// A sharded cache of current row values.
 pub(super) struct RowCache([Mutex<Shard>; SHARDS]);
 
 struct Shard {
-    /// By the hashes of their keys. Of two keys with one hash, one is here.
+    /// Rows by key hash. A collision keeps only one row.
     rows: Cache<u64, Row, ByBytes, BuildHasherDefault<Hashed>>,
     /// The last batch that has written a key of each stripe.
     written: [u64; STRIPES],
@@ -46,7 +48,7 @@ struct Row {
 }
 
 impl RowCache {
-    /// An empty one of at most so many bytes.
+    /// Creates a cache with a capacity of `bytes`.
     pub(super) fn new(bytes: u64) -> Self {
         let bytes = bytes / SHARDS as u64;
         let rows = (bytes / (2 * ENTRY_BYTES)) as usize;
@@ -57,13 +59,13 @@ impl RowCache {
         }))
     }
 
-    /// The shard and the stripe of a hash, by bits that its table does not go by.
+    /// Picks the shard and stripe from hash bits that the hash table does not use.
     fn place(&self, hash: u64) -> (MutexGuard<'_, Shard>, usize) {
         let shard = self.0[(hash >> 32) as usize % SHARDS].lock();
         (shard.expect("no panic while rows are cached"), (hash >> 40) as usize % STRIPES)
     }
 
-    /// The batch of this number is about to be applied: K1.
+    /// Updates the cache before `batch` is applied (K1).
     pub(super) fn write(&self, batch: u64, ops: &[EngineOp]) {
         for op in ops.iter().filter(|op| is_cached(op.key())) {
             let hash = xxh3_64(op.key());
@@ -82,7 +84,7 @@ impl RowCache {
         }
     }
 
-    /// What a key has behind a batch: from here, or as `read` says.
+    /// Returns the value as of `batch`, calling `read` on a miss.
     pub(super) fn get<E>(
         &self,
         batch: u64,
@@ -111,13 +113,13 @@ impl RowCache {
     }
 }
 
-/// Newest versions and intents are what is looked up key by key.
+/// Returns true for newest versions and intents, the targets of point lookups.
 fn is_cached(key: &[u8]) -> bool {
     key.first().is_some_and(|space| [Space::Data as u8, Space::Lock as u8].contains(space))
 }
 
 impl Row {
-    /// None: it is too large.
+    /// Returns `None` if the row is too large.
     fn new(since: u64, key: &[u8], value: Option<&[u8]>) -> Option<Row> {
         let (has_value, value) = (value.is_some(), value.unwrap_or_default());
         (key.len() + value.len() <= ROW_BYTES_MAX).then(|| {
@@ -135,7 +137,7 @@ impl Weighter<u64, Row> for ByBytes {
     }
 }
 
-/// The hash of a hash is itself.
+/// Identity hasher for keys that are already hashes.
 #[derive(Default)]
 struct Hashed(u64);
 
@@ -187,7 +189,7 @@ mod tests {
             let found = cache.get(batch as u64, &key, || {
                 misses += 1;
                 if rng.below(8) == 0 {
-                    // Another thread does, while this one reads.
+                    // Simulate a write concurrent with the read.
                     write(&mut states, key.clone());
                 }
                 Ok::<_, ()>(states[batch].get(&key).cloned())

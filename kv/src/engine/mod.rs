@@ -1,15 +1,15 @@
-//! The storage engine: an ordered map of byte keys that holds what was *applied*.
+//! The storage engine: an ordered byte map that holds *applied* state.
 //!
-//! Promised by every implementation:
+//! Every implementation guarantees:
 //!
-//! - I1. [`Engine::apply`] is atomic: after a crash a batch is there whole or not at all.
-//! - I2. Batches become durable in the order of their application: what survives a crash is all batches that
-//!   were applied before the last completed [`Engine::sync`] and a prefix of the later ones.
-//! - I3. A snapshot never changes, and shows exactly the batches applied before it was taken.
+//! - I1. [`Engine::apply`] is atomic, including across crashes.
+//! - I2. Batches become durable in order. A crash keeps all batches before the last completed
+//!   [`Engine::sync`] and a prefix of the rest.
+//! - I3. A snapshot is immutable and shows exactly the batches applied before it.
 //!
-//! Nothing is durable before `sync`: the Raft log replays what is lost. One fjall keyspace holds everything,
-//! with the space as first byte of the key (`docs/storage-format.md`), because I2 would not hold across
-//! keyspaces that flush by themselves.
+//! Durability requires `sync`; the Raft log replays lost batches. All data is in one fjall
+//! keyspace, prefixed by a space byte (`docs/internals/storage-format.md`), because independently flushed
+//! keyspaces would violate I2.
 
 mod batch;
 pub mod fjall;
@@ -31,11 +31,11 @@ use futures::future::BoxFuture;
 pub use batch::{EngineBatch, EngineOp};
 pub use read_pool::ReadPool;
 
-/// Longest key. fjall's journal holds a key's length in 16 bits and cuts what is longer without a word, so both
-/// engines refuse it; since a batch is replicated, whoever makes keys has to bound them long before.
+/// Maximum key length, enforced by both engines because fjall's journal silently truncates lengths
+/// to 16 bits. Callers must check it before replicating a batch.
 pub const MAX_KEY_LEN: usize = u16::MAX as usize;
 
-/// The engine can no longer be trusted to hold what was given to it. The node stops.
+/// A fatal engine error. The node stops.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// There is no room left on the disk.
@@ -44,13 +44,13 @@ pub enum EngineError {
     /// Reading or writing failed.
     #[error("storage engine failed: {0}")]
     Io(String),
-    /// What was read cannot be what was written.
+    /// Stored data is corrupt.
     #[error("storage engine is damaged: {0}")]
     Corrupt(String),
 }
 
-/// How the operating system says that there is no room, if it does: on the disk, for this user, or for this file.
-/// Libraries put words of their own in the place of the system's, but keep the kind.
+/// Describes a disk-full, quota or file size error. Uses the error kind, because libraries replace
+/// the OS message.
 pub(crate) fn no_room(error: &io::Error) -> Option<String> {
     let words = match error.kind() {
         io::ErrorKind::StorageFull => "No space left on device",
@@ -71,9 +71,9 @@ impl From<io::Error> for EngineError {
 /// How full a disk is, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// What this process may still write.
+    /// Space available to this process.
     pub free: u64,
-    /// All of it.
+    /// Total capacity.
     pub total: u64,
 }
 
@@ -88,8 +88,8 @@ pub trait EngineSnapshot: Send + Sync {
     fn scan(&self, range: Range<Bytes>) -> EngineIter<'_>;
     /// Entries with keys in `range`, descending. Lazy.
     fn scan_reverse(&self, range: Range<Bytes>) -> EngineIter<'_>;
-    /// Shows the entries with keys in `range` one by one, ascending or `reverse`, until it is told to stop: for who reads
-    /// many. Nothing is copied, and nobody is counted as an owner.
+    /// Calls `visit` for each entry in `range` until it breaks. Avoids copies and reference
+    /// counting in large scans.
     fn visit(
         &self,
         range: Range<Bytes>,
@@ -112,13 +112,13 @@ pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>, EngineEr
 
 /// An ordered, snapshot-readable store with durability points. Shared by all ranges of a node.
 pub trait Engine: Send + Sync {
-    /// What to wait for before the next batch, if the engine cannot take one now and says so. A real engine blocks its
-    /// caller instead.
+    /// Returns a future to await if the engine cannot accept a batch now. A real engine blocks
+    /// instead.
     fn backlog(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }
-    /// Applies a batch atomically and makes it visible. Each key has one writing task. May stall when
-    /// the engine is behind with compactions, so nothing that keeps a lease or a vote alive waits for it.
+    /// Applies a batch atomically and makes it visible. Each key has one writing task. May stall on
+    /// compactions, so lease and election work must never wait for it.
     fn apply(&self, batch: EngineBatch) -> Result<(), EngineError>;
     /// A view of all batches applied so far.
     fn snapshot(&self) -> Arc<dyn EngineSnapshot>;
@@ -126,8 +126,8 @@ pub trait Engine: Send + Sync {
     fn sync(&self) -> BoxFuture<'_, Result<(), EngineError>>;
     /// How full the disk is that the engine lies on, if that is known. May block.
     fn space(&self) -> Option<DiskSpace>;
-    /// Does a part of what it takes to give back to the disk what was removed so far; from its beginning, or where the last call left
-    /// off. Blocks. False: there is nothing left to do.
+    /// Runs one blocking step of space reclamation, starting over if `begins`. Returns false when
+    /// done.
     fn reclaim(&self, _begins: bool) -> Result<bool, EngineError> {
         Ok(false)
     }

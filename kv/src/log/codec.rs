@@ -1,7 +1,7 @@
-//! Bytes of what both logs keep. Every record begins with a version byte.
+//! Record encodings for both log implementations. Each record starts with a version byte.
 //!
-//! Entries and hard states are raft-rs's own protobuf 2 messages. They are decoded from the own disk only,
-//! behind a checksum, never from the network.
+//! Entries and hard states are raft-rs's protobuf 2 messages. They are decoded only from
+//! checksummed local storage, never from the network.
 
 use bytes::{Buf, BufMut, Bytes};
 use protobuf::Message;
@@ -21,10 +21,10 @@ const DURABLE_APPLIED: u8 = 5;
 const TRUNCATE_TO: u8 = 6;
 const REPLICA_FLOOR: u8 = 7;
 
-/// A whole batch as one journal record: groups, each a row of tagged fields.
+/// Encodes a batch as one journal record, with a sequence of tagged fields per group.
 pub(crate) fn encode_batch(batch: &LogBatch) -> Result<Vec<u8>, LogError> {
     let entries = batch.groups.iter().flat_map(|(_, write)| &write.entries);
-    // With room for what stands around each.
+    // Allow for per-entry framing.
     let mut out = Vec::with_capacity(entries.map(|entry| entry.data.len() + 64).sum());
     out.push(VERSION);
     for (range, write) in &batch.groups {
@@ -60,7 +60,7 @@ pub(crate) fn encode_batch(batch: &LogBatch) -> Result<Vec<u8>, LogError> {
     Ok(out)
 }
 
-/// Reads what [`encode_batch`] wrote.
+/// Decodes the output of [`encode_batch`].
 pub(crate) fn decode_batch(mut bytes: Bytes) -> Result<LogBatch, LogError> {
     version(&mut bytes)?;
     let mut batch = LogBatch::default();
@@ -85,28 +85,28 @@ pub(crate) fn decode_batch(mut bytes: Bytes) -> Result<LogBatch, LogError> {
     Ok(batch)
 }
 
-/// A hard state as a value of its own.
+/// Encodes a standalone hard state.
 pub(crate) fn encode_hard_state(hard_state: &HardState) -> Result<Vec<u8>, LogError> {
     let mut out = vec![VERSION];
     put_message(&mut out, hard_state)?;
     Ok(out)
 }
 
-/// Reads what [`encode_hard_state`] wrote.
+/// Decodes the output of [`encode_hard_state`].
 pub(crate) fn decode_hard_state(bytes: Vec<u8>) -> Result<HardState, LogError> {
     let mut bytes = Bytes::from(bytes);
     version(&mut bytes)?;
     get_message(&mut bytes)
 }
 
-/// Numbers as a value of their own.
+/// Encodes a standalone list of numbers.
 pub(crate) fn encode_numbers(numbers: &[u64]) -> Vec<u8> {
     let mut out = vec![VERSION];
     numbers.iter().for_each(|number| out.put_u64(*number));
     out
 }
 
-/// Reads what [`encode_numbers`] wrote.
+/// Decodes the output of [`encode_numbers`].
 pub(crate) fn decode_numbers<const N: usize>(bytes: Vec<u8>) -> Result<[u64; N], LogError> {
     let mut bytes = Bytes::from(bytes);
     version(&mut bytes)?;

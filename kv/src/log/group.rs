@@ -18,7 +18,7 @@ pub(crate) fn initial() -> GroupState {
     }
 }
 
-/// What is known of a group after its removal, if anything is.
+/// Returns the state that survives a group's removal, if any.
 pub(crate) fn removed(state: Option<&GroupState>, write: &GroupWrite) -> Option<GroupState> {
     let before = state.map_or(0, |state| state.replica_floor);
     let replica_floor = write.replica_floor.unwrap_or(before);
@@ -63,7 +63,7 @@ pub(crate) fn check(
     }
     match write.truncate_to {
         Some(to) if to > last => refuse("a truncation beyond the last entry"),
-        // I4. What a snapshot covers is the engine's by definition.
+        // Truncate only durable entries (I4). Those covered by a snapshot are always durable.
         Some(to)
             if to > truncated && to > write.durable_applied.unwrap_or(state.durable_applied) =>
         {
@@ -77,7 +77,7 @@ pub(crate) fn check(
 #[derive(Clone, Debug)]
 pub(crate) struct MemGroup {
     pub(crate) state: GroupState,
-    /// Contiguous, from the one behind the truncation point to the last.
+    /// Contiguous entries after the truncation point.
     pub(crate) entries: VecDeque<Entry>,
 }
 

@@ -1,22 +1,21 @@
-//! The Raft log: entries and hard states of all groups of a node, in one store with one fsync a turn.
+//! The Raft log: entries and hard states of all groups on a node, with one fsync per turn.
 //!
-//! Promised by every implementation:
+//! Every implementation guarantees:
 //!
-//! - I1. When [`RaftLog::flush`] with `sync` has ended, every batch that was appended before its call survives a power loss.
-//!   A batch is there whole or not at all.
-//! - I2. What was appended is the group's state at once, and its entries are readable after the next flush, synced or not.
-//!   After a crash a suffix of the un-synced batches may be gone. What a log shows that was opened is durable.
-//! - I3. Writing entries from index i on replaces everything at i and above.
-//! - I4. The log is never truncated beyond the group's durable applied index: the engine's un-synced tail is
-//!   always replayable.
+//! - I1. After [`RaftLog::flush`] with `sync`, all previously appended batches survive a power
+//!   loss. Batches are atomic.
+//! - I2. An append updates the group's state immediately, and its entries are readable after any
+//!   flush. A crash may lose a suffix of unsynced batches. A newly opened log's contents are
+//!   durable.
+//! - I3. Writing entries from index i replaces all entries at i and above.
+//! - I4. The log is never truncated beyond the durable applied index, so the engine's unsynced tail
+//!   can be replayed.
+//! - I5. An invalid write, such as a gap or a truncation that violates I4, rejects its entire
+//!   batch.
 //!
-//! - I5. A write that breaks these rules (a hole in the entries, a truncation beyond I4) is refused whole, and
-//!   nothing of its batch is written.
-//!
-//! A group that has an applied state in the engine but nothing here is new (bootstrapped, or the right side of
-//! a split): its log begins at [`INITIAL_INDEX`] and [`INITIAL_TERM`]. A group that has something here but
-//! nothing in the engine is an uninitialised replica (a split will come, or was lost un-synced and is replayed by its left
-//! side; its votes stay), or what is left of a removed one.
+//! A group with engine state but no log is new, from bootstrap or a split. Its log starts at
+//! [`INITIAL_INDEX`] and [`INITIAL_TERM`]. A group with a log but no engine state is removed or
+//! uninitialised. An uninitialised replica keeps its votes while it awaits a split or its replay.
 
 pub(crate) mod codec;
 pub(crate) mod group;
@@ -30,7 +29,7 @@ use raft::eraftpb::{Entry, HardState};
 
 use crate::ids::RangeId;
 
-/// Index at which every range's log begins: what lies before it is the initial state, never a log entry.
+/// Starting index of every log. It represents the initial state and has no entry.
 pub const INITIAL_INDEX: u64 = 10;
 /// Term of the entry at [`INITIAL_INDEX`].
 pub const INITIAL_TERM: u64 = 5;
@@ -44,7 +43,7 @@ pub enum LogError {
     /// Reading or writing failed.
     #[error("raft log failed: {0}")]
     Io(String),
-    /// What was read cannot be what was written.
+    /// Stored data is corrupt.
     #[error("raft log is damaged: {0}")]
     Corrupt(String),
     /// The caller broke a rule of this interface; nothing was written. See I5.
@@ -68,21 +67,21 @@ pub enum LogError {
 /// Changes of one group, made in the order of the fields.
 #[derive(Clone, Debug, Default)]
 pub struct GroupWrite {
-    /// The replica is gone: everything the log knows of the group is forgotten, but for its `replica_floor`. No other field
-    /// but that may be set.
+    /// Deletes all of the group's state except `replica_floor`, the only other field that may be
+    /// set.
     pub remove: bool,
-    /// Replicas of the group with lower ids never live here, or never again. Does not go down.
+    /// Lowest replica ID allowed on this store. Never decreases.
     pub replica_floor: Option<u64>,
-    /// A snapshot was installed (and is durable in the engine): all entries are forgotten and the log begins
-    /// behind this index and term. Not bound by I4, since the snapshot is the state.
+    /// Drops all entries and restarts the log after this index and term, following a durable
+    /// snapshot installation. Exempt from I4.
     pub reset: Option<(u64, u64)>,
-    /// Entries to append, contiguous and ascending. The first may lie at or below the last index: see I3.
+    /// Contiguous entries to append. They may replace a suffix of the log (I3).
     pub entries: Vec<Entry>,
     /// The new hard state, if it changed.
     pub hard_state: Option<HardState>,
     /// The engine has made everything up to this applied index durable.
     pub durable_applied: Option<u64>,
-    /// Entries up to and including this index may be forgotten. The index and term of the last one stay.
+    /// Drops entries through this index, keeping the last one's index and term.
     pub truncate_to: Option<u64>,
 }
 
@@ -93,7 +92,7 @@ pub struct LogBatch {
     pub groups: Vec<(RangeId, GroupWrite)>,
 }
 
-/// What a log knows of one group.
+/// A group's log metadata.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct GroupState {
     /// Last hard state written, or default.
@@ -104,11 +103,12 @@ pub struct GroupState {
     pub last_index: u64,
     /// The engine was durable through this applied index. See I4.
     pub durable_applied: u64,
-    /// Replicas with lower ids never live here, or never again: what is left of those that were removed. Zero: none was.
+    /// Lowest replica ID allowed on this store, or zero if unset.
     pub replica_floor: u64,
 }
 
-/// The log of all groups of a node. One task appends and reads; one at a time flushes, meanwhile the first may go on.
+/// The log of all groups on a node. One task appends and reads, concurrently with at most one
+/// flush.
 pub trait RaftLog: Send + Sync {
     /// Groups that have anything here, ascending.
     fn groups(&self) -> Vec<RangeId>;
@@ -124,7 +124,8 @@ pub trait RaftLog: Send + Sync {
     ) -> Result<Vec<Entry>, LogError>;
     /// The term of the entry at `index`; of the truncated one too.
     fn term(&self, range: RangeId, index: u64) -> Result<u64, LogError>;
-    /// True iff the group's oldest entries keep files on the disk that could go otherwise. Who leads it should truncate it soon.
+    /// Returns true if the group's oldest entries pin old files, so its leader should truncate
+    /// soon.
     fn is_in_the_way(&self, _range: RangeId) -> bool {
         false
     }
@@ -135,7 +136,7 @@ pub trait RaftLog: Send + Sync {
     }
     /// Takes a batch to be written by the next flush. See I2.
     fn append(&self, batch: LogBatch) -> Result<(), LogError>;
-    /// Writes what was appended; with `sync`, makes it and all before it durable.
+    /// Writes appended batches. With `sync`, makes them and all earlier ones durable.
     fn flush(&self, sync: bool) -> BoxFuture<'_, Result<(), LogError>>;
     /// Appends a batch and flushes.
     fn write(&self, batch: LogBatch, sync: bool) -> BoxFuture<'_, Result<(), LogError>> {

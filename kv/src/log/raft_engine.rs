@@ -1,37 +1,38 @@
-//! `RaftEngineLog`: the Raft log of a real node, in the crate raft-engine.
+//! `RaftEngineLog`: the production Raft log, built on the raft-engine crate.
 //!
-//! - L1. A flush is one append and, with `sync`, one `fdatasync`, whatever the number of batches and groups. The caller's thread
-//!   blocks meanwhile; others may append to the next one.
-//! - L2. Entries are raft-engine's entries. A group's hard state, truncation point, durable applied index and floor of replica
-//!   ids are its key-values `h`, `t`, `d` and `f`, each behind a version byte.
-//! - L3. The states of all groups are in memory as well, read once at opening; entries are read from the files.
-//! - L4. An entry at or below the truncation point is never shown, whether or not raft-engine still has it.
+//! - L1. A flush is one append and, with `sync`, one `fdatasync` for all batches and groups. It
+//!   blocks its caller, while others may append for the next flush.
+//! - L2. Entries are stored as raft-engine entries. The hard state, truncation point, durable
+//!   applied index and replica ID floor use the keys `h`, `t`, `d` and `f`, each with a version
+//!   byte.
+//! - L3. Group states are loaded into memory on open. Entries are read from the files.
+//! - L4. Entries at or below the truncation point are never returned, even if still stored.
 //!
-//! Hazards, read in raft-engine 0.4.2:
+//! Hazards, from the source of raft-engine 0.4.2:
 //!
-//! - A write of an *empty* batch returns at once and syncs nothing, and so does its `sync()`. Where only earlier writes are to
-//!   be synced, a marker is written: an empty entry in a group of its own, which nobody else sees.
-//! - It caches the last block of entries read *per thread*, and knows a block only by file number, offset and
-//!   length. Two logs in one process have such places in common: one would be given the other's entries, and a
-//!   purge would write them down. Before a thread reads from another log than the last time, it reads the marker:
-//!   its block has length zero as no other has, so it displaces what is cached and is never mistaken for
-//!   anything. The marker is written anew before each purge, so that it is never packed into another block.
+//! - Neither an *empty* write nor `sync()` syncs anything. To sync earlier writes, this module
+//!   writes a *marker*: an empty entry in a hidden group.
+//! - Each thread caches its last block, keyed only by file number, offset and length. Two logs in
+//!   one process can collide, return each other's entries and persist them in a purge. A thread
+//!   that switches logs first reads the marker, whose unique zero-length block evicts the cache.
+//!   The marker is rewritten before each purge so that it is never packed into another block.
 //! - Recovery does not check the entries of all batches: see `raft_engine_repair`.
-//! - A hole in a group's entries, or an append below what was compacted, panics: `group::check` refuses
-//!   both before.
-//! - A failed fsync panics, which is right: the node must stop.
-//! - A file is truncated and fsynced before the next one is begun, so an un-synced write does not stay behind in
-//!   a sealed file.
+//! - A gap in the entries or an append below the compacted index panics. `group::check` rejects
+//!   both first.
+//! - A failed fsync panics, which correctly stops the node.
+//! - A file is truncated and synced before the next is created, so sealed files have no unsynced
+//!   writes.
 //! - `Compact` takes the first index to *keep*.
-//! - A purge rewrites live entries of old files, which costs what it copies. It runs beside the writer, at most once
-//!   per half file of bytes, and does nothing below the threshold. Groups with many old entries it names first, and copies only
-//!   after nine rounds: so they are to be truncated ([`RaftLog::is_in_the_way`]).
-//! - A purge deletes files on the strength of writes that may not be synced yet. It therefore
-//!   starts with a sync, and every flush syncs while it runs.
-//! - A purge forgets `Compact` and deleted key-values with the file that they are in, though what they were about may have been copied, and
-//!   comes back when the log is opened. Only `Clean` is copied, too. Below a truncation point nobody looks (L4); whatever else must stay
-//!   gone goes with `Clean`, and what is to stay is written anew behind it.
-//! - Where entries lie is looked up before they are read, and a purge may take their file away in between. The second look finds them.
+//! - A purge copies live entries out of old files. It runs concurrently with the writer, at most
+//!   once per half file written, and only above the threshold. Groups with many old entries are
+//!   reported for nine rounds before being copied, and should be truncated
+//!   ([`RaftLog::is_in_the_way`]).
+//! - A purge deletes files based on possibly unsynced writes. It therefore starts with a sync, and
+//!   every flush syncs while it runs.
+//! - A purge drops `Compact` and delete records but preserves `Clean`, so copied data can reappear
+//!   on open. L4 hides truncated entries. Other deletions use `Clean` and then rewrite the
+//!   surviving values.
+//! - A purge may delete a file between an entry's lookup and its read. A retry finds the entry.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,9 +58,9 @@ const TRUNCATED: &[u8] = b"t";
 const DURABLE_APPLIED: &[u8] = b"d";
 const REPLICA_FLOOR: &[u8] = b"f";
 
-/// The group of the marker, which is no range: ranges are counted from one.
+/// The marker's group ID, which no range uses.
 const MARKER_GROUP: u64 = u64::MAX;
-/// The marker's index: an entry with it takes no bytes at all.
+/// The marker's index, chosen so that the entry encodes to zero bytes.
 const MARKER_INDEX: u64 = 0;
 
 /// Numbers the logs opened by this process. See the hazard of the cache.
@@ -70,13 +71,13 @@ thread_local! {
     static LAST_READ: Cell<u64> = const { Cell::new(0) };
 }
 
-/// How often entries are looked for that a purge may be moving.
+/// Maximum attempts to read entries that a purge may be moving.
 const LOOKS: u32 = 3;
 
-/// What may be tuned.
+/// Tuning options.
 #[derive(Clone, Debug)]
 pub struct RaftEngineOptions {
-    /// Bytes of one file. Half as many are written between two looks for files to purge.
+    /// Target file size. A purge is considered after each half file of writes.
     pub file_bytes: u64,
     /// Old files are purged when all of them take more than this.
     pub purge_above_bytes: u64,
@@ -105,7 +106,7 @@ struct Writer {
     is_purging: bool,
 }
 
-/// Tells raft-engine what an entry is.
+/// Defines the entry type for raft-engine.
 struct Entries;
 
 impl MessageExt for Entries {
@@ -121,12 +122,12 @@ pub struct RaftEngineLog {
     engine: Engine<Files>,
     number: u64,
     states: RwLock<BTreeMap<RangeId, GroupState>>,
-    /// What was appended, for the next flush.
+    /// Records appended since the last flush.
     appended: Mutex<Records>,
     writer: Mutex<Writer>,
     since_purge: AtomicU64,
     purge_every: u64,
-    /// What the last purge would have truncated.
+    /// Groups that the last purge reported as needing truncation.
     in_the_way: Mutex<BTreeSet<RangeId>>,
 }
 
@@ -196,7 +197,7 @@ impl RaftEngineLog {
         Ok(())
     }
 
-    /// Adds a checked write to the records; the state it leads to.
+    /// Adds a validated write to `records` and returns the resulting state.
     fn add(
         &self,
         records: &mut Records,
@@ -247,7 +248,7 @@ impl RaftEngineLog {
             state.truncated = (to, term);
             self.in_the_way().remove(&range);
         }
-        // Written for a new group too: with it, a group is never only its entries.
+        // Also written for new groups, so that entries always have a truncation point.
         if !known || write.reset.is_some() || state.truncated != truncated_before {
             let (index, term) = state.truncated;
             records.put(range.0, TRUNCATED.to_vec(), codec::encode_numbers(&[index, term]))?;
@@ -255,7 +256,7 @@ impl RaftEngineLog {
         Ok(Some(state))
     }
 
-    /// The same for a removal.
+    /// Adds a group removal to `records` and returns the surviving state.
     fn add_removal(
         &self,
         records: &mut Records,
@@ -274,7 +275,7 @@ impl RaftEngineLog {
         Ok(Some(state))
     }
 
-    /// To be called before every read of entries. See the hazard of the cache.
+    /// Evicts another log's block from this thread's cache. Call this before reading entries.
     fn claim_cache(&self) -> Result<(), LogError> {
         if LAST_READ.get() != self.number {
             let read = || self.engine.get_entry::<Entries>(MARKER_GROUP, MARKER_INDEX);
@@ -316,7 +317,7 @@ fn marker() -> Result<Records, LogError> {
     Ok(records)
 }
 
-/// What the files say of a group; `None` when only remnants are left of it.
+/// Loads a group's state. Returns `None` if only remnants exist.
 fn load(engine: &Engine<Files>, range: RangeId) -> Result<Option<GroupState>, LogError> {
     let Some(truncated) = engine.get(range.0, TRUNCATED) else {
         return match engine.last_index(range.0) {
@@ -437,7 +438,7 @@ impl From<raft_engine::Error> for LogError {
         match error {
             raft_engine::Error::Corruption(what) => LogError::Corrupt(what),
             raft_engine::Error::Io(error) => error.into(),
-            // An entry that does not decode has been read under its checksum, and is none of ours.
+            // The entry passed its checksum but is not in this log's format.
             raft_engine::Error::Codec(error) => LogError::Corrupt(error.to_string()),
             other => LogError::Io(other.to_string()),
         }

@@ -1,10 +1,12 @@
-//! The log's files: raft-engine's own, with zeros written ahead of small appends. Each sync is
-//! recorded (`raft_engine_synced`).
+//! Wraps raft-engine's files to write zeros ahead of small appends and to record each sync
+//! (`raft_engine_synced`).
 //!
-//! raft-engine reserves room by `fallocate`. The first write to each such block changes the file's extents, so its `fdatasync` writes
-//! metadata too, and takes up to twice as long. Zeros that were written before leave it the data alone, as in PostgreSQL's WAL.
+//! raft-engine preallocates with `fallocate`. The first write to such a block changes file extents,
+//! so `fdatasync` also writes metadata and takes up to twice as long. Pre-zeroing avoids that, as
+//! in PostgreSQL's WAL.
 //!
-//! - Z1. Zeros go only into reserved room behind all that was written, which reads as zeros anyway: no crash can tell the difference.
+//! - Z1. Zeros are written only to preallocated space after all data. It already reads as zeros, so
+//!   recovery is unaffected.
 
 use std::io::{Result, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -15,14 +17,14 @@ use raft_engine::env::{DefaultFileSystem, FileSystem, Handle, Permission, WriteE
 
 use super::raft_engine_synced::{Position, Queue, Synced};
 
-/// Zeros are written page by page: a larger write makes the kernel cache them in larger pieces, which each sync then goes through.
+/// Zeros are written per page. Larger writes create larger page cache units, which slow each sync.
 const PAGE: usize = 4 << 10;
-/// So many bytes at a time. A single sync waits for them.
+/// Bytes zeroed at a time. One sync pays for them.
 const AHEAD_BYTES: usize = 256 << 10;
 /// A larger append gains less than it costs to write its bytes twice.
 const SMALL_BYTES: usize = 32 << 10;
 
-/// See the module.
+/// The file system passed to raft-engine.
 #[derive(Default)]
 pub(super) struct Files {
     /// Set once recovery has finished.
@@ -64,11 +66,11 @@ impl Handle for LogFile {
     }
 }
 
-/// Appends to one of them.
+/// Appends to a log file.
 pub(super) struct Appender {
     file: <DefaultFileSystem as FileSystem>::Writer,
     handle: Arc<LogFile>,
-    /// What was reserved and never written: from where, and up to where.
+    /// Start and end of the preallocated, unwritten region.
     fresh: (usize, usize),
 }
 

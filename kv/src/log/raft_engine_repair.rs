@@ -1,20 +1,19 @@
-//! Separates a torn tail from damage, which raft-engine 0.4.2 does not do.
+//! Distinguishes a torn tail from corruption, which raft-engine 0.4.2 does not do.
 //!
-//! At recovery it checks the footer of every batch, but the entries only of the *last* batch of a file: it
-//! trusts that pages reach the disk in order. They need not: with several un-synced batches at a power loss, a
-//! page of an earlier one may be zero while a later batch is whole. Such a log opens, and fails when the entry
-//! is read, perhaps much later. So, before raft-engine sees the log:
+//! Its recovery checks every footer, but only the *last* batch's entries in each file, assuming
+//! that pages reach the disk in order. A power loss can zero a page of one unsynced batch while a
+//! later one is intact. Such a log opens and fails on a later read. Repair therefore runs first:
 //!
-//! - P1. If the valid batches of a queue end before its synced position (`raft_engine_synced`), the
-//!   log is damaged. It is refused, and no file is changed.
-//! - P2. Otherwise the newest file of each queue is cut at its first invalid batch, and a copy of
-//!   the tail is kept. A tail without a recognisable batch is dropped without a warning: it holds
-//!   zeros or the old contents of a recycled file.
-//! - P3. Older files are left alone: a file is fsynced before the next one is begun. Damage in them is an error
-//!   at recovery or, for entries, when they are read.
-//! - P4. Nothing is touched while another process holds the log's lock.
-//! - P5. What is left of the two files that are appended to, by writes and by purges, is on the disk before anybody builds on it,
-//!   whatever became of the syncs of the process before.
+//! - P1. If a queue's valid batches end before its synced position (`raft_engine_synced`), the log
+//!   is corrupt. Opening fails, and no file is changed.
+//! - P2. Otherwise each queue's newest file is truncated at its first invalid batch, and the tail
+//!   is saved. A tail without a recognisable batch is dropped silently: it holds zeros or a
+//!   recycled file's old contents.
+//! - P3. Older files were synced before their successors were created, and are left alone.
+//!   Corruption there fails recovery or the read of the entry.
+//! - P4. Nothing is modified while another process holds the log's lock.
+//! - P5. The remainder of each queue's newest file is made durable before use, even if the previous
+//!   process's syncs failed.
 //!
 //! The format (numbers big endian, checksums CRC-32 little endian):
 //!
@@ -124,7 +123,7 @@ fn split_batch(bytes: &[u8]) -> Option<[&[u8]; 3]> {
     let word = header.try_get_u64().ok()?;
     let (length, compression) = ((word >> 8) as usize, word as u8);
     let footer = header.try_get_u64().ok()? as usize;
-    // raft-engine knows no compression (0) and LZ4 (1).
+    // raft-engine supports only uncompressed (0) and LZ4 (1).
     if compression > 1 {
         return None;
     }
@@ -151,7 +150,7 @@ mod tests {
 
     use super::*;
 
-    /// P5. What a file has does not say whether it is on the disk: only that it was written again does.
+    /// Readable contents need not be durable, so repair must rewrite them (P5).
     #[test]
     fn the_newest_file_of_each_kind_is_written_again() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,7 +1,7 @@
-//! The nodes as one round of planning sees them: where they are, and what each has, with all that is planned.
+//! The nodes in one planning round, with their localities and loads, including planned moves.
 //!
-//! Nodes at the same place are alike but for what they have. So whoever looks for a place looks at one node of each *group*: the
-//! lightest that has room.
+//! Nodes with the same locality form a *group* and differ only in load. Target selection considers
+//! only each group's least loaded available node.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,12 @@ use super::locality::{Locality, TIERS_MAX};
 use super::rules::Terms;
 use crate::ids::NodeId;
 
-/// Replicas that one node takes at the same time.
+/// Maximum concurrent incoming replicas per node.
 const TAKES_MAX: usize = 2;
-/// Who has so many times what nodes have on average takes more only if nobody else may: a locality of one node would drown.
+/// A node with this multiple of the average load is a last resort, which protects single-node
+/// localities.
 const FULL: u64 = 3;
-/// Of each pair of replicas it is counted which tiers they share; so many bits are enough for all pairs of a range.
+/// Bits per tier for counting the replica pairs that share it.
 const PAIRS_BITS: u32 = 7;
 
 // 16 replicas at most: `service::PLACES_MAX`.
@@ -28,33 +29,33 @@ pub(super) struct Seat {
     pub(super) stays: bool,
     /// The number of its group.
     pub(super) group: usize,
-    /// It is one of those that take replicas.
+    /// The node accepts new replicas.
     pub(super) is_taker: bool,
-    /// What its replicas weigh.
+    /// Total weight of its replicas.
     pub(super) weight: u64,
     /// Replicas that are on their way to it.
     takes: usize,
 }
 
-/// The nodes at one place.
+/// The nodes with one locality.
 #[derive(Debug)]
 struct Group {
     place: Locality,
     /// Numbers of its tiers, the widest first; zero where it has none.
     tiers: [u32; TIERS_MAX],
-    /// Those that take replicas: weight, and number of the seat. The lightest first. Empty until [`Fleet::settle`].
+    /// Weight and index of each eligible node, lightest first. Empty until [`Fleet::settle`].
     takers: BTreeSet<(u64, usize)>,
 }
 
-/// What the terms of a range mean for these nodes.
+/// A zone configuration evaluated against these nodes.
 #[derive(Debug)]
 pub(super) struct Fit {
     pub(super) replicas: usize,
-    /// So many of them vote.
+    /// Required number of voters.
     pub(super) voters: usize,
     /// Whether a group may have replicas at all.
     allowed: Vec<bool>,
-    /// So many replicas are to be in these groups.
+    /// For each counted constraint, the required replicas and the matching groups.
     shares: Vec<(usize, Vec<bool>)>,
     /// Nodes that may take a replica.
     pub(super) takers: usize,
@@ -62,16 +63,16 @@ pub(super) struct Fit {
     pub(super) ideal: Score,
 }
 
-/// How a range's replicas lie; less is better.
+/// The quality of a placement. Lower is better.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Score {
     /// Replicas that are missing where they are demanded.
     pub(super) deficit: usize,
-    /// How near to each other they are: pairs that share the widest tier count most.
+    /// Lack of diversity. Pairs that share the widest tier count most.
     crowd: u64,
 }
 
-/// Which of the hosts a node is, in the order of nodes. Asked for each replica in each round.
+/// Maps node IDs to host indexes. Queried for every replica in every round.
 #[derive(Debug)]
 pub(super) struct SeatNumbers(Vec<(NodeId, usize)>);
 
@@ -83,7 +84,7 @@ impl SeatNumbers {
     }
 
     pub(super) fn find(&self, node: NodeId) -> Option<usize> {
-        // Nodes are numbered from one as they come, and stay written down: mostly nothing has to be searched.
+        // Node IDs are consecutive and never unregistered, so direct indexing usually works.
         let guessed = self.0.get(node.0.wrapping_sub(1) as usize).filter(|(own, _)| *own == node);
         let searched = || self.0.get(self.0.binary_search_by_key(&node, |(own, _)| *own).ok()?);
         guessed.or_else(searched).map(|(_, seat)| *seat)
@@ -95,7 +96,7 @@ pub(super) struct Fleet {
     seats: Vec<Seat>,
     by_node: SeatNumbers,
     groups: Vec<Group>,
-    /// Beyond it a node is full.
+    /// Weight above which a node is overloaded.
     full: u64,
 }
 
@@ -123,7 +124,7 @@ impl Fleet {
         Fleet { seats, by_node: SeatNumbers::of(hosts), groups, full: u64::MAX }
     }
 
-    /// The number of a node's seat, if it is known.
+    /// Returns a node's index, if known.
     pub(super) fn find(&self, node: NodeId) -> Option<usize> {
         self.by_node.find(node)
     }
@@ -146,7 +147,7 @@ impl Fleet {
         }
     }
 
-    /// A node has another replica; one that `comes` is on its way there.
+    /// Adds a replica's weight to a node. `comes` marks it as incoming.
     pub(super) fn add(&mut self, seat: usize, weight: u64, comes: bool) {
         self.change(seat, |seat| {
             seat.weight += weight;
@@ -154,12 +155,12 @@ impl Fleet {
         });
     }
 
-    /// A node has one less.
+    /// Removes a replica's weight from a node.
     pub(super) fn remove(&mut self, seat: usize, weight: u64) {
         self.change(seat, |seat| seat.weight = seat.weight.saturating_sub(weight));
     }
 
-    /// To be called when everything that is there was added. Gives what nodes have on average.
+    /// Indexes the eligible nodes and returns their average weight. Call after adding all replicas.
     pub(super) fn settle(&mut self) -> u64 {
         for (at, seat) in self.seats.iter().enumerate().filter(|(_, seat)| seat.is_taker) {
             self.groups[seat.group].takers.insert((seat.weight, at));
@@ -171,7 +172,7 @@ impl Fleet {
         average
     }
 
-    /// What terms mean here.
+    /// Evaluates a zone configuration against these nodes.
     pub(super) fn fit(&self, terms: &Terms) -> Fit {
         let places = || self.groups.iter().map(|group| &group.place);
         let for_all = || terms.constraints.iter().filter(|demand| demand.replicas == 0);
@@ -201,7 +202,7 @@ impl Fleet {
         fit.allowed[self.seats[seat].group]
     }
 
-    /// How good it is that replicas are on these seats.
+    /// Scores a placement on the given nodes.
     pub(super) fn score(&self, fit: &Fit, seats: &[usize]) -> Score {
         let group = |seat: &usize| self.seats[*seat].group;
         let mut crowd = 0;
@@ -216,7 +217,7 @@ impl Fleet {
         Score { deficit: missing.sum(), crowd }
     }
 
-    /// True iff replicas lie no worse when the one on the seat `from` is on `to` instead.
+    /// Returns true if moving a replica from `from` to `to` does not worsen the score.
     pub(super) fn lie_as_well(&self, fit: &Fit, seats: &[usize], from: usize, to: usize) -> bool {
         let (before, after) = (self.seats[from].group, self.seats[to].group);
         if fit.shares.is_empty() {
@@ -229,7 +230,7 @@ impl Fleet {
         self.score(fit, &then.collect::<Vec<_>>()) <= self.score(fit, seats)
     }
 
-    /// One in the field of each tier that two groups share.
+    /// Returns a value with 1 in the bit field of each tier that two groups share.
     fn nearness(&self, one: usize, other: usize) -> u64 {
         let tiers = self.groups[one].tiers.iter().zip(&self.groups[other].tiers);
         let shared = tiers.take_while(|(one, other)| one == other).count() as u32;
@@ -237,8 +238,8 @@ impl Fleet {
         (0..shared).map(field).sum()
     }
 
-    /// Who had best take a replica beside those on the `chosen` seats: neither one of them nor of the `members`. With `now` only
-    /// those count that have room now.
+    /// Picks the best node to add to `chosen`, excluding `members`. With `now`, skips nodes at
+    /// their incoming limit.
     pub(super) fn taker(
         &self,
         fit: &Fit,
@@ -267,7 +268,7 @@ impl Fleet {
         takers.find(|(_, seat)| !members.contains(seat) && has_room(*seat)).copied()
     }
 
-    /// The groups that have room now, by their lightest nodes.
+    /// Returns the groups that can accept a replica now, ordered by their lightest nodes.
     pub(super) fn openings(&self) -> Vec<(u64, usize)> {
         let opening = |(number, group)| Some((self.lightest(group, &[], true)?.0, number));
         let mut openings: Vec<_> = self.groups.iter().enumerate().filter_map(opening).collect();
@@ -275,7 +276,7 @@ impl Fleet {
         openings
     }
 
-    /// The lightest node of a group that has room now and is none of the members, if the group may have one.
+    /// Returns the group's lightest available non-member, if constraints allow the group.
     pub(super) fn open_seat(&self, fit: &Fit, group: usize, members: &[usize]) -> Option<usize> {
         let seat = fit.allowed[group].then(|| self.lightest(&self.groups[group], members, true));
         seat.flatten().map(|(_, seat)| seat)

@@ -1,19 +1,20 @@
-//! Who is to serve which range.
+//! Plans lease placement.
 //!
-//! Three have a say in where a lease is, and each decides only what those before it leave open:
+//! Three criteria apply, in order of priority:
 //!
-//! 1. The *rule* of the range (`Terms::lease_preferences`). Of its replicas only those that meet the first preference that any
-//!    meets are in question. Planned here; who gives a lease away for another reason heeds it too.
-//! 2. The *gateway* that asks. A range that is asked for by one node for the most part has its lease there after four seconds
-//!    (`store::follow`), and nobody takes it away from there for balance: *at home* is a range of whose requests more than half
-//!    come from its holder's own clients.
-//! 3. The *balance*: what is left, and that is ranges that many ask for and ranges that nobody asks for, goes from nodes that serve
-//!    much to nodes that serve little. Planned here.
+//! 1. *Lease preferences* (`Terms::lease_preferences`): only replicas that match the first
+//!    satisfiable preference are eligible. Planned here, and respected by other transfers.
+//! 2. *Follow-the-workload*: a lease moves to a dominant gateway after four seconds
+//!    (`store::follow`). It is not rebalanced while over half of its requests are local.
+//! 3. *Balance*: the remaining shared or idle ranges' leases move to less loaded nodes. Planned
+//!    here.
 //!
-//! - L1. Of two nodes one gets a lease from the other only if it serves less afterwards than that one did, by a fifth of the average
-//!   and more: so nothing comes back, and a small cluster is left alone. Ranges that are asked for something count by that, the
-//!   others by their number: a lease that nobody needs relieves nobody of his work.
-//! - L2. A range that was moved rests for a while (`service::placement`): what it is asked for has to be seen anew.
+//! Invariants:
+//!
+//! - L1. A lease moves only if the target's new load is below the source's old load by more than a
+//!   fifth of the average. This prevents oscillation and leaves small clusters alone. Busy ranges
+//!   are balanced by request rate and idle ones by count, since moving an idle lease sheds no work.
+//! - L2. A moved lease has a cooldown (`service::placement`) while its load is measured again.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,51 +26,51 @@ use crate::range::descriptor::Replica;
 
 /// With fewer requests a second a range is idle.
 const BUSY: u64 = 10;
-/// A node may have this part of the average more than another before anything moves for it,
+/// The tolerated imbalance is the average load divided by this.
 const SLACK: u64 = 5;
-/// and so many requests a second, or idle ranges.
+/// Minimum tolerated imbalance, in requests per second and in idle ranges.
 const SLACK_MIN: [u64; 2] = [500, 50];
 
 /// Why a lease moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseWhy {
-    /// The range's rule prefers another place.
+    /// A lease preference favours another node.
     Preferred,
-    /// Another node serves less.
+    /// Rebalancing to a less loaded node.
     Levels,
 }
 
-/// A lease that is to be another's.
+/// A planned lease transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseMove {
     /// The range.
     pub range: RangeId,
-    /// Who is to serve it.
+    /// The target node.
     pub to: NodeId,
-    /// Why.
+    /// The reason for the transfer.
     pub why: LeaseWhy,
 }
 
-/// A range whose holder is known, and who else could be it.
+/// A range with a known leaseholder and other replicas.
 struct Held<'r> {
     view: RangeView<'r>,
     holder: usize,
-    /// By what it counts: its requests, or its number.
+    /// The load dimension: 0 for requests, 1 for idle ranges.
     by: usize,
     weight: u64,
 }
 
-/// What nodes serve, with all that is planned.
+/// Lease load per node, including planned transfers.
 struct Serving<'h> {
     hosts: &'h [Host],
     by_node: SeatNumbers,
     /// Requests a second, and idle ranges.
     loads: Vec<[u64; 2]>,
-    /// How much more of either a node may have than another.
+    /// Tolerated imbalance in each dimension.
     slack: [u64; 2],
 }
 
-/// The leases that are to move next, of ranges that are not `resting`; `most` of them at most.
+/// Plans up to `most` lease transfers, skipping the `resting` ranges.
 pub fn plan_leases<'r>(
     hosts: &[Host],
     ranges: impl Iterator<Item = RangeView<'r>>,
@@ -113,7 +114,7 @@ pub fn plan_leases<'r>(
 }
 
 impl Held<'_> {
-    /// Its holder's own clients ask for it more than all others do.
+    /// Returns true if most requests come from the leaseholder's own clients.
     fn is_at_home(&self) -> bool {
         let figures = &self.view.figures;
         figures.foreign * 2 < figures.requests
@@ -121,7 +122,7 @@ impl Held<'_> {
 }
 
 impl Serving<'_> {
-    /// Counts a range for its holder, if that is known and could give the lease away.
+    /// Adds a range to its leaseholder's load, and returns it if the lease can move.
     fn count<'r>(&mut self, view: RangeView<'r>) -> Option<Held<'r>> {
         let holder = self.by_node.find(view.figures.holder?)?;
         let (by, weight) = match view.figures.requests {
@@ -134,7 +135,7 @@ impl Serving<'_> {
             .then_some(Held { view, holder, by, weight })
     }
 
-    /// To be called when all ranges were counted.
+    /// Computes the tolerated imbalance after all ranges are counted.
     fn settle(&mut self) {
         let able = || self.hosts.iter().zip(&self.loads).filter(|(host, _)| host.serves());
         let count = able().count().max(1) as u64;
@@ -152,7 +153,7 @@ impl Serving<'_> {
         seats.filter(move |seat| *seat != held.holder && self.hosts[*seat].serves())
     }
 
-    /// Who is to have the lease by the range's rule, if its holder is not.
+    /// Returns a node that matches the lease preferences better than the leaseholder.
     fn preferred(&self, held: &Held<'_>) -> Option<usize> {
         if held.view.terms.lease_preferences.is_empty() {
             return None;
@@ -162,7 +163,7 @@ impl Serving<'_> {
         (rank(best) < rank(held.holder)).then_some(best)
     }
 
-    /// Who serves so much less than the holder that it had better have the lease, and by how much. By L1.
+    /// Returns the load difference and target of a worthwhile rebalance (L1).
     fn lighter(&self, held: &Held<'_>) -> Option<(u64, usize)> {
         let rank = |seat: usize| held.view.terms.rank(&self.hosts[seat].locality);
         let load = |seat: usize| self.loads[seat][held.by];

@@ -1,7 +1,7 @@
-//! Which replicas go from nodes that have much to nodes that have little. By D6 of `kv::placement`.
+//! Rebalances replicas from heavily to lightly loaded nodes (D6 of `kv::placement`).
 //!
-//! The heaviest node gives first, the first replica that a lighter one may take; and then who is the heaviest now. So of a million ranges
-//! few are looked at, unless nothing can be done for most nodes.
+//! Each step moves the first eligible replica off the heaviest node. Few ranges are examined, even
+//! among a million, unless most nodes have no possible move.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -10,12 +10,12 @@ use super::fleet::Fleet;
 use super::replicas::{Case, REPLICA_WEIGHT};
 use crate::range::members::Place;
 
-/// A node may have this part of the average more than another before anything moves for it.
+/// The tolerated imbalance is the average weight divided by this.
 const SLACK: u64 = 20;
 
 impl Fleet {
-    /// Ranges of which one replica each is to be on a lighter node, `most` of them at most, and where they are to be then. `average` is what a
-    /// node has.
+    /// Plans up to `most` single-replica moves, given the `average` node weight. Returns case
+    /// indexes and their new targets.
     pub(super) fn level(
         &mut self,
         cases: &[Case<'_>],
@@ -42,7 +42,8 @@ impl Fleet {
             && moves.len() < most
             && has_more(self.seat(from).weight, &openings)
         {
-            // What nobody takes now, nobody takes later in this round: the light get heavier.
+            // A replica without a target will not find one later in this round: light nodes only
+            // gain load.
             let found = std::iter::from_fn(|| held[from].pop()).find_map(|number| {
                 let to = self.lighter(&cases[number], from, &openings, slack)?;
                 moved.insert(number).then_some((number, to))
@@ -57,7 +58,7 @@ impl Fleet {
         moves
     }
 
-    /// The lightest node that may take the range's replica on the seat `from`: if that is worth it, and the replicas lie as well then.
+    /// Returns the lightest worthwhile target for the replica on `from` that keeps the score.
     fn lighter(
         &self,
         case: &Case<'_>,
@@ -72,16 +73,16 @@ impl Fleet {
             self.seat(*to).weight < below && self.lie_as_well(case.fit, case.seats, from, *to)
         };
         let to = seats.filter(fits).min_by_key(|to| self.seat(*to).weight)?;
-        // Whoever has fewer replicas than are asked for waits for more nodes, where it is: spread over those that there are, it
-        // would only depend on more of them.
+        // An under-replicated range waits for more nodes. Spreading such ranges would only make the
+        // data depend on more nodes.
         (case.is_settled() && self.is_whole(case)).then_some(to)
     }
 
-    /// Where the replicas of a range are when one has gone from one seat to another.
+    /// Returns the range's targets after replacing `from` with `to`.
     fn exchanged(&self, case: &Case<'_>, from: usize, to: usize) -> Vec<Place> {
         let seats = case.seats.iter().map(|seat| if *seat == from { to } else { *seat });
         let seats: Vec<usize> = seats.collect();
-        // Who comes need not have the vote of who goes.
+        // The new replica need not inherit the old one's vote.
         let voting = self.voting(case, &seats, case.fit.voters);
         let place =
             |seat: &usize| Place { follows: !voting.contains(seat), ..self.place(case, *seat) };

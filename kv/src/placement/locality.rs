@@ -8,17 +8,17 @@ pub const TIERS_MAX: usize = 8;
 /// Bytes of a tier at most.
 const TIER_BYTES_MAX: usize = 100;
 
-/// The tiers of a place, the widest first. Empty: nothing is known of where it is.
+/// A node's location tiers, widest first. Empty if unknown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Locality(Vec<String>);
 
-/// Why a text is no locality: a sentence.
+/// A locality parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NoLocality(String);
 
 impl Locality {
-    /// True iff it lies in this place, written as `region=eu`.
+    /// Returns true if the locality includes `tier`, such as `region=eu`.
     pub fn is_in(&self, tier: &str) -> bool {
         self.0.iter().any(|own| own == tier)
     }
@@ -28,7 +28,7 @@ impl Locality {
         &self.0
     }
 
-    /// What is written down of a node, by whatever build: what makes no sense is nowhere.
+    /// Parses a stored locality from any build, treating invalid text as empty.
     pub fn known(text: &str) -> Locality {
         text.parse().unwrap_or_default()
     }

@@ -1,34 +1,34 @@
-//! Where replicas are to live, and who serves: a function of what is known, to moves. It moves nothing itself, and remembers nothing.
+//! The replica and lease planner: a pure function from cluster state to moves.
 //!
 //! ```text
 //!  nodes ─┐
-//!  ranges ┼─▶ plan ─▶ moves: "r7 is to be on n1, n2 and n4", a few at a time ─▶ `range::members`, step by step
+//!  ranges ┼─▶ plan ─▶ a few moves: "put r7 on n1, n2, n4" ─▶ steps of `range::members`
 //!  moving ┤
-//!  rules ─┴─▶ plan_leases ─▶ "n4 is to serve r7"
+//!  rules ─┴─▶ plan_leases ─▶ "transfer r7's lease to n4"
 //! ```
 //!
-//! - D1. A range has the number of replicas that is asked for, or the greatest odd one for which there are nodes: a second voter
-//!   of two makes a range that stands still when either is gone. It never has fewer than before because nodes are missing.
-//! - D2. What is on nodes that leave, or have been silent for long, goes elsewhere, as soon as there is an elsewhere.
-//! - D3. No move takes a majority of voters that are heard from a range, neither when it is done nor on the way. A range that has
-//!   none is left alone: whoever is missing may have what was acknowledged.
-//! - D4. A range makes one move at a time. How many move at once is bounded, and so is what one node takes.
-//! - D5. What was begun is finished rather than begun anew: a move goes on for as long as [`is_possible`], and in a new plan a
-//!   replica that learns already is preferred to one that does not.
-//! - D6. Nodes have about as much each, in bytes and in number of replicas, and a move that only serves this is worth its bytes: what
-//!   a node that comes takes is its share, and nothing moves between the others.
-//! - D7. A replica is where the range's rule allows it, and nowhere else ([`rules`]). What is demanded of some of its replicas comes
-//!   before everything that follows.
-//! - D8. A range's replicas are at as many places as there are, tier by tier from the widest on ([`locality`]): three of them in three
-//!   regions rather than in two, and in one region in three zones. Nobody is drowned for that: who has three times the average
-//!   takes nothing that another could take.
-//! - D9. Of a range's replicas so many vote as its rule says, and the others follow ([`rules::Terms::votes`]). Who votes is at as many places as
-//!   there are, too; and a range has all of its voters before it has one that follows.
+//! - D1. A range gets its configured replica count, or the largest odd count that the nodes allow:
+//!   with two voters, either failure blocks it. Missing nodes never reduce the count.
+//! - D2. Replicas move off decommissioning and dead nodes as soon as a target exists.
+//! - D3. No move loses a live quorum, even temporarily. A range without one is left alone, since a
+//!   missing replica may hold acknowledged writes.
+//! - D4. A range has one move at a time. Concurrent moves are limited overall and per target node.
+//! - D5. A move continues while [`is_possible`], and a new plan prefers existing learners.
+//! - D6. Nodes are balanced by bytes and replica count, and each rebalance must justify its cost. A
+//!   new node receives its share without moves among the others.
+//! - D7. Replicas are placed only where the zone configuration allows ([`rules`]). Counted
+//!   constraints take priority over the following goals.
+//! - D8. Replicas are spread over as many localities as possible, widest tier first ([`locality`]):
+//!   three regions rather than two, or three zones in one region. A node with three times the
+//!   average load is a last resort.
+//! - D9. The zone configuration sets the voter count ([`rules::Terms::votes`]). Voters are spread
+//!   too, and are all added before any non-voter.
 //!
-//! A round looks at each range once, and at each place for those that are to move: what it costs grows with the cluster, and not with
-//! its square. Which of several nodes takes a replica is decided in one place, `Fleet::taker`. Who serves what: [`leases`].
+//! A round visits each range once, and each locality for ranges that move, so its cost is linear in
+//! cluster size. `Fleet::taker` selects targets. See [`leases`] for lease placement.
 //!
-//! Not done: shares by the size of disks (one that is nearly full just takes no more), and more than one store of a node.
+//! Not supported: weighting by disk size (a nearly full disk just accepts no replicas), and
+//! multiple stores per node.
 
 mod fleet;
 pub mod leases;
@@ -52,21 +52,22 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::range::members::Place;
 use crate::range::nodes::{NodeDescriptor, Nodes, Room, Standing};
 
-/// Of so many nodes one may take a replica at a time, however many moves are allowed in a small cluster.
+/// A large cluster allows one concurrent move per this many nodes.
 const MOVERS: usize = 4;
-/// Of so many leases one may move in a round: what was split off on one node is spread within two minutes,
+/// One in this many leases may move per round, which spreads a node's new splits within two
+/// minutes.
 const LEASES_PART: usize = 100;
-/// unless that is more than so many for each replica that may move.
+/// Maximum lease transfers per allowed replica move.
 const LEASES_FOR_A_MOVE: usize = 16;
 
-/// What is asked of placement. To be the same on all nodes, or it changes with the meta range's lease.
+/// Placement settings. Must match on all nodes, since the meta range's leaseholder applies its own.
 #[derive(Clone, Debug)]
 pub struct Policy {
-    /// Replicas of a range for which no rule says another number; an odd one.
+    /// Default replica count. Must be odd.
     pub replicas: usize,
-    /// Who has been silent for so long is not waited for any more.
+    /// Silence after which a node counts as dead.
     pub dead_after: Duration,
-    /// Ranges that move at the same time, or a quarter of the nodes if that is more. Zero: none ever does.
+    /// Concurrent move limit, raised to a quarter of the node count if larger. Zero disables moves.
     pub moves_max: usize,
 }
 
@@ -77,12 +78,13 @@ impl Default for Policy {
 }
 
 impl Policy {
-    /// Ranges that move at the same time among so many nodes.
+    /// Returns the concurrent move limit for a cluster of `nodes`.
     pub fn moves_among(&self, nodes: usize) -> usize {
         if self.moves_max == 0 { 0 } else { self.moves_max.max(nodes / MOVERS) }
     }
 
-    /// Leases that move in one round among so many nodes and ranges. That costs an entry in a log, and no copy.
+    /// Returns the lease transfer limit per round. A transfer costs one log entry and copies no
+    /// data.
     pub fn lease_moves_among(&self, nodes: usize, ranges: usize) -> usize {
         let moves = self.moves_among(nodes);
         (ranges / LEASES_PART).clamp(moves, moves * LEASES_FOR_A_MOVE)
@@ -94,26 +96,26 @@ impl Policy {
 pub struct Host {
     /// The node.
     pub node: NodeId,
-    /// It is heard.
+    /// The node is live.
     pub is_up: bool,
-    /// It keeps what it has. By D2.
+    /// The node keeps its replicas: it is neither decommissioning nor dead (D2).
     pub stays: bool,
-    /// It gives its leases away.
+    /// The node is shedding its leases.
     pub is_draining: bool,
-    /// Its disk takes more.
+    /// The node has enough disk space.
     pub has_room: bool,
-    /// Where it is.
+    /// The node's locality.
     pub locality: Locality,
 }
 
 impl Host {
-    /// It may have leases.
+    /// Returns true if the node may hold leases.
     fn serves(&self) -> bool {
         self.is_up && self.stays && !self.is_draining
     }
 }
 
-/// What placement makes of the nodes that are written down, of which `heard` were heard just now.
+/// Builds the planner's view of registered nodes. `heard` lists the live ones.
 pub fn hosts(
     nodes: &Nodes,
     heard: &BTreeSet<NodeId>,
@@ -137,63 +139,63 @@ pub fn hosts(
     nodes.iter().map(host).collect()
 }
 
-/// What its lease holder has said of a range.
+/// Range statistics reported by the leaseholder.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Figures {
-    /// Who that is. None: nobody has said anything.
+    /// The leaseholder, or `None` before any report.
     pub holder: Option<NodeId>,
     /// Bytes of versions.
     pub bytes: u64,
     /// Requests a second.
     pub requests: u64,
-    /// Of these, those that other nodes ask.
+    /// The part of `requests` that comes from other nodes.
     pub foreign: u64,
 }
 
 /// A range, as far as placement cares.
 #[derive(Clone, Copy, Debug)]
 pub struct RangeView<'r> {
-    /// What the directory has of it.
+    /// The descriptor in the directory.
     pub range: &'r RangeDescriptor,
-    /// What is asked of it.
+    /// The resolved zone configuration.
     pub terms: &'r Arc<Terms>,
-    /// What is known of it.
+    /// The reported statistics.
     pub figures: Figures,
 }
 
-/// Why a range moves: what is more urgent is less.
+/// The reason for a move, most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Why {
     /// A replica is on a node that is dead.
     Lost,
-    /// Somebody began to move it, and is gone.
+    /// An earlier move was interrupted.
     Unfinished,
-    /// A replica is on a node that leaves.
+    /// A replica is on a decommissioning node.
     Leaving,
     /// There are nodes for more replicas.
     Grows,
-    /// A replica is where the range's rule does not want it, or lacks where it does.
+    /// The placement violates a constraint.
     Misplaced,
-    /// It has more replicas than it is to have.
+    /// The range is over-replicated.
     Shrinks,
-    /// There is a place that has none of its replicas.
+    /// Locality diversity can improve.
     Spreads,
-    /// Another node has less.
+    /// Rebalancing to a less loaded node.
     Levels,
 }
 
-/// A range that is to move.
+/// A planned replica move.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Move {
     /// The range.
     pub range: RangeId,
-    /// Where its replicas are to be.
+    /// The target placement.
     pub places: Vec<Place>,
-    /// Why.
+    /// The reason for the move.
     pub why: Why,
 }
 
-/// What is to move next, beside what is `moving` already: those ranges, and where they go.
+/// Plans the next moves, given the targets of the ranges already `moving`.
 pub fn plan<'r>(
     hosts: &[Host],
     ranges: impl Iterator<Item = RangeView<'r>>,
@@ -202,7 +204,7 @@ pub fn plan<'r>(
 ) -> Vec<Move> {
     let mut fleet = Fleet::new(hosts);
     let mut resting = Vec::with_capacity(ranges.size_hint().0);
-    // The seats of all of them, one range after the other; and their terms, which mostly are those of the range before.
+    // Store all ranges' node indexes in one vector. Adjacent ranges usually share a configuration.
     let mut seats = Vec::with_capacity(resting.capacity() * policy.replicas);
     let mut terms: Vec<&Arc<Terms>> = Vec::new();
     for view in ranges {
@@ -260,8 +262,8 @@ pub fn plan<'r>(
     moves
 }
 
-/// True iff a move of a range to these places can still come to its end: their nodes are heard and stay, and who is to get a
-/// replica has room for it.
+/// Returns true if a move can still finish: all targets are live and staying, and new ones have
+/// space.
 pub fn is_possible(hosts: &[Host], range: &RangeDescriptor, places: &[Place]) -> bool {
     places.iter().all(|place| {
         let node = NodeId(place.node_id);

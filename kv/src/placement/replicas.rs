@@ -1,4 +1,4 @@
-//! Where the replicas of one range are to be.
+//! Chooses the target placement of one range.
 
 use std::cmp::{Ordering, Reverse};
 
@@ -8,24 +8,24 @@ use crate::ids::NodeId;
 use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use crate::range::members::Place;
 
-/// What a replica weighs beside its bytes: a log, and its part of everybody's work.
+/// Fixed weight per replica, for its log and processing overhead.
 pub(super) const REPLICA_WEIGHT: u64 = 16 << 20;
 
-/// A range with what is known of it in this round.
+/// A range's inputs to this planning round.
 pub(super) struct Case<'r> {
     pub(super) range: &'r RangeDescriptor,
     pub(super) fit: &'r Fit,
     pub(super) weight: u64,
-    /// The seats of its members; empty if one of them is on a node of which nothing is known yet.
+    /// Node indexes of the members. Empty if any node is unknown.
     pub(super) seats: &'r [usize],
 }
 
-/// What one replica of a range weighs.
+/// Returns the weight of one replica.
 pub(super) fn weight(view: &RangeView<'_>) -> u64 {
     view.figures.bytes + REPLICA_WEIGHT
 }
 
-/// It is not about to be gone.
+/// Returns true unless the replica is outgoing.
 fn comes_or_stays(member: &Replica) -> bool {
     member.kind() != ReplicaKind::Outgoing
 }
@@ -47,7 +47,7 @@ impl Case<'_> {
         self.range.voters().count()
     }
 
-    /// It has what is asked for, and nobody comes or goes.
+    /// Returns true if the replica and voter counts are as configured and no change is pending.
     pub(super) fn is_settled(&self) -> bool {
         self.seats.len() == self.fit.replicas
             && self.voters() == self.fit.voters
@@ -56,14 +56,14 @@ impl Case<'_> {
 }
 
 impl Fleet {
-    /// True iff more than half of those that vote so are heard.
+    /// Returns true if a majority of the replicas matching `votes` is live.
     fn is_majority(&self, case: &Case<'_>, votes: fn(&Replica) -> bool) -> bool {
         let voters = case.members().filter(|(member, _)| votes(member));
         let up = voters.clone().filter(|(_, seat)| self.seat(*seat).is_up).count();
         up * 2 > voters.count()
     }
 
-    /// Why the range is not where it is to be, if so. By D3 it is left alone where nobody could decide.
+    /// Returns why the range must move, if it must. Skips ranges without a live quorum (D3).
     pub(super) fn need(&self, case: &Case<'_>) -> Option<Why> {
         if case.seats.is_empty()
             || !self.is_majority(case, has_voted)
@@ -109,7 +109,7 @@ impl Fleet {
         }
     }
 
-    /// Others of its replicas would lie better if they voted, by D9.
+    /// Returns true if choosing other voters among the replicas improves the score (D9).
     fn votes_better(&self, case: &Case<'_>) -> bool {
         if case.fit.voters == case.fit.replicas {
             return false;
@@ -120,12 +120,12 @@ impl Fleet {
         self.score(case.fit, &best) < self.score(case.fit, &now)
     }
 
-    /// All its replicas are heard.
+    /// Returns true if all replicas are live.
     pub(super) fn is_whole(&self, case: &Case<'_>) -> bool {
         case.seats.iter().all(|seat| self.seat(*seat).is_up)
     }
 
-    /// How many replicas of the range are to vote, and how many to follow. By D1 and D9.
+    /// Returns the target numbers of voters and non-voters (D1 and D9).
     fn size(&self, case: &Case<'_>) -> (usize, usize) {
         let is_taker =
             |seat: &&usize| self.seat(**seat).is_taker && self.is_allowed(case.fit, **seat);
@@ -142,7 +142,7 @@ impl Fleet {
         (voters, followers)
     }
 
-    /// Who is to vote of those on the chosen seats. By D9, and as few change as can be.
+    /// Selects diverse voters among `chosen`, with as few changes as possible (D9).
     pub(super) fn voting(&self, case: &Case<'_>, chosen: &[usize], count: usize) -> Vec<usize> {
         let votes =
             |seat: &usize| case.members().any(|(member, own)| own == *seat && will_vote(member));
@@ -163,7 +163,7 @@ impl Fleet {
         if now.len() == count && price(&now) <= price(&voting) { now } else { voting }
     }
 
-    /// Where the replicas of a range are to be that needs something; `None` if it has to wait, or is there.
+    /// Returns the range's new targets, or `None` if it must wait or is already there.
     pub(super) fn places(&self, case: &Case<'_>, why: Why) -> Option<Vec<Place>> {
         let (fit, (voters, followers)) = (case.fit, self.size(case));
         let size = voters + followers;
@@ -172,7 +172,7 @@ impl Fleet {
         };
         let (mut keep, mut go): (Vec<_>, Vec<_>) = case.members().partition(remains);
         while keep.len() > size {
-            // Who learns goes before who votes, who is silent before who is heard, and of several who is missed least.
+            // Remove learners first, then unresponsive replicas, then the least useful.
             let price = |at: &usize| {
                 let (member, seat) = keep[*at];
                 let others = keep.iter().map(|(_, seat)| *seat).filter(|other| *other != seat);
@@ -194,7 +194,7 @@ impl Fleet {
             self.improve(case, &mut chosen);
         }
         if chosen.len() < size {
-            // By D1 whoever has to go stays until there is an elsewhere.
+            // Keep departing replicas until replacements exist (D1).
             go.sort_by_key(|(member, seat)| (!self.seat(*seat).is_up, member.node_id));
             chosen.extend(go.iter().take(size - chosen.len()).map(|(_, seat)| *seat));
         }
@@ -212,14 +212,14 @@ impl Fleet {
         (!is_there && places.len() == size && up * 2 > voters).then_some(places)
     }
 
-    /// Where a range's replica on a seat is, or is to come.
+    /// Returns the existing or new replica target on a node.
     pub(super) fn place(&self, case: &Case<'_>, seat: usize) -> Place {
         let member = case.members().find(|(_, own)| *own == seat);
         member
             .map_or_else(|| Place::first_of(self.seat(seat).node), |(member, _)| Place::of(member))
     }
 
-    /// Puts others in the place of some, one after the other, as long as that makes it better.
+    /// Swaps nodes greedily while the score improves.
     fn improve(&self, case: &Case<'_>, chosen: &mut [usize]) {
         for _ in 0..chosen.len() {
             let now = self.score(case.fit, chosen);
@@ -236,7 +236,7 @@ impl Fleet {
         }
     }
 
-    /// A range that moves counts where it goes.
+    /// Charges a moving range's weight to its targets.
     pub(super) fn count_move(&mut self, range: &RangeDescriptor, weight: u64, places: &[Place]) {
         for place in places {
             let node = NodeId(place.node_id);
@@ -247,7 +247,7 @@ impl Fleet {
         }
     }
 
-    /// A range begins to move that was counted where it is.
+    /// Shifts a range's weight from its current nodes to its targets.
     pub(super) fn begin(&mut self, case: &Case<'_>, places: &[Place]) {
         case.seats.iter().for_each(|seat| self.remove(*seat, case.weight));
         self.count_move(case.range, case.weight, places);

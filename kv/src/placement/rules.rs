@@ -1,18 +1,19 @@
-//! What is asked of the ranges of a span of keys: how many replicas, where, who serves, how large, how long old versions stay.
+//! Zone configurations: replica counts, constraints, lease preferences, range size and GC TTL per
+//! span.
 //!
 //! ```text
-//!  everything        3 replicas
-//!  ├─ all tables     5 replicas                        a rule leaves open what the span around it says
-//!  │  ├─ table 7     a replica in eu, leases there     ──▶ terms: 5 replicas, one in eu, leases there
+//!  everything      3 replicas
+//!  ├─ all tables   5 replicas
+//!  │  ├─ table 7   one replica and leases in eu ──▶ resolved: 5 replicas, one and leases in eu
 //! ```
 //!
-//! - U1. Spans lie within each other or apart. What a rule does not say is said by the span around it, and at last by the
-//!   node's own settings: so every key has complete [`Terms`].
-//! - U2. Where the terms change no range goes on: it is split there (`service::splits`). Until then the range is on the terms of its
-//!   first key, but for what cannot be undone: old versions stay for as long as any of its keys wants them.
-//! - U3. Who knows a change later acts by the old terms until then; nothing here needs all nodes to agree.
+//! - U1. Spans are nested or disjoint. Unset fields inherit from the enclosing span and finally
+//!   from the node's settings, so every key has complete [`Terms`].
+//! - U2. Ranges split where the configuration changes (`service::splits`). Until then a range uses
+//!   its start key's configuration, but the longest GC TTL of its keys, since GC is irreversible.
+//! - U3. A node uses the old configuration until it learns the new one. Nodes need not agree.
 //!
-//! kv knows no tables: who has made the spans, and keeps the rules, knows what lies in them.
+//! kv knows nothing of tables. Higher layers define the spans and store the configurations.
 
 use std::fmt;
 use std::ops::Range;
@@ -33,12 +34,12 @@ pub struct Constraint {
     /// As in a locality: `region=eu`.
     #[prost(string, tag = "1")]
     pub tier: String,
-    /// Not there.
+    /// The tier is prohibited rather than required.
     #[prost(bool, tag = "2")]
     pub is_forbidden: bool,
 }
 
-/// Why a text is no constraint: a sentence.
+/// A constraint parse error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct NoConstraint(String);
@@ -79,16 +80,16 @@ impl fmt::Display for Constraint {
 /// Constraints that hold together, for some replicas or for all.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Demand {
-    /// For so many replicas at least. Zero: for all.
+    /// Minimum number of matching replicas. Zero means all.
     #[prost(uint32, tag = "1")]
     pub replicas: u32,
-    /// What holds of the places.
+    /// Constraints that the locality must satisfy.
     #[prost(message, repeated, tag = "2")]
     pub constraints: Vec<Constraint>,
 }
 
 impl Demand {
-    /// True iff a place is as it is demanded.
+    /// Returns true if the locality satisfies all constraints.
     pub fn is_met_by(&self, place: &Locality) -> bool {
         self.constraints.iter().all(|one| place.is_in(&one.tier) != one.is_forbidden)
     }
@@ -104,24 +105,24 @@ impl fmt::Display for Demand {
     }
 }
 
-/// Some demands; that there are none is said, too.
+/// A list wrapper that distinguishes empty from unset.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Demands {
-    /// In their order.
+    /// The constraint sets, in order.
     #[prost(message, repeated, tag = "1")]
     pub all: Vec<Demand>,
 }
 
-/// What is said of a span. What is not said is said by the span around it.
+/// A span's zone configuration. Unset fields inherit from the enclosing span.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Rule {
     /// Replicas of a range.
     #[prost(uint32, optional, tag = "1")]
     pub replicas: Option<u32>,
-    /// Where they are to be.
+    /// Replica placement constraints.
     #[prost(message, optional, tag = "2")]
     pub constraints: Option<Demands>,
-    /// Who is to serve: the first demand that a replica meets counts.
+    /// Lease preferences. The first one that a replica satisfies applies.
     #[prost(message, optional, tag = "3")]
     pub lease_preferences: Option<Demands>,
     /// Bytes of versions beyond which a range is split.
@@ -130,25 +131,25 @@ pub struct Rule {
     /// How long old versions are kept.
     #[prost(uint64, optional, tag = "5")]
     pub garbage_seconds: Option<u64>,
-    /// Replicas that vote. The others follow.
+    /// Number of voters. The other replicas are non-voting.
     #[prost(uint32, optional, tag = "6")]
     pub voters: Option<u32>,
 }
 
-/// All that is asked of a range.
+/// A fully resolved zone configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
     /// Replicas.
     pub replicas: usize,
     /// How many of them vote, if not all do: see [`Terms::votes`].
     pub voters: Option<usize>,
-    /// Where they are to be.
+    /// Replica placement constraints.
     pub constraints: Vec<Demand>,
-    /// Who is to serve, the best first.
+    /// Lease preferences, best first.
     pub lease_preferences: Vec<Demand>,
     /// Bytes of versions beyond which it is split.
     pub range_bytes_max: u64,
-    /// How long old versions are kept. None: as long as whoever collects them is told.
+    /// The GC TTL, or `None` for the collector's default.
     pub garbage_age: Option<Duration>,
 }
 
@@ -166,7 +167,7 @@ impl Default for Terms {
 }
 
 impl Terms {
-    /// These, as far as a rule says nothing else.
+    /// Returns this configuration with the overrides in `rule`.
     pub fn with(&self, rule: &Rule) -> Terms {
         let demands = |said: &Option<Demands>, old: &Vec<Demand>| {
             said.as_ref().map_or(old, |d| &d.all).clone()
@@ -181,19 +182,20 @@ impl Terms {
         }
     }
 
-    /// How many replicas vote: an odd number, since of two voters each stops the range when it is gone.
+    /// Returns the voter count, rounded down to odd: with two voters, either failure blocks the
+    /// range.
     pub fn votes(&self) -> usize {
         let voters = self.voters.unwrap_or(self.replicas).min(self.replicas);
         voters - usize::from(voters > 0 && voters.is_multiple_of(2))
     }
 
-    /// How well a place serves by the preferences: zero is best.
+    /// Ranks a locality by lease preference. Zero is best.
     pub fn rank(&self, place: &Locality) -> usize {
         let met = self.lease_preferences.iter().position(|demand| demand.is_met_by(place));
         met.unwrap_or(self.lease_preferences.len())
     }
 
-    /// What of this cannot be had with nodes at these places, in words. Empty: all of it can.
+    /// Describes the requirements that nodes with these localities cannot satisfy.
     pub fn unmet(&self, places: &[Locality]) -> Vec<String> {
         let mut unmet = Vec::new();
         let is_allowed = |place: &&Locality| {
@@ -219,7 +221,7 @@ impl Terms {
 }
 
 impl From<&Terms> for Rule {
-    /// Which says all of it.
+    /// Converts a resolved configuration to an explicit one.
     fn from(terms: &Terms) -> Rule {
         Rule {
             replicas: Some(terms.replicas as u32),
@@ -232,11 +234,11 @@ impl From<&Terms> for Rule {
     }
 }
 
-/// The terms of all keys.
+/// Resolved zone configurations for the entire keyspace.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SpanRules {
     base: Arc<Terms>,
-    /// Where each part begins, and its terms. The first begins before all keys; each ends where the next begins.
+    /// Start keys and configurations of contiguous spans that cover all keys.
     parts: Vec<(Bytes, Arc<Terms>)>,
 }
 
@@ -247,10 +249,9 @@ impl Default for SpanRules {
 }
 
 impl SpanRules {
-    /// What rules of half-open spans make of the terms that hold without any. By U1 a span that is cut by another one ends where
-    /// that does.
+    /// Resolves `rules` over `base`. A partly overlapping span is clipped to its parent (U1).
     pub fn new(base: Arc<Terms>, mut rules: Vec<(Range<Bytes>, Rule)>) -> SpanRules {
-        // What lies around comes first.
+        // Sort enclosing spans first.
         rules.sort_by(|(a, _), (b, _)| a.start.cmp(&b.start).then_with(|| b.end.cmp(&a.end)));
         let mut parts = vec![(Bytes::new(), base.clone())];
         let mut around: Vec<(Bytes, Arc<Terms>)> = Vec::new();
@@ -280,7 +281,7 @@ impl SpanRules {
         close(&mut around, &mut parts, None);
         let mut all: Vec<(Bytes, Arc<Terms>)> = Vec::with_capacity(parts.len());
         for (start, terms) in parts {
-            // Of several that begin at a key the last holds.
+            // The last entry for a start key wins.
             all.pop_if(|(last, _)| *last == start);
             if all.last().is_none_or(|(_, last)| *last != terms) {
                 all.push((start, terms));
@@ -289,12 +290,12 @@ impl SpanRules {
         SpanRules { base, parts: all }
     }
 
-    /// The terms where there is no rule.
+    /// Returns the default configuration.
     pub fn base(&self) -> &Arc<Terms> {
         &self.base
     }
 
-    /// The terms of a key.
+    /// Returns the configuration for `key`.
     pub fn of(&self, key: &[u8]) -> &Arc<Terms> {
         let behind = self.parts.partition_point(|(start, _)| start <= key);
         self.parts.get(behind.saturating_sub(1)).map_or(&self.base, |(_, terms)| terms)
@@ -305,18 +306,18 @@ impl SpanRules {
         self.parts.iter().map(|(_, terms)| terms.votes()).min().unwrap_or(0)
     }
 
-    /// True iff terms are not the same for all keys.
+    /// Returns true if the configuration varies by key.
     pub fn has_borders(&self) -> bool {
         self.parts.len() > 1
     }
 
-    /// The first key within a half-open span, behind its first one, at which other terms begin. By U2.
+    /// Returns the first configuration boundary strictly inside the span (U2).
     pub fn border(&self, start: &[u8], end: &[u8]) -> Option<&Bytes> {
         let behind = self.parts.partition_point(|(border, _)| border <= start);
         self.parts.get(behind).map(|(border, _)| border).filter(|border| *border < end)
     }
 
-    /// For how long the old versions of a range over a half-open span are kept, `told` where nothing is said. By U2.
+    /// Returns the longest GC TTL in the span, with `told` as the default (U2).
     pub fn garbage_age(&self, start: &[u8], end: &[u8], told: Duration) -> Duration {
         let behind = self.parts.partition_point(|(border, _)| border <= start);
         let later = self.parts[behind..].iter().take_while(|(border, _)| border < end);
@@ -324,7 +325,7 @@ impl SpanRules {
         later.map(|(_, terms)| age(terms)).fold(age(self.of(start)), Duration::max)
     }
 
-    /// The shortest time for which old versions are kept anywhere, `told` where nothing is said.
+    /// Returns the shortest GC TTL of any span, with `told` as the default.
     pub fn garbage_age_min(&self, told: Duration) -> Duration {
         let ages = self.parts.iter().map(|(_, terms)| terms.garbage_age.unwrap_or(told));
         ages.min().unwrap_or(told)
@@ -363,7 +364,7 @@ mod tests {
             let border = rules.border(start.as_bytes(), end.as_bytes());
             border.map(|key| String::from_utf8_lossy(key).into_owned())
         };
-        // What begins at p is as it is around.
+        // The span at p has its parent's configuration.
         let found = ["a", "b", "m", "n", "p"].map(|start| border(start, "z").unwrap_or_default());
         assert_eq!(found, ["b", "m", "n", "p", "y"]);
         assert_eq!([border("p", "y"), border("y", "z"), border("b", "m")], [None, None, None]);

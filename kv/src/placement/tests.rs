@@ -1,4 +1,5 @@
-//! Scripts over the planner (`kv/testdata/placement`; `UPDATE_GOLDENFILES=1` writes what they show), and many ways at random.
+//! Randomized planner tests and the scripts in `kv/testdata/placement`. `UPDATE_GOLDENFILES=1`
+//! updates their output.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -14,7 +15,7 @@ use crate::sim::testing::Seeded;
 
 type Answer<T> = Result<T, Box<dyn Error>>;
 
-/// `3` votes, `l3` learns, `i3` and `o3` come and go in a joint configuration.
+/// Parses `3` (voter), `l3` (learner), `i3` (incoming) or `o3` (outgoing).
 fn member(id: u64, text: &str) -> Answer<Replica> {
     let (kind, node) = match text.split_at(1) {
         ("l", node) => (ReplicaKind::Learner, node),
@@ -63,7 +64,7 @@ impl goldenscript::Runner for World {
                     self.policy.moves_max = moves.parse()?;
                 }
             }
-            // Nodes as they are from now on, at a locality if one is named.
+            // Set the nodes' status and optional locality.
             name @ ("up" | "silent" | "dead" | "leaving" | "removed") => {
                 let locality = args.take_key("at").map(|text| text.parse()).transpose()?;
                 while let Some(node) = args.next_pos() {
@@ -76,7 +77,7 @@ impl goldenscript::Runner for World {
                     self.host(NodeId(node.parse()?), is_up, stays, locality.clone());
                 }
             }
-            // Its number, or a first and a last one, and where its replicas are.
+            // Arguments: a range ID or interval, then the replicas.
             "range" => {
                 let id = args.next_pos().unwrap_or_default();
                 let (first, last) = id.split_once('-').unwrap_or((id, id));
@@ -88,7 +89,7 @@ impl goldenscript::Runner for World {
                     self.range(RangeId(id), replicas.clone());
                 }
             }
-            // What is asked of ranges: `terms 1-5 replicas=5 constraints="+region=eu:2" leases="+zone=a +zone=b"`.
+            // Example: `terms 1-5 replicas=5 constraints="+region=eu:2" leases="+zone=a +zone=b"`.
             "terms" => {
                 let ids = some_ranges(self, args.next_pos().unwrap_or_default())?;
                 let mut terms = Terms::default();
@@ -103,7 +104,7 @@ impl goldenscript::Runner for World {
                     self.ranges.get_mut(&id).ok_or("no such range")?.terms = terms.clone();
                 }
             }
-            // What the lease holder says of ranges: `figures 1-5 holder=2 mib=64 requests=900 foreign=800`.
+            // Example: `figures 1-5 holder=2 mib=64 requests=900 foreign=800`.
             "figures" => {
                 let ids = some_ranges(self, args.next_pos().unwrap_or_default())?;
                 let mut number = |key| args.take_key(key).map(str::parse::<u64>).transpose();
@@ -187,9 +188,8 @@ fn scripts() {
     crate::sim::testing::each_file(dir, |path| goldenscript::run(&mut World::default(), path));
 }
 
-/// Nodes in three zones come, fall silent, die, leave and come back while ranges move, some of them on terms of their own. Whatever
-/// happens, no step takes a range its majority (`World::carry_out`); and when it is quiet, every range is whole, where it may be and
-/// is to be, and nodes have their share.
+/// Nodes in three zones join, fail, leave and return while ranges move. No step loses a quorum
+/// (`World::carry_out`), and the final placement is complete, valid and balanced.
 #[test]
 fn whatever_comes_and_goes_it_ends_well() {
     for seed in 0..60 {
@@ -209,7 +209,7 @@ fn whatever_comes_and_goes_it_ends_well() {
         if has_zones && let Some(known) = world.ranges.get_mut(&RangeId(20)) {
             known.terms = Arc::new(pinned);
         }
-        // One has a fourth replica, which follows.
+        // One range has a fourth, non-voting replica.
         let followed = Terms { replicas: 4, voters: Some(3), ..Terms::default() };
         if let Some(known) = world.ranges.get_mut(&RangeId(19)) {
             known.terms = Arc::new(followed);
@@ -218,7 +218,7 @@ fn whatever_comes_and_goes_it_ends_well() {
             let node = 1 + rng.below(9);
             let id = NodeId(node);
             let known = world.hosts.get(&id).map(|host| host.is_up);
-            // One at a time is missing: more may take a range its majority, and then nobody can help.
+            // Fail one node at a time, since more could lose a quorum irrecoverably.
             let all_up = world.hosts.values().all(|host| host.is_up);
             let may_go = all_up && world.hosts.len() > 3;
             match (rng.below(6), known) {
@@ -262,7 +262,7 @@ fn whatever_comes_and_goes_it_ends_well() {
     }
 }
 
-/// What the large simulation shows (`cargo bench -p kv --bench placement`), with sixty nodes.
+/// A small version of `cargo bench -p kv --bench placement`.
 #[test]
 fn a_cluster_that_grows_and_shrinks_moves_little_more_than_it_must() {
     for phase in crate::sim::placement::phases((30, 500), &|_| true, &mut World::plan) {

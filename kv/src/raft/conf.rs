@@ -1,4 +1,4 @@
-//! Raft's own words for a change of members, made of the configurations before and after it.
+//! Derives a Raft configuration change from the old and new configurations.
 
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
@@ -9,7 +9,7 @@ pub(super) fn change(from: &ConfState, to: &ConfState) -> Option<ConfChangeV2> {
     let mut change = ConfChangeV2::default();
     let is_joint = |conf: &ConfState| !conf.voters_outgoing.is_empty();
     if is_joint(from) && !is_joint(to) {
-        // raft-rs takes no changes for leaving.
+        // In raft-rs, an empty change leaves the joint configuration.
         return Some(change);
     }
     let mut add = |id: u64, change_type| {
@@ -29,7 +29,7 @@ pub(super) fn change(from: &ConfState, to: &ConfState) -> Option<ConfChangeV2> {
         }
     }
     if is_joint(to) && !is_joint(from) {
-        // Of several changes raft-rs would leave it by itself, and only while the same replica leads.
+        // Otherwise raft-rs would leave automatically, but only under the same leader.
         change.set_transition(ConfChangeTransition::Explicit);
     }
     (!change.changes.is_empty()).then_some(change)

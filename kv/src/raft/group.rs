@@ -22,38 +22,39 @@ const HEARTBEAT_TICKS: usize = 2;
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Append messages in flight to one follower. Each may hold a command of the largest size.
 const INFLIGHT_MESSAGES_MAX: usize = 64;
-/// Bytes of proposals that are not committed yet; more are refused. What clients ask for is refused earlier.
+/// Raft's limit on uncommitted bytes. Client proposals hit a lower limit first.
 pub(crate) const UNCOMMITTED_BYTES_MAX: usize = 64 << 20;
-/// Bytes of committed entries that a replica may not have room for and stand for election nevertheless.
+/// Maximum backlog of withheld committed bytes with which a replica may campaign.
 const STANDING_BYTES_MAX: usize = 64 << 20;
-/// What an entry takes beside its data, about.
+/// Approximate overhead per entry.
 const ENTRY_OVERHEAD: usize = 128;
-/// Entries that a replica may lack and be made a voter nevertheless.
+/// Maximum lag, in entries, for promotion to voter.
 const LEARNT_BUT_FOR: u64 = 100;
 /// Bytes of committed entries handed out in one turn.
 const COMMITTED_BYTES_PER_TURN_MAX: u64 = 4 << 20;
 
-/// What one turn of a group asks its store to do, in this order: send `messages`; write and sync `write`; send `after_sync`, and
-/// call [`Group::persisted`] with `number`. The group goes on meanwhile. `committed` can be applied at any time.
+/// A group's effects, in order: send `messages`, write and sync `write`, send `after_sync`, and
+/// call [`Group::persisted`] with `number`. The group keeps running, and `committed` can be applied
+/// at any time.
 pub(crate) struct Turn<W> {
     pub(crate) messages: Vec<RaftMessage>,
     pub(crate) write: GroupWrite,
     pub(crate) must_sync: bool,
     pub(crate) after_sync: Vec<RaftMessage>,
-    /// Committed entries with those who wait for them, if they were proposed here.
+    /// Committed entries, with their waiters if proposed locally.
     pub(crate) committed: Vec<(Entry, Option<W>)>,
     /// Proposals which the committed entries prove dead.
     pub(crate) superseded: Vec<W>,
-    /// What [`Group::persisted`] is to hear, if anything is written or waits for an earlier turn's write.
+    /// The argument for [`Group::persisted`], if this turn writes or depends on an earlier write.
     pub(crate) number: Option<u64>,
 }
 
-/// How a leader stands with another replica.
+/// A follower's replication state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FollowerState {
-    /// It takes what is sent.
+    /// Replicating normally.
     Follows,
-    /// What it has is not known yet.
+    /// The leader is probing for the matching index.
     Probed,
     /// It needs a snapshot.
     TakesSnapshot,
@@ -77,24 +78,24 @@ pub(crate) struct Group<W> {
     /// The timeout in force, and the (term, role) it was drawn for.
     election_timeout: usize,
     drawn_for: (u64, StateRole),
-    /// Who waits for what was appended at an index in a term. After a loss of leadership two terms' proposals may
-    /// stand at one index, and either may yet be the one that is committed.
+    /// Waiters by index and term. After a leadership change, two terms' proposals can share an
+    /// index, and either may commit.
     pending: BTreeMap<(u64, u64), W>,
-    /// Committed entries that were not handed out for want of room, from the first to the last. They lie in the log.
+    /// First and last index of committed entries that wait in the log for apply budget.
     withheld: Option<(u64, u64)>,
-    /// Their bytes.
+    /// Size of the withheld entries.
     withheld_bytes: usize,
-    /// The change of members that was handed out, and is not applied yet. By I6 nothing follows it.
+    /// Index of a delivered but unapplied membership change, which blocks later entries (I6).
     changing: Option<u64>,
     /// Term and vote as the log has them.
     written_vote: (u64, u64),
     /// The turns that are being written: their numbers, and their first entries' indexes.
     writing: VecDeque<(u64, u64)>,
-    /// Whoever waits for what is committed through this index was told.
+    /// Commit index through which waiters have been notified.
     told: u64,
-    /// Followers are told at once when the log is committed through this index: something that they must not learn late.
+    /// Commits are broadcast immediately through this index, that of the last urgent entry.
     announce_until: u64,
-    /// The replicas that lacked what this leader has committed last, when it did.
+    /// Replicas that were not in the last commit's quorum.
     spare: Vec<u64>,
 }
 
@@ -103,7 +104,7 @@ pub(crate) fn bytes_of(entry: &Entry) -> usize {
     entry.data.len() + entry.context.len() + ENTRY_OVERHEAD
 }
 
-/// True iff it is one that changes who votes, or learns.
+/// Returns true for a membership change.
 fn changes_members(entry: &Entry) -> bool {
     entry.entry_type != EntryType::EntryNormal
 }
@@ -128,8 +129,8 @@ impl<W> Group<W> {
             pre_vote: true,
             max_uncommitted_size: UNCOMMITTED_BYTES_MAX as u64,
             max_committed_size_per_ready: COMMITTED_BYTES_PER_TURN_MAX,
-            // What is committed followers learn by the next append, or by a heartbeat: a message and its answer less for
-            // each command. See `announce_until`.
+            // Piggyback the commit index on appends and heartbeats, saving two messages per
+            // command. See `announce_until`.
             skip_bcast_commit: true,
             ..Config::default()
         };
@@ -175,12 +176,12 @@ impl<W> Group<W> {
         }
     }
 
-    /// A deliberate bug: nobody asks before it stands, and a leader does not look whether it is heard.
+    /// A deliberate bug: disables pre-vote and check-quorum.
     pub(crate) fn elect_unchecked(&mut self) {
         (self.node.raft.pre_vote, self.node.raft.check_quorum) = (false, false);
     }
 
-    /// Term, vote and commit index as they are now. What is committed and not in the log yet is being written.
+    /// Returns the current hard state. Its commit index may cover entries still being written.
     pub(crate) fn hard_state(&self) -> HardState {
         self.node.raft.hard_state()
     }
@@ -190,14 +191,14 @@ impl<W> Group<W> {
         ReplicaId(self.node.raft.id)
     }
 
-    /// True iff this replica leads and does not know what another one has.
+    /// Returns true if this leader is probing the replica's log.
     pub(crate) fn is_probing(&self, replica: ReplicaId) -> bool {
         let progress = self.node.raft.prs().get(replica.0);
         progress.is_some_and(|progress| progress.state == ProgressState::Probe)
     }
 
-    /// True iff this replica may stand for election: it is not far behind in applying what it has. raft-rs reads all of
-    /// that at once when it stands. Who needs no other vote leads at once, and must have its log on its disk before that.
+    /// Returns true if this replica may campaign. Its unapplied backlog must be small, since
+    /// raft-rs reads it all. A sole voter wins immediately, so its log must be durable first.
     pub(crate) fn may_stand(&self) -> bool {
         let leads_at_once = !self.has_followers() && self.is_writing();
         self.withheld_bytes <= STANDING_BYTES_MAX && !leads_at_once
@@ -208,7 +209,7 @@ impl<W> Group<W> {
         !self.writing.is_empty()
     }
 
-    /// One unit of time has passed. A replica that may not stand for election does not count it.
+    /// Ticks the group, unless this is a follower that may not campaign.
     pub(crate) fn tick(&mut self) {
         if !self.is_leader() && !self.may_stand() {
             return;
@@ -217,26 +218,26 @@ impl<W> Group<W> {
         self.fix_election_timeout();
     }
 
-    /// Stands for election now rather than at the next timeout. Not a replica without data: it knows of no members, itself
-    /// included, and raft-rs would have it win by the votes of none, and panic.
+    /// Campaigns immediately. Skips uninitialised replicas: with no members, raft-rs would declare
+    /// a win and panic.
     pub(crate) fn campaign(&mut self) {
         let raft = &self.node.raft;
         if !self.may_stand() || raft.prs().get(raft.id).is_none() {
             return;
         }
-        // An error means that it cannot stand now; the timeout will make it try again.
+        // On error, the election timeout retries.
         let _ = self.node.campaign();
         self.fix_election_timeout();
     }
 
-    /// True iff nobody leads as far as is known, and no vote of this replica's own is under way.
+    /// Returns true if no leader is known and this replica is not a candidate.
     pub(crate) fn is_leaderless(&self) -> bool {
         let role = self.node.raft.state;
         self.leader().is_none() && matches!(role, StateRole::Follower | StateRole::PreCandidate)
     }
 
-    /// Hands the leadership to another replica that was heard lately, once that has the whole log. Nothing can be proposed
-    /// meanwhile; what has come to nothing is over after an election timeout.
+    /// Transfers leadership to a recently active replica once it catches up. Proposals fail
+    /// meanwhile. The transfer aborts after an election timeout.
     pub(crate) fn transfer_to(&mut self, replica: ReplicaId) {
         let raft = &self.node.raft;
         let is_heard = raft.prs().get(replica.0).is_some_and(|progress| progress.recent_active);
@@ -258,14 +259,14 @@ impl<W> Group<W> {
         }
         if let Some(message) = wire::decode(message) {
             let committed = self.node.raft.raft_log.committed;
-            // Errors say that the message is stale or from a stranger; Raft repeats what matters.
+            // Errors indicate a stale message or unknown sender. Raft retransmits as needed.
             let _ = self.node.step(message);
             self.note_spare(committed);
             self.fix_election_timeout();
         }
     }
 
-    /// To be called after whatever may have committed more than `before`.
+    /// Records the replicas outside the quorum if the commit index advanced past `before`.
     fn note_spare(&mut self, before: u64) {
         let committed = self.node.raft.raft_log.committed;
         if committed > before && self.is_leader() {
@@ -275,8 +276,8 @@ impl<W> Group<W> {
         }
     }
 
-    /// True iff nothing is likely to wait for what this leader appends to a replica: the last commit has done without it, it follows,
-    /// and it knows all that must not be learnt late.
+    /// Returns true if appends to the replica may be delayed: it was outside the last quorum,
+    /// replicates normally and knows all urgent commits.
     pub(crate) fn is_spare(&self, replica: ReplicaId) -> bool {
         let raft = &self.node.raft;
         self.spare.contains(&replica.0)
@@ -287,8 +288,8 @@ impl<W> Group<W> {
             })
     }
 
-    /// Appends a proposal, or gives the waiter back: then it certainly was not appended. Followers hear that it is
-    /// committed with what comes next, or `at_once`.
+    /// Appends a proposal, or returns the waiter if it was definitely not appended. `at_once`
+    /// broadcasts its commit immediately.
     pub(crate) fn propose(&mut self, data: Bytes, waiter: W, at_once: bool) -> Result<u64, W> {
         if !self.is_leader() || self.node.propose(Vec::new(), data.into()).is_err() {
             return Err(waiter);
@@ -303,8 +304,8 @@ impl<W> Group<W> {
         Ok(index)
     }
 
-    /// As [`Group::propose`], for a command that makes the configuration this one. Refused while another change, or a hand-over
-    /// of the leadership, is under way, and while a replica that is to vote lacks much.
+    /// Like [`Group::propose`], for a change to configuration `next`. Fails during another change
+    /// or a leadership transfer, or if a new voter lags.
     pub(crate) fn propose_members(
         &mut self,
         data: Bytes,
@@ -338,7 +339,7 @@ impl<W> Group<W> {
         Ok(place.0)
     }
 
-    /// The configuration is this one, as of the entry that is applied now.
+    /// Adopts the configuration of the entry just applied.
     pub(crate) fn change_members(&mut self, next: ConfState) -> Result<(), LogError> {
         if let Some(change) = conf::change(self.node.store().conf(), &next) {
             let changed = self.node.apply_conf_change(&change);
@@ -366,26 +367,26 @@ impl<W> Group<W> {
             && raft.lead_transferee.is_none()
     }
 
-    /// The leader is gone: this replica need not wait for it before it votes or stands.
+    /// Forgets a failed leader, so that this follower can vote or campaign immediately.
     pub(crate) fn forget_leader(&mut self) {
         if self.node.raft.state == StateRole::Follower {
             self.step_down();
         }
     }
 
-    /// This replica follows, and knows no leader.
+    /// Becomes a follower with no known leader.
     pub(crate) fn step_down(&mut self) {
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, 0);
         self.fix_election_timeout();
     }
 
-    /// A leader sends them now, rather than when they are due.
+    /// Sends heartbeats immediately, if leader.
     pub(crate) fn send_heartbeats(&mut self) {
         self.node.ping();
     }
 
-    /// True iff this replica leads, and another one has its whole log and has said that all of it is committed.
+    /// Returns true if the follower has this leader's entire log and knows it is committed.
     pub(crate) fn knows_all(&self, replica: ReplicaId) -> bool {
         self.node.raft.prs().get(replica.0).is_some_and(|progress| {
             progress.state == ProgressState::Replicate
@@ -393,7 +394,7 @@ impl<W> Group<W> {
         })
     }
 
-    /// Nothing will be sent for long: what is kept ready for that goes.
+    /// Frees replication buffers before an idle period.
     pub(crate) fn shrink(&mut self) {
         self.node.raft.maybe_free_inflight_buffers();
         self.node.mut_store().forget_applied();
@@ -420,7 +421,7 @@ impl<W> Group<W> {
         (id != 0).then_some(ReplicaId(id))
     }
 
-    /// True iff others vote on what this replica proposes.
+    /// Returns true if the group has more than one voter.
     pub(crate) fn has_followers(&self) -> bool {
         self.node.store().conf().voters.len() > 1
     }
@@ -435,7 +436,7 @@ impl<W> Group<W> {
         self.node.raft.uncommitted_size()
     }
 
-    /// What the other replicas are known to have. Only a leader knows.
+    /// Returns the other replicas' progress. Meaningful only on the leader.
     pub(crate) fn followers(&self) -> impl Iterator<Item = (ReplicaId, Follower)> {
         let own = self.node.raft.id;
         let others = self.node.raft.prs().iter().filter(move |(id, _)| **id != own);
@@ -451,7 +452,7 @@ impl<W> Group<W> {
         })
     }
 
-    /// Bytes of the log, about: of what was written since the group was opened.
+    /// Estimates the log size, counting only entries written since the group was opened.
     pub(crate) fn log_bytes(&self) -> u64 {
         self.node.store().bytes()
     }
@@ -475,26 +476,26 @@ impl<W> Group<W> {
     pub(crate) fn applied_to(&mut self, index: u64, term: u64) {
         self.node.advance_apply_to(index);
         self.changing = self.changing.filter(|change| *change > index);
-        // From the log it would take reading all that was written with it, of however many groups.
+        // Keep entries cached for followers: a log read would load their entire multi-group batch.
         let has = self.followers().map(|(_, follower)| follower.has).min();
         let had = has.filter(|_| self.is_leader()).unwrap_or(index);
         self.node.mut_store().note_applied(index, term, had);
         self.fix_election_timeout();
     }
 
-    /// The group does not ask for snapshots, or does again.
+    /// Pauses or resumes snapshot requests.
     pub(crate) fn pause_snapshots(&mut self, is_paused: bool) {
         self.node.mut_store().pause_snapshots(is_paused);
     }
 
-    /// True iff a snapshot that ends with this entry brings something, and takes nothing that this replica has acknowledged:
-    /// the entry is not known to be committed, and the log has another in its place, or none.
+    /// Returns true if a snapshot at this entry is useful and discards no acknowledged data: the
+    /// entry is beyond the commit index and not in the log.
     pub(crate) fn lacks(&self, index: u64, term: u64) -> bool {
         let log = &self.node.raft.raft_log;
         log.committed < index && !log.match_term(index, term)
     }
 
-    /// Tells a leader how far this replica's log is committed, and so agrees with every leader's.
+    /// Acknowledges the commit index, up to which this log matches any leader's.
     pub(crate) fn acknowledge(&mut self, leader: ReplicaId) {
         let message = Message {
             msg_type: MessageType::MsgAppendResponse,
@@ -507,7 +508,7 @@ impl<W> Group<W> {
         self.node.raft.msgs.push(message);
     }
 
-    /// The snapshot that Raft asked for has arrived at the replica, or has not.
+    /// Reports a snapshot's outcome to Raft.
     pub(crate) fn snapshot_sent(&mut self, replica: ReplicaId, has_arrived: bool) {
         let status = match has_arrived {
             true => SnapshotStatus::Finish,
@@ -522,18 +523,18 @@ impl<W> Group<W> {
         self.node.has_ready()
     }
 
-    /// Collects what is to be done. Of committed entries none are handed out beyond `room` bytes: those wait in the log for
+    /// Collects the group's effects. Committed entries beyond `room` bytes wait for
     /// [`Group::take_withheld`].
     pub(crate) fn turn(&mut self, room: usize) -> Turn<W> {
         let mut ready = self.node.ready();
         let mut messages = self.to_wire(ready.take_messages());
         let mut after_sync = self.to_wire(ready.take_persisted_messages());
-        // A commit index that has grown is not worth a write of its own: whoever loses it finds it out again, as any
-        // replica does that hears of it late (Raft section 5.2: it is volatile), and what the engine has applied was committed.
+        // A commit index change alone needs no write. It is volatile (Raft section 5.2) and can be
+        // relearned, and applied entries are known to be committed.
         let vote = |hard_state: &&HardState| (hard_state.term, hard_state.vote);
         let mut hard_state = ready.hs().filter(|state| vote(state) != self.written_vote).cloned();
         if ready.entries().iter().any(changes_members) {
-            // By I7.
+            // Persist the commit index with a membership change (I7).
             hard_state = Some(self.node.raft.hard_state());
         }
         self.written_vote = hard_state.as_ref().map_or(self.written_vote, |state| vote(&state));
@@ -551,7 +552,7 @@ impl<W> Group<W> {
         if waits {
             self.writing.push_back((number, first.unwrap_or(u64::MAX)));
         } else if !self.is_writing() {
-            // It rests on nothing that is not on the disk.
+            // This turn depends on no pending write.
             self.node.on_persist_ready(number);
             messages.append(&mut after_sync);
         }
@@ -600,8 +601,8 @@ impl<W> Group<W> {
         self.withheld.is_some()
     }
 
-    /// The next of the committed entries that wait, up to `room` bytes; those who wait in vain are `superseded`. Where even
-    /// the first one has no room, none.
+    /// Returns the withheld entries that fit in `room` bytes, possibly none. Adds the waiters of
+    /// dead proposals to `superseded`.
     pub(crate) fn take_withheld(
         &mut self,
         room: usize,
@@ -620,7 +621,7 @@ impl<W> Group<W> {
         let fitting = fitting.count();
         entries.truncate(fitting);
         if let Some(change) = entries.iter().position(changes_members) {
-            // By I6: first what is before it, then this one alone.
+            // Deliver preceding entries first, then the membership change alone (I6).
             entries.truncate(change.max(1));
             self.changing = (change == 0).then(|| entries[0].index);
         }
@@ -636,11 +637,11 @@ impl<W> Group<W> {
         self.withheld_bytes
     }
 
-    /// Who waits for a committed entry; and who, by I3, waits in vain.
+    /// Returns a committed entry's waiter, and collects proposals that can never commit (I3).
     fn settle(&mut self, entry: &Entry, superseded: &mut Vec<W>) -> Option<W> {
         let mut waiter = None;
-        // Terms never fall along the log, so what stands behind this entry and is of an older term is dead. One
-        // such behind a live one is found out a little later.
+        // Terms never decrease along the log, so later proposals of older terms are dead. Any that
+        // follow a live proposal are found by a later call.
         while let Some(first) = self.pending.first_entry() {
             let (index, term) = *first.key();
             if index > entry.index && term >= entry.term {
@@ -661,7 +662,7 @@ impl<W> Group<W> {
         wire::join_appends(messages, MESSAGE_BYTES_MAX as usize)
     }
 
-    /// The writes of this turn and of all before it are in the log and, where a turn asked for it, durable.
+    /// Records that writes through turn `number` are complete, and synced where required.
     pub(crate) fn persisted(&mut self, number: u64) {
         while self.writing.front().is_some_and(|(turn, _)| *turn <= number) {
             self.writing.pop_front();
@@ -674,15 +675,15 @@ impl<W> Group<W> {
         self.fix_election_timeout();
     }
 
-    /// Those who wait for what this leader has proposed and knows to be committed since the last call: it may not be in its own
-    /// log yet, and then is not handed out.
+    /// Returns the waiters of this leader's proposals committed since the last call, even if not
+    /// yet written locally and so not delivered.
     pub(crate) fn newly_committed(&mut self) -> impl Iterator<Item = &mut W> {
         let (term, committed) = (self.node.raft.term, self.node.raft.raft_log.committed);
         let is_leader = self.is_leader();
         let from = (self.told + 1).min(committed);
         self.told = committed;
         let waiting = self.pending.range_mut((from, 0)..=(committed, u64::MAX));
-        // What it has appended in its own term nobody has replaced.
+        // Entries from the leader's own term cannot have been replaced.
         waiting.filter(move |((_, of), _)| is_leader && *of == term).map(|(_, waiter)| waiter)
     }
 }
@@ -697,7 +698,7 @@ mod tests {
     use crate::sim::log::SimLog;
     use crate::sim::testing::Seeded;
 
-    /// Replica 1 of three, and what it was told.
+    /// Replica 1 of three, with its proposal outcomes.
     struct World {
         log: Arc<SimLog>,
         group: Group<&'static str>,
@@ -794,7 +795,7 @@ mod tests {
             world.group.propose(Bytes::from_static(b"x"), name, false).unwrap();
         }
         world.drive();
-        // Another leader's first entry takes the place of all that, and is not known to be committed.
+        // Another leader's uncommitted first entry overwrites those proposals.
         let entry = Entry { term: 7, index: 11, ..Entry::default() };
         let append = Message { log_term: 5, entries: vec![entry].into(), ..Message::default() };
         world.hear(MessageType::MsgAppend, 7, 10, append);
@@ -871,8 +872,8 @@ mod tests {
         assert_eq!(role(&world), StateRole::PreCandidate);
     }
 
-    /// Caught by seed 463 at SERIALIZABLE and 313 at REPEATABLE READ: a split was applied where its right side had been removed and added
-    /// again, and the new replica stood in the old one's place.
+    /// A split can apply after its right replica was removed and re-added. The new, uninitialised
+    /// replica must not campaign in the old one's place.
     #[test]
     fn a_replica_without_data_does_not_stand() {
         let log = Arc::new(SimLog::open(SimDisk::new(), false).unwrap());

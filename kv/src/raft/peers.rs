@@ -1,7 +1,7 @@
-//! Where the replicas of a group live.
+//! Addresses of a group's replicas.
 //!
-//! - I1. A replica id lives on one store for ever, so what was once true of it stays true, whoever said it.
-//! - I2. Whoever was heard can be answered, also by a replica that has applied nothing that names the sender.
+//! - I1. A replica ID never changes stores, so an address from any source stays valid.
+//! - I2. A replica can reply to any sender, even one absent from its applied descriptor.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::ids::{NodeId, ReplicaId, StoreId};
 use crate::range::descriptor::RangeDescriptor;
 use crate::rpc::RaftMessage;
 
-/// Replicas of one group that are known, beside those of its descriptor.
+/// Limit on known peers, beyond which unknown senders are not recorded.
 const HEARD_MAX: usize = 64;
 
 /// A store of a node.
@@ -30,12 +30,12 @@ struct Peer {
     address: Address,
     /// The tick in which it was last heard.
     spoke: u64,
-    /// Until which tick it is known to have been there: the same, or later where it had no reason to speak.
+    /// Last tick at which the peer was known to be live. Can exceed `spoke` after quiescence.
     heard: u64,
 }
 
 impl Peers {
-    /// The members are these. Of others those are remembered that may have come since.
+    /// Records the descriptor's members, keeping other peers only if they may have joined since.
     pub(crate) fn learn(&mut self, descriptor: &RangeDescriptor) {
         let newest = descriptor.replicas.iter().map(|replica| replica.id()).max();
         self.known.retain(|id, _| Some(*id) > newest || descriptor.node_of(*id).is_some());
@@ -46,7 +46,7 @@ impl Peers {
         }
     }
 
-    /// The sender of a message says where it lives, and that it does.
+    /// Records the sender's address and liveness.
     pub(crate) fn hear(&mut self, message: &RaftMessage, tick: u64) {
         let address =
             Address { node: NodeId(message.from_node), store: StoreId(message.from_store) };
@@ -58,7 +58,7 @@ impl Peers {
         }
     }
 
-    /// A node was there until now, and its replicas had no reason to speak.
+    /// Marks a node's replicas as live through `tick`, after a period of expected silence.
     pub(crate) fn was_there(&mut self, node: NodeId, tick: u64) {
         for peer in self.known.values_mut().filter(|peer| peer.address.node == node) {
             peer.heard = tick;

@@ -1,13 +1,13 @@
-//! The end of a group's log, kept in memory: what is read again soon after it was written, by replication and by the
-//! apply loop (etcd and TiKV call it the entry cache).
+//! The entry cache: keeps the tail of a group's log in memory for replication and application.
 //!
-//! - I1. What it holds is what the log holds, or will hold: entries enter when they are handed to the log, and all that they
-//!   replace goes.
-//! - I2. Its entries are contiguous and reach to the log's last one. Applied ones are gone.
-//! - I3. Whatever it does not have, the log has. Until the log can read an entry ([`Recent::unwritten_from`]) it stays.
+//! - I1. The cache matches the log, including pending writes. An append evicts replaced entries.
+//! - I2. Cached entries are contiguous and end at the last index. Applied entries are evicted,
+//!   except for a few that followers may need.
+//! - I3. Every uncached entry is in the log. An entry stays cached until the log can read it
+//!   ([`Recent::unwritten_from`]).
 //!
-//! Bound: so many bytes in all groups of a store. A group for which there is no room keeps nothing but what is being written,
-//! for which the store's writer has a bound of its own.
+//! All groups of a store share a byte limit. Above it, a group keeps only pending writes, which the
+//! log writer bounds separately.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,13 +17,13 @@ use raft::eraftpb::Entry;
 
 use super::bytes_of;
 
-/// Bytes that the recent entries of a store take at most.
+/// Cache capacity per store.
 const RECENT_BYTES_MAX: usize = 32 << 20;
 
-/// What a group keeps of entries that are applied, for those who lack them.
+/// Per-group limit on applied entries kept for lagging followers.
 const LACKED_BYTES_MAX: usize = 16 << 10;
 
-/// What the recent entries of all groups of a store take.
+/// Total cached bytes of a store.
 #[derive(Default)]
 pub(crate) struct RecentBytes(AtomicUsize);
 
@@ -43,7 +43,7 @@ impl Recent {
         Recent { entries: VecDeque::new(), bytes: 0, all, tail: None, unwritten: u64::MAX }
     }
 
-    /// The log can read what is before this index. [`u64::MAX`]: everything.
+    /// Marks entries before `index` as readable from the log. [`u64::MAX`] means all.
     pub(super) fn unwritten_from(&mut self, index: u64) {
         self.unwritten = index;
         if self.all.0.load(Ordering::Relaxed) > RECENT_BYTES_MAX {
@@ -51,7 +51,7 @@ impl Recent {
         }
     }
 
-    /// These entries are at the end of the log now, in the place of what was at and behind the first of them.
+    /// Appends entries, replacing any at or after the first one's index.
     pub(super) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first().map(|entry| entry.index) else { return };
         while self.entries.back().is_some_and(|last| last.index >= first) {
@@ -75,7 +75,7 @@ impl Recent {
         }
     }
 
-    /// Entries through this one are not needed again, but for some of those behind `had`: others may lack them.
+    /// Evicts entries through `index`, but keeps some after `had` for lagging followers.
     pub(super) fn applied(&mut self, index: u64, had: u64) {
         let is_done = |recent: &Self, entry: &Entry| {
             let has_room = recent.bytes <= LACKED_BYTES_MAX
@@ -91,12 +91,12 @@ impl Recent {
         }
     }
 
-    /// The first index of the half-open interval that is here and not in the log, or its end.
+    /// Clamps `high` to the first index that the log cannot read yet.
     pub(super) fn readable_before(&self, high: u64) -> u64 {
         self.unwritten.min(high)
     }
 
-    /// The entries of the half-open interval, up to `max_bytes` but one at least, if they begin here.
+    /// Returns `low..high` if cached, limited to `max_bytes` but at least one entry.
     pub(super) fn read(&self, low: u64, high: u64, max_bytes: u64) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.index;
         let last = self.entries.back()?.index;
@@ -124,7 +124,7 @@ impl Recent {
         self.entries.get(at).map(|entry| entry.term)
     }
 
-    /// Keeps only what the log cannot read.
+    /// Evicts all entries that the log can read.
     fn shed(&mut self) {
         while self.entries.front().is_some_and(|first| first.index < self.unwritten) {
             let shed = self.entries.pop_front();
@@ -189,7 +189,7 @@ mod tests {
         assert_eq!(recent.term(12), Some(7), "terms stay known");
         recent.applied(13, 12);
         assert_eq!(indexes(recent.read(13, 14, 999)), Some(vec![(13, 7)]), "somebody lacks it");
-        // What was written while there was no room for it is not here: nor is what came before.
+        // A gap evicts all earlier entries.
         recent.append(vec![entry(15, 7, 10)]);
         assert_eq!((recent.read(13, 14, 999), recent.read(13, 16, 999)), (None, None));
         assert_eq!(indexes(recent.read(15, 16, 999)), Some(vec![(15, 7)]));

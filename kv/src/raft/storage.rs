@@ -42,7 +42,7 @@ impl SnapshotGate {
 }
 
 impl GroupStorage {
-    /// The storage of a group that has applied through this index, an entry of this term; an absent log is an initial one.
+    /// Opens storage at the given applied index and term. A missing log gets the initial state.
     pub(crate) fn open(
         log: Arc<dyn RaftLog>,
         range: RangeId,
@@ -71,7 +71,7 @@ impl GroupStorage {
         if state.hard_state.term == 0 {
             state.hard_state = initial().hard_state;
         }
-        // What is applied was committed, even if the log has not heard of it.
+        // Applied entries are committed, even if the persisted commit index lags.
         state.hard_state.commit = state.hard_state.commit.max(applied);
         if applied > state.last_index || applied < state.truncated.0 {
             return Err(LogError::Corrupt(format!(
@@ -95,8 +95,8 @@ impl GroupStorage {
         })
     }
 
-    /// The storage of an uninitialised replica: it has its hard state and no log. Whatever entries it is offered follow
-    /// something that it does not have.
+    /// Opens storage for an uninitialised replica: a hard state and an empty log that matches no
+    /// append.
     pub(crate) fn uninitialised(
         log: Arc<dyn RaftLog>,
         range: RangeId,
@@ -123,7 +123,7 @@ impl GroupStorage {
         (self.hard_state.term, self.hard_state.vote)
     }
 
-    /// The log now ends with these entries, or will: see [`GroupStorage::unwritten_from`].
+    /// Records appended entries, possibly not yet written: see [`GroupStorage::unwritten_from`].
     pub(super) fn note_appended(&mut self, entries: Vec<Entry>) {
         if let Some(last) = entries.last() {
             self.last_index = last.index;
@@ -132,33 +132,33 @@ impl GroupStorage {
         self.recent.append(entries);
     }
 
-    /// What is before this index can be read from the log. [`u64::MAX`]: everything.
+    /// Marks entries before `index` as readable from the log. [`u64::MAX`] means all.
     pub(super) fn unwritten_from(&mut self, index: u64) {
         self.recent.unwritten_from(index);
     }
 
-    /// Entries through this one are applied. Those behind `had` others may lack.
+    /// Records the applied index. Followers may still need entries after `had`.
     pub(super) fn note_applied(&mut self, index: u64, term: u64, had: u64) {
         self.recent.applied(index, had);
         self.applied = (index, term);
     }
 
-    /// Nobody lacks anything that is applied.
+    /// Evicts all applied entries from the cache.
     pub(super) fn forget_applied(&mut self) {
         self.recent.applied(self.applied.0, u64::MAX);
     }
 
-    /// The group does not ask for snapshots, or does again.
+    /// Pauses or resumes snapshot requests.
     pub(super) fn pause_snapshots(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
     }
 
-    /// Who votes, as of the last applied entry.
+    /// Returns the configuration as of the last applied entry.
     pub(super) fn conf(&self) -> &ConfState {
         &self.conf_state
     }
 
-    /// Who votes now.
+    /// Records a new configuration.
     pub(super) fn note_conf(&mut self, conf_state: ConfState) {
         self.conf_state = conf_state;
     }
@@ -169,7 +169,7 @@ impl GroupStorage {
         self.weight.truncate(index);
     }
 
-    /// Bytes of the log, about.
+    /// Returns the approximate log size.
     pub(super) fn bytes(&self) -> u64 {
         self.weight.bytes()
     }
@@ -178,7 +178,7 @@ impl GroupStorage {
     pub(crate) fn read(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<Entry>, LogError> {
         match self.recent.read(low, high, max_bytes) {
             Some(entries) => Ok(entries),
-            // Who asks takes less than all.
+            // Callers accept a partial result.
             None => {
                 let high = self.recent.readable_before(high);
                 self.log.entries(self.range, low, high, max_bytes)
@@ -248,7 +248,7 @@ impl Storage for GroupStorage {
         if term == 0 || self.is_paused || self.gate.is_closed.load(Ordering::Relaxed) {
             return Err(Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         }
-        // The store makes the rest, and sends it: this says what it has at least.
+        // Only metadata: the store builds and sends a snapshot at this index or later.
         let mut snapshot = Snapshot::default();
         let metadata = snapshot.mut_metadata();
         (metadata.index, metadata.term) = (index, term);

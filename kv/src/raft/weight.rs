@@ -1,4 +1,4 @@
-//! How many bytes a group's log has, about: those of the entries that were written since the group was opened.
+//! Estimates a group's log size from the entries written since the group was opened.
 
 use std::collections::VecDeque;
 
@@ -6,7 +6,7 @@ use raft::eraftpb::Entry;
 
 use super::bytes_of;
 
-/// Bytes that are counted together.
+/// Target size of a bucket.
 const BUCKET_BYTES: u64 = 4 << 10;
 
 /// The bytes of a log's entries, in buckets by index.
@@ -18,10 +18,10 @@ pub(super) struct Weight {
 }
 
 impl Weight {
-    /// These entries are at the end of the log now, in the place of what was at and behind the first of them.
+    /// Counts appended entries, which replace any at or after the first one's index.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        // A bucket that is replaced in part counts on, as if it were not.
+        // A partly replaced bucket still counts in full.
         while self.buckets.len() > 1
             && self
                 .buckets
@@ -42,7 +42,7 @@ impl Weight {
         }
     }
 
-    /// The log begins behind this index.
+    /// Drops buckets that end at or before `index`.
     pub(super) fn truncate(&mut self, index: u64) {
         while self.buckets.front().is_some_and(|(last, _)| *last <= index) {
             self.bytes -= self.buckets.pop_front().map_or(0, |(_, bytes)| bytes);

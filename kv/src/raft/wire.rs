@@ -1,4 +1,5 @@
-//! raft-rs's messages as ours and back. Of a snapshot only its index is said: the store sends it by itself, in parts.
+//! Converts raft-rs messages to and from the wire format. A snapshot message carries only its
+//! index; the store streams the data separately.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use crate::ids::RangeId;
 use crate::rpc::{LogEntry, RaftMessage};
 
-/// Our form of a message of `range`.
+/// Converts a message of `range` to the wire format.
 pub(crate) fn encode(range: RangeId, message: Message) -> RaftMessage {
     RaftMessage {
         range_id: range.0,
@@ -29,13 +30,13 @@ pub(crate) fn encode(range: RangeId, message: Message) -> RaftMessage {
         context: message.context,
         priority: message.priority,
         request_snapshot: message.request_snapshot,
-        // The store says who lives where.
+        // The store fills in the addresses.
         ..RaftMessage::default()
     }
 }
 
-/// Makes one message of those to one replica of which each goes on where the one before ends: raft-rs makes one of each
-/// proposal, and the receiver would answer each. `max_bytes` of entries in one, unless one alone has more.
+/// Merges contiguous appends to one replica, up to `max_bytes` of entries; larger appends stay
+/// whole. raft-rs emits one per proposal, and each would need a response.
 pub(crate) fn join_appends(
     messages: impl Iterator<Item = RaftMessage>,
     max_bytes: usize,
@@ -68,12 +69,12 @@ pub(crate) fn join_appends(
     joined
 }
 
-/// True iff the message hands over a leadership.
+/// Returns true if the message transfers leadership.
 pub(crate) fn hands_over(message: &RaftMessage) -> bool {
     message.kind == MessageType::MsgTimeoutNow.value()
 }
 
-/// raft-rs's form. `None` when the type is unknown or local: then it is not a message of this version.
+/// Converts to a raft-rs message. Returns `None` for unknown or local types.
 pub(crate) fn decode(message: RaftMessage) -> Option<Message> {
     let kind = MessageType::from_i32(message.kind)?;
     let is_none = matches!(kind, MessageType::MsgPropose | MessageType::MsgSnapshot);
@@ -175,7 +176,7 @@ mod tests {
             append(2, 5, 11, 2, 9),
             beat.clone(),
             append(2, 5, 13, 0, 10),
-            // A probe from further back; what follows follows that one; another term.
+            // An earlier probe, an append not contiguous with it, and a new term.
             append(2, 5, 9, 0, 10),
             append(2, 5, 13, 1, 10),
             append(2, 6, 14, 1, 10),

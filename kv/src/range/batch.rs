@@ -16,7 +16,7 @@ pub struct BatchOp {
     /// User key, unescaped.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: Bytes,
-    /// What follows the key in that space.
+    /// Key suffix within that space.
     #[prost(bytes = "bytes", tag = "3")]
     pub suffix: Bytes,
     /// The new value; none removes the entry.
@@ -25,7 +25,7 @@ pub struct BatchOp {
 }
 
 impl BatchOp {
-    /// Of a change that says something of a span: where that ends.
+    /// Returns the end key if this operation writes a span entry.
     pub(crate) fn span_end(&self) -> Option<Bytes> {
         let stored = self.value.as_ref().filter(|_| self.space == Space::Erased as u32)?;
         SpanEntry::of(self.key.clone(), Bytes::new(), stored.clone()).map(|entry| entry.end)
@@ -42,24 +42,24 @@ pub struct WriteBatch {
 }
 
 impl WriteBatch {
-    /// Sets an entry that is not there. (Or, in a space whose bytes do not count, one that may be: [`Size`].)
+    /// Inserts a new entry. It may already exist only in a space that [`Size`] does not count.
     pub fn put(&mut self, space: Space, key: Bytes, suffix: Bytes, value: Bytes) {
         self.growth.grow(space, (key.len() + suffix.len() + value.len()) as i64);
         self.push(BatchOp { space: space as u32, key, suffix, value: Some(value) });
     }
 
-    /// Sets an entry that is there, with a value of so many bytes.
+    /// Replaces an existing entry whose value has `old` bytes.
     pub fn replace(&mut self, space: Space, key: Bytes, suffix: Bytes, value: Bytes, old: usize) {
         self.growth.grow(space, value.len() as i64 - old as i64);
         self.push(BatchOp { space: space as u32, key, suffix, value: Some(value) });
     }
 
-    /// Sets an entry that is about a span (`kv::range::spans`).
+    /// Writes a span entry (`kv::range::spans`).
     pub fn put_span(&mut self, entry: &SpanEntry) {
         self.put(Space::Erased, entry.start.clone(), entry.suffix.clone(), entry.stored());
     }
 
-    /// Removes an entry that is there, with a value of so many bytes.
+    /// Removes an existing entry whose value has `old` bytes.
     pub fn remove(&mut self, space: Space, key: Bytes, suffix: Bytes, old: usize) {
         self.growth.grow(space, -((key.len() + suffix.len() + old) as i64));
         self.delete(space, key, suffix);
@@ -72,19 +72,19 @@ impl WriteBatch {
 
     fn push(&mut self, op: BatchOp) {
         let len = op.encoded_len();
-        // With the tag of a field and its length.
+        // Include the protobuf tag and length prefix.
         self.bytes += 1 + prost::length_delimiter_len(len) + len;
         self.ops.push(op);
     }
 
-    /// Adds the changes of another batch behind the own ones.
+    /// Appends the operations of `other`.
     pub fn append(&mut self, other: WriteBatch) {
         self.bytes += other.bytes;
         self.growth += other.growth;
         self.ops.extend(other.ops);
     }
 
-    /// By how much the range's versions grow.
+    /// Returns the change in range size.
     pub fn growth(&self) -> Size {
         self.growth
     }

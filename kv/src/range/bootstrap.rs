@@ -1,7 +1,7 @@
-//! The first ranges of a cluster, and what a store knows of itself.
+//! A cluster's initial ranges, and the store identity.
 //!
-//! Bootstrapping is a pure function of the cluster's id and first members, so that every member writes the same
-//! initial state and no snapshot is needed to begin.
+//! Bootstrap is a pure function of the cluster ID and initial members, so all members write the
+//! same state and need no snapshot.
 
 use std::ops::RangeInclusive;
 
@@ -32,14 +32,13 @@ pub const KEYSPACE_END: &[u8] = &[0xff];
 /// Ids below it are never allocated.
 const FIRST_ALLOCATED_ID: u64 = 100;
 const IDENT: &[u8] = b"ident";
-/// Format of stores: what keys and values look like, from the engine's up to SQL's (`docs/storage-format.md`). The first byte
-/// of the identity, which the builds of every format read.
+/// Version of all key and value encodings, from the engine to SQL (`docs/internals/storage-format.md`).
+/// Stored as the first byte of the identity, where every build can read it.
 pub const STORE_FORMAT: u8 = 10;
-/// Stores of these formats are stores of the present format in which some things have not happened yet. Opening one makes it
-/// one of the present format.
+/// Older formats that are subsets of the current one. Opening such a store upgrades it.
 const FORMER_FORMATS: RangeInclusive<u8> = 2..=9;
 
-/// What a store knows of itself.
+/// The persistent identity of a store.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct StoreIdent {
     /// Random number shared by all nodes of a cluster.
@@ -48,13 +47,13 @@ pub struct StoreIdent {
     /// The node that the store belongs to.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
-    /// Its number. Zero: it is the node's first store, and has the node's.
+    /// The store ID. Zero means the node's first store, whose ID equals the node ID.
     #[prost(uint64, tag = "3")]
     pub store_id: u64,
 }
 
 impl StoreIdent {
-    /// Of the first store of a node.
+    /// Returns the identity of a node's first store.
     pub fn first(cluster_id: u64, node: NodeId) -> Self {
         StoreIdent { cluster_id, node_id: node.0, store_id: node.0 }
     }
@@ -65,8 +64,7 @@ impl StoreIdent {
     }
 }
 
-/// The descriptors that a cluster of these nodes begins with: meta, system, data; each with a replica on
-/// every node.
+/// Returns the initial meta, system and data descriptors, each with a replica on every node.
 pub fn initial_ranges(nodes: &[NodeId]) -> Vec<RangeDescriptor> {
     let replicas: Vec<Replica> = (1..)
         .zip(nodes)
@@ -107,7 +105,7 @@ pub async fn bootstrap(
     engine.sync().await
 }
 
-/// Makes an empty store one of a cluster that is there: it has no range yet. Durably.
+/// Durably initializes an empty store, without ranges, as part of an existing cluster.
 pub async fn join(engine: &dyn Engine, ident: &StoreIdent) -> Result<(), EngineError> {
     let mut batch = EngineBatch::default();
     put_ident(&mut batch, ident);
@@ -122,32 +120,32 @@ fn put_ident(batch: &mut EngineBatch, ident: &StoreIdent) {
     batch.put(keys::store_key(IDENT), value.freeze());
 }
 
-/// Says that a store has the present format, before anything is written that builds of the former ones do not know: should a
-/// crash lose it, then all that is later as well.
+/// Records the current format. Must precede any write that older builds cannot read: a crash that
+/// loses this write then loses those too.
 pub(crate) fn renew_ident(engine: &dyn Engine, ident: &StoreIdent) -> Result<(), EngineError> {
     let mut batch = EngineBatch::default();
     put_ident(&mut batch, ident);
     engine.apply(batch)
 }
 
-/// Why a store does not say what it knows of itself.
+/// Why the store identity could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentError {
     /// The engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The store is another build's.
+    /// The store has an unsupported format.
     #[error(
         "the store has format {found}, and this build reads and writes format {STORE_FORMAT}: \
          start it with the build that wrote it, and copy its tables into a new cluster"
     )]
     Format {
-        /// Its format.
+        /// The format on disk.
         found: u8,
     },
 }
 
-/// What the store knows of itself; `None` when it was never bootstrapped.
+/// Reads the store identity. Returns `None` if the store was never bootstrapped.
 pub fn read_ident(engine: &dyn Engine) -> Result<Option<StoreIdent>, IdentError> {
     let Some(value) = engine.snapshot().get(&keys::store_key(IDENT))? else { return Ok(None) };
     match value.split_first() {

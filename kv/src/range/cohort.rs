@@ -1,11 +1,11 @@
-//! What the trackers of many sleeping ranges have in common: until when their leases last, and what is closed there. Both move twice a
-//! second, for all of them at once.
+//! A lease end and closed timestamp shared by many quiesced ranges, advanced twice a second.
 //!
-//! A tracker joins while nobody writes there ([`super::tracker::Tracker::join`]). It leaves by itself before somebody does, or when its lease
-//! is revoked, and keeps what the cohort had then.
+//! A tracker joins while it has no writers ([`super::tracker::Tracker::join`]). It leaves before a
+//! write or when its lease is revoked, and keeps the cohort's values at that time.
 //!
-//! - I1. Whoever closes a timestamp and then asks who has left, knows: all others have it closed, also if they are leaving just now.
-//! - I2. Nobody gains by joining: a tracker that is behind the cohort stays out.
+//! - I1. After `close` and then `take_left`, the timestamp is closed on every member not returned,
+//!   even one that is leaving concurrently.
+//! - I2. Joining never advances a tracker: one that lags the cohort cannot join.
 
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
@@ -14,12 +14,12 @@ use crate::clock::Timestamp;
 use crate::ids::RangeId;
 use crate::sync::{AtomicU64, Mutex};
 
-/// Moved on by one thread, which is the one that lets trackers join. Any thread may read it, or make one leave.
+/// One thread advances the cohort and adds trackers. Any thread may read it or remove a tracker.
 #[derive(Debug, Default)]
 pub(crate) struct Cohort {
     lasts: AtomicU64,
     closed: AtomicU64,
-    /// Since that was last asked: no more than have joined.
+    /// Ranges that left since the last `take_left`. Bounded by the number that joined.
     left: Mutex<Vec<RangeId>>,
 }
 
@@ -28,7 +28,7 @@ impl Cohort {
         Timestamp::from_raw(self.lasts.load(Ordering::SeqCst))
     }
 
-    /// All of their leases last until then, or longer.
+    /// Extends all members' leases to at least `ts`.
     pub(crate) fn last_until(&self, ts: Timestamp) {
         self.lasts.fetch_max(ts.raw(), Ordering::SeqCst);
     }
@@ -37,19 +37,19 @@ impl Cohort {
         Timestamp::from_raw(self.closed.load(Ordering::SeqCst))
     }
 
-    /// Closes up to there, but not for those that [`Cohort::take_left`] names next.
+    /// Closes `ts` for all members except those that [`Cohort::take_left`] returns next.
     pub(crate) fn close(&self, ts: Timestamp) {
         self.closed.fetch_max(ts.raw(), Ordering::SeqCst);
     }
 
-    /// Who has left since this was last asked.
+    /// Returns the ranges that left since the last call.
     pub(crate) fn take_left(&self) -> Vec<RangeId> {
         std::mem::take(&mut self.left())
     }
 
-    /// A range leaves. Says until when its lease lasts, and what is closed there.
+    /// Removes a range and returns its lease end and closed timestamp.
     pub(super) fn leave(&self, range: RangeId) -> (Timestamp, Timestamp) {
-        // Noted first, and looked at then: who closes does it the other way round (I1).
+        // Record the departure before reading. The closing thread uses the opposite order (I1).
         self.left().push(range);
         (self.lasts(), self.closed())
     }

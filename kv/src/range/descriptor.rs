@@ -1,20 +1,19 @@
 //! A range's bounds and members.
 //!
-//! - I1. Who votes is said by the members' kinds, and nowhere else: Raft's configuration is made of them
-//!   ([`RangeDescriptor::conf_state`]). The descriptor is written with the applied index, so that it is the configuration as of
-//!   that index.
-//! - I2. A replica id is given once. How members change: [`crate::range::members`].
+//! - I1. The replica kinds alone define the Raft configuration ([`RangeDescriptor::conf_state`]).
+//!   The descriptor is written with the applied index, so it is the configuration at that index.
+//! - I2. Replica IDs are never reused. See [`crate::range::members`] for membership changes.
 
 use ::raft::eraftpb::ConfState;
 use bytes::Bytes;
 
 use crate::ids::{NodeId, RangeId, ReplicaId, StoreId};
 
-/// What a replica is for its group.
+/// A replica's role in its Raft group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum ReplicaKind {
-    /// Votes, and counts for what is committed.
+    /// Votes and counts towards the commit quorum.
     Voter = 0,
     /// Has the log and applies it, but does not vote.
     Learner = 1,
@@ -35,10 +34,10 @@ pub struct Replica {
     /// The node that holds this copy.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
-    /// The store that holds it, of that node. Zero, as descriptors of earlier builds have it: the node's first store.
+    /// The replica's store. Zero, written by earlier builds, means the node's first store.
     #[prost(uint64, tag = "3")]
     pub store_id: u64,
-    /// What it is for its group.
+    /// The replica's role.
     #[prost(enumeration = "ReplicaKind", tag = "4")]
     pub kind: i32,
 }
@@ -84,11 +83,11 @@ pub struct RangeDescriptor {
     /// The members, ascending by replica id.
     #[prost(message, repeated, tag = "5")]
     pub replicas: Vec<Replica>,
-    /// The id of the next replica that comes. Zero: no member has changed yet, and it is the one after the last.
+    /// Next replica ID to allocate. Zero before any membership change: use the last ID plus one.
     #[prost(uint64, tag = "6")]
     pub next_replica_id: u64,
-    /// The range begins where somebody has cut: it does not merge with its left neighbour by itself before then. Milliseconds since the
-    /// Unix epoch; the greatest for ever.
+    /// After a manual split, prevents automatic merges with the left neighbour until this Unix time
+    /// in milliseconds. `u64::MAX` means forever.
     #[prost(uint64, tag = "7")]
     pub kept_until_ms: u64,
 }
@@ -119,7 +118,7 @@ impl RangeDescriptor {
         self.replicas.iter().find(|replica| replica.store() == store)
     }
 
-    /// Who votes, for Raft. By I1.
+    /// Derives the Raft configuration from the replica kinds (I1).
     pub fn conf_state(&self) -> ConfState {
         let mut conf = ConfState::default();
         let is_joint = |kind| !matches!(kind, ReplicaKind::Voter | ReplicaKind::Learner);
@@ -149,7 +148,7 @@ impl RangeDescriptor {
         conf
     }
 
-    /// The members that vote, and neither come nor go.
+    /// Returns the voters that are neither incoming nor outgoing.
     pub fn voters(&self) -> impl Iterator<Item = &Replica> + Clone {
         self.replicas.iter().filter(|member| member.kind() == ReplicaKind::Voter)
     }

@@ -1,10 +1,10 @@
-//! The directory: which range holds which keys, as the ranges themselves last said.
+//! The range directory: maps keys to the last reported range descriptors.
 //!
-//! It is replicated in the meta range and cached by routers, under one rule: an entry is accepted iff its
-//! generation exceeds that of every other entry it overlaps, and of its own id; what it overlaps goes, it
-//! stays. A split gives both sides the next generation, so the two together displace their parent, in either
-//! order. Holes are legal for a while. The directory only says whom to ask; the range's own replicated state
-//! is the truth.
+//! The meta range replicates it and routers cache it. Both accept a descriptor only if its
+//! generation exceeds that of every entry that overlaps it or has its ID, and then remove those
+//! entries. Both sides of a split have the next generation, so they replace their parent in either
+//! order. Temporary gaps are allowed. The directory is only a routing hint; a range's replicated
+//! state is authoritative.
 
 use bytes::Bytes;
 
@@ -21,7 +21,7 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The entries that have to go if `new` is accepted by the rule, `None` if it is not. Looks at those alone.
+    /// Returns the entries that `new` would replace, or `None` if it is stale. Visits no others.
     pub fn displaced(&self, new: &RangeDescriptor) -> Option<Vec<RangeDescriptor>> {
         let mut displaced: Vec<RangeDescriptor> =
             self.from(&new.start).take_while(|old| old.start < new.end).cloned().collect();
@@ -33,8 +33,7 @@ impl Directory {
         displaced.iter().all(|old| old.generation < new.generation).then_some(displaced)
     }
 
-    /// Applies the rule of acceptance. Returns the entries that had to go when it was accepted, `None` when
-    /// it was not. An entry equal to what is there is not accepted: there is nothing to do.
+    /// Inserts `new` and returns the replaced entries, or `None` if it is stale or already present.
     pub fn upsert(&mut self, new: RangeDescriptor) -> Option<Vec<RangeDescriptor>> {
         let displaced = self.displaced(&new)?;
         for old in &displaced {
@@ -61,7 +60,7 @@ impl Directory {
         self.by_end.after(key)
     }
 
-    /// What the directory says of a range.
+    /// Returns the entry for `range`.
     pub fn of(&self, range: RangeId) -> Option<&RangeDescriptor> {
         self.by_end.get(self.ends.get(&range.0)?)
     }
@@ -120,7 +119,7 @@ mod tests {
     #[test]
     fn the_rule_of_acceptance_by_looking_at_everything() {
         use crate::env::Rng;
-        // Entries of four ids, over ten keys; what is overlapped is found by looking at all.
+        // Compare with a brute-force search, over four IDs and ten keys.
         let rng = crate::sim::testing::Seeded::new(7);
         let mut directory = Directory::default();
         for _ in 0..20_000 {

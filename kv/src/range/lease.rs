@@ -1,21 +1,46 @@
-//! The lease on a range: who may serve it, and until when.
+//! Range leases: which replica may serve a range, and until when.
 //!
 //! ```text
-//!  time of the clocks ─────────────────────────────────────────────────────────────────▶
+//!  time ────────────────────────────────────────────────────────────────────────────────▶
 //!  n1  │ start                      stasis │                │ expiration
-//!      ├──────────── serves ───────────────┼── serves none ─┤
+//!      ├──────────── serves ───────────────┼── not served ──┤
 //!  n2                                                       │ start (of the next sequence)
 //!                                                           ├──────────── serves ──────
 //!                                          ◀─ max. offset ─▶
 //! ```
 //!
-//! - I1. A timestamp is served under one lease at most: a successor starts at or after the expiration (checked when the
-//!   change is applied, [`crate::range::command::LeaseChange`]), and a holder serves below its stasis alone, so that no clock
-//!   within the maximum offset sees two holders. Or the holder has handed the lease over, and serves nothing any more: then
-//!   the successor starts by its holder's clock at what the old one's showed, knows what was served ([`ReadSummary`]), and
-//!   ends no earlier.
-//! - I2. Only the life that acquired a lease serves under it: a process that begins anew has lost its timestamp cache.
-//! - I3. A holder whose clock may be wrong serves nothing: leases are judged by clocks.
+//! - I1. At most one lease serves a timestamp. A new lease starts at or after the previous
+//!   expiration (checked when [`crate::range::command::LeaseChange`] applies). The leaseholder
+//!   serves only timestamps before *stasis*, the final maximum clock offset of its lease, so no
+//!   clock within the offset sees two leaseholders. In a lease transfer, the old leaseholder stops
+//!   serving first. The new one receives a [`ReadSummary`] and serves once its clock reaches the
+//!   transfer time. Its lease expires no earlier than the old one.
+//! - I2. Only the process incarnation that acquired a lease serves under it, because a restart
+//!   loses the timestamp cache.
+//! - I3. A leaseholder does not serve while its clock is suspect, because leases depend on clocks.
+//!
+//! # Example
+//!
+//! A data range has voters on n1, n2 and n3. Times are in seconds. Leases last 2.00 and are renewed
+//! with 1.25 left, store liveness support lasts 1.75, and the maximum clock offset is 0.50.
+//!
+//! 1. **Acquisition.** At 10.00, n1 is the Raft leader, has applied an entry of its own term, and
+//!    finds lease 6 expired. It proposes lease 7 for `[10.00, 12.00)`. Once that applies, n1 serves
+//!    timestamps below 11.50. At 10.80 it extends the lease to 12.80 through the Raft log.
+//! 2. **Store liveness.** n1 fortifies its leadership: n2 and n3 promise not to vote while their
+//!    nodes support n1 (`store::support`). n1 requests support twice a second, for all its ranges
+//!    at once. At 20.00, n2 grants support until 21.75. Together they are a quorum, so lease 7
+//!    lasts until 21.75 without a log entry, and n1 serves timestamps below 21.25.
+//! 3. **Transfer.** At 20.20, n2 agrees to take the lease (`store::hand_over`). n1 stops serving,
+//!    waits for in-flight requests, and proposes lease 8 for `[20.20, 22.20)` with a read summary.
+//!    If n1 served a read of a key at 20.15, the summary keeps n2 from writing that key at or below
+//!    20.15. n2 serves once it has applied the lease and its own clock reaches 20.20. Raft
+//!    leadership moves to n2, which fortifies it in turn.
+//! 4. **Failover.** At 30.00, n2 obtains support until 31.75, and at 30.10 it crashes. n1 and n3
+//!    withdraw support when their clocks pass 31.75, and n3 campaigns. n1's vote reports the
+//!    promise of 31.75, so n3 cannot start a lease before then, although the expiration in the log
+//!    is long past. At 31.90, n3 acquires lease 9 for `[31.90, 33.90)`. It needs no read summary:
+//!    even if n2 was only partitioned, it served no timestamp at or above 31.25.
 
 use std::time::Duration;
 
@@ -36,47 +61,46 @@ pub struct Lease {
     /// The node of that replica.
     #[prost(uint64, tag = "3")]
     pub node_id: u64,
-    /// Random per process start: a restarted holder does not inherit its own lease, since its timestamp
-    /// cache is gone.
+    /// Random per process start. A restart loses the timestamp cache, and with it the lease.
     #[prost(fixed64, tag = "4")]
     pub incarnation: u64,
-    /// When it began. Greater than the expiration of every lease with a lower sequence.
+    /// Start timestamp. At or after the previous lease's expiration, except in a lease transfer.
     #[prost(fixed64, tag = "5")]
     pub start: u64,
-    /// When it ends, exclusive.
+    /// Expiration timestamp, exclusive. Store liveness can extend the lease beyond it.
     #[prost(fixed64, tag = "6")]
     pub expiration: u64,
 }
 
 impl Lease {
-    /// When it began.
+    /// Returns the start timestamp.
     pub fn start_ts(&self) -> Timestamp {
         Timestamp::from_raw(self.start)
     }
 
-    /// When it ends, exclusive.
+    /// Returns the expiration timestamp, exclusive.
     pub fn expiration_ts(&self) -> Timestamp {
         Timestamp::from_raw(self.expiration)
     }
 
-    /// True iff this life of this node acquired it. It may be over.
+    /// Returns true if the lease belongs to this node and incarnation, even if it has expired.
     pub fn is_held_by(&self, holder: Holder) -> bool {
         self.node_id == holder.node.0 && self.incarnation == holder.incarnation
     }
 
-    /// May its holder serve at `ts`, by a clock that shows `now` and may be wrong by `max_offset`? By I1.
+    /// Returns true if the lease is valid at `now` and `ts` is before its stasis period (I1).
     pub fn covers(&self, ts: Timestamp, now: Timestamp, max_offset: Duration) -> bool {
         let is_current = self.start_ts() <= now && now < self.expiration_ts();
         ts < self.expiration_ts().saturating_sub(max_offset) && is_current
     }
 }
 
-/// What was served under a lease, for whoever gets it handed over: the transaction layer writes it, and reads it. A replica
-/// that gets the lease knows by it what another lease would begin above.
+/// The reads served under a lease, encoded by the transaction layer. In a lease transfer, it
+/// protects the reads that a lease acquired after expiration would simply start above.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReadSummary(pub Bytes);
 
-/// Who can hold leases: a node, for as long as its process lives.
+/// Identifies a leaseholder: one process incarnation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Holder {
     /// The node.
@@ -101,7 +125,7 @@ mod tests {
         let covers = |ts: u64, now: u64| {
             lease.covers(ms(begin + ts), ms(begin + now), Duration::from_millis(500))
         };
-        // What was handed over by a clock that is ahead waits for the own one. The past may be read.
+        // A transferred lease waits for the local clock. Reads below its start are then allowed.
         assert!(!covers(900, 999) && !covers(1_200, 999));
         assert!(covers(900, 1_000) && covers(4_499, 1_000));
         assert!(!covers(4_500, 1_000));

@@ -1,7 +1,7 @@
-//! How often a range is asked for something, and for which keys.
+//! Counts a range's requests and samples their key spans.
 //!
-//! Each request counts; of those since the last look a sample is kept, in which each has the same chance to be (reservoir sampling,
-//! Vitter's algorithm R, with the request's number in the place of a random one).
+//! Uses reservoir sampling (Vitter's algorithm R), with a hash of the request number in place of a
+//! random number.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -15,7 +15,7 @@ const SAMPLE: u64 = 64;
 #[derive(Debug, Default)]
 pub struct Load {
     requests: AtomicU64,
-    /// Those of other nodes since the store was opened.
+    /// Requests from other nodes since the store was opened.
     foreign: AtomicU64,
     sample: Mutex<Vec<Asked>>,
     /// The last attempt to split the range by size found no split key.
@@ -26,12 +26,12 @@ pub struct Load {
 type Asked = (Bytes, Bytes);
 
 impl Load {
-    /// Somebody asks for something in a half-open span.
+    /// Records a request for a half-open span.
     pub fn note(&self, start: &[u8], end: &[u8]) {
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
         let place = match number < SAMPLE {
             true => number,
-            // As good as random, and the same every time.
+            // Pseudorandom but deterministic.
             false => (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % (number + 1),
         };
         if place >= SAMPLE {
@@ -45,7 +45,7 @@ impl Load {
         }
     }
 
-    /// Another node has asked for something.
+    /// Counts a request from another node.
     pub fn note_foreign(&self) {
         self.foreign.fetch_add(1, Ordering::Relaxed);
     }
@@ -63,8 +63,8 @@ impl Load {
     }
 }
 
-/// The key that divides a sample of requests best: about as many before it as from it on, and few that are on both sides. None if
-/// either side would have less than a quarter: one key has the load, or most requests ask for everything.
+/// Returns the split key that best balances the sample. Returns `None` if a side would get less
+/// than a quarter, as with a single hot key or full scans.
 pub fn fair_cut(sample: &[Asked]) -> Option<Bytes> {
     let rate = |cut: &Bytes| {
         let left = sample.iter().filter(|(_, end)| end <= cut).count();
@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(fair_cut(&one_key), None);
         let everything: Vec<_> = (0..60).map(|n| (key(n), key(100))).collect();
         assert_eq!(fair_cut(&everything), None);
-        // A hot key, and a quarter of all before it.
+        // A hot key, with a third of the requests before it.
         let hot: Vec<_> = (0..60).map(|n| (key(n.min(20)), key(n.min(20) + 1))).collect();
         assert_eq!(fair_cut(&hot), Some(key(20)));
         assert_eq!(fair_cut(&[]), None);

@@ -1,27 +1,27 @@
-//! The state machine of one range: log entries in, engine changes out.
+//! A range's state machine: turns log entries into engine changes.
 //!
-//! Promised: replicas that have applied the same entries hold the same bytes. Everything here is a function
-//! of the entry and of replicated state: no clock, no node identity, no random number.
+//! Replicas that apply the same entries hold the same bytes. Application depends only on the entry
+//! and replicated state, never on clocks, node identity or randomness.
 //!
-//! The checks, in this order (CockroachDB's forced errors):
+//! The apply-time checks (CockroachDB's forced errors), in order:
 //!
-//! - I1. An empty entry (a new leader's first) changes nothing but the applied index.
-//! - I2. The command's lease sequence is the current lease's. A lease command must name the current lease as its
-//!   previous one; a new sequence must start at or after the old expiration, or be handed over by the old holder; an
-//!   extension must not shorten it.
-//! - I3. The command's lease index is above every one applied. Gaps are legal.
-//! - I4. The command's write timestamp is above the floor.
-//! - I5. All keys and spans of a batch lie in the range as it is now: an evaluation that raced a split is void.
-//! - I6. The command's write timestamp is above what earlier commands have closed. The lease holder has broken its word
-//!   otherwise, and its store stops; what anybody has read below what is closed stays true, because no replica applies it.
+//! - I1. An empty entry (a new leader's first) changes only the applied index.
+//! - I2. The lease sequence must be current. A lease command must name the current lease. A new
+//!   sequence starts at or after the old expiration unless transferred, and an extension cannot
+//!   shorten a lease.
+//! - I3. The lease index must exceed all applied ones. Gaps are allowed.
+//! - I4. The write timestamp must be above the GC threshold.
+//! - I5. All keys and spans must be within the current bounds, which rejects a batch that raced
+//!   with a split.
+//! - I6. The write timestamp must be above the closed timestamp. A violation stops the
+//!   leaseholder's store. No replica applies the write, so follower reads stay valid.
+//! - I7. A frozen range applies no commands (M3 of `range::merge`). This is checked first.
 //!
-//! - I7. A range that is frozen applies nothing (M3 of `range::merge`): this is looked at first.
+//! A rejected command still advances the applied index. Changes and the applied index share one
+//! engine batch, which may cover many entries.
 //!
-//! A rejected command still moves the applied index. Changes and applied index go into one engine batch, which may hold
-//! those of many entries.
-//!
-//! HAZARD: an entry that cannot be decoded or applied must stop the node. Reporting it as rejected would let
-//! this copy differ from one on which it worked.
+//! HAZARD: an entry that cannot be decoded or applied must stop the node. Rejecting it would make
+//! this replica diverge from those that applied it.
 
 use ::raft::eraftpb::{Entry, EntryType};
 
@@ -33,15 +33,15 @@ use crate::range::mutations;
 use crate::range::rejection::Rejection;
 use crate::range::state::{RangeState, damaged};
 
-/// What applying an entry did, or which check of its command failed.
+/// An entry's side effects, or the check that it failed.
 pub type Outcome = Result<SideEffects, Rejection>;
 
 impl RangeState {
-    /// Applies one entry: adds its changes to `batch`. The new applied state goes there once the last entry of the batch is
-    /// applied ([`RangeState::save_applied`]). `mutation` says which deliberate bug there is.
+    /// Applies an entry, adding its changes to `batch`. Call [`RangeState::save_applied`] after the
+    /// batch's last entry. `mutation` selects deliberate bugs.
     ///
     /// # Errors
-    /// [`EngineError::Corrupt`] when the entry cannot be understood: the node must stop.
+    /// [`EngineError::Corrupt`] if the entry is invalid. The node must stop.
     pub fn apply(
         &mut self,
         entry: &Entry,
@@ -50,7 +50,7 @@ impl RangeState {
     ) -> Result<Outcome, EngineError> {
         let range = self.descriptor.id();
         assert_eq!(entry.index, self.applied.index + 1, "entries of {range} are applied in order");
-        // Raft has its own words for a change of members in the place of the command, which stands beside them.
+        // A configuration change has Raft's payload in `data` and the command in `context`.
         let (data, changes_members) = match entry.entry_type {
             EntryType::EntryNormal => (&entry.data, false),
             EntryType::EntryConfChangeV2 => (&entry.context, true),
@@ -90,7 +90,7 @@ impl RangeState {
         mutations::apply(kind, self, batch, mutation).map(Ok)
     }
 
-    /// I2 to I7.
+    /// Runs the apply-time checks (I2 to I7).
     fn check(
         &self,
         command: &Command,

@@ -1,30 +1,31 @@
-//! How the members of a range change: one step after the other, each a command with the range's next descriptor.
+//! Membership changes. Each step is a command that carries the range's next descriptor.
 //!
 //! ```text
-//!  1 2 3 ──▶ 1 2 3 (4) ─── a snapshot, then the log ──▶ 1 2 [3] [4] ──▶ 1 2 4          (4): learns   [3] [4]: joint configuration
+//!  1 2 3 ──▶ 1 2 3 (4) ── snapshot, then log ──▶ 1 2 [3] [4] ──▶ 1 2 4
+//!            (4): learner                        [3] [4]: joint configuration
 //! ```
 //!
-//! - M1. Any two configurations that follow each other have a voter in common in all of their majorities: learners come and go
-//!   one by one, and voters by way of a joint configuration, in which both majorities are asked.
-//! - M2. Who holds the lease votes on: it hands the lease over before it goes. So the range is served all the while, and no
-//!   leader removes itself.
-//! - M3. A replica id is given once, and a store has one replica of a range at a time.
-//! - M4. A joint configuration is left by whoever leads with the lease, whoever has entered it: nothing else can follow it.
+//! - M1. Quorums of consecutive configurations intersect. Learners change one at a time, and voters
+//!   through a joint configuration that requires both majorities.
+//! - M2. The leaseholder remains a voter, and must transfer its lease before removal. The range
+//!   stays available, and no leader removes itself.
+//! - M3. Replica IDs are never reused, and a store has at most one replica of a range.
+//! - M4. Any leader with the lease leaves a joint configuration. No other change can follow one.
 //!
-//! HAZARD: while a range goes from one replica to more, its first one is half of the joint configuration alone. Should its node be gone
-//! for good before the others know that the configuration was left, nobody can lead. So that time is two rounds of the log, and
-//! nothing is waited for in between: whoever has applied a change of members wakes the core.
+//! HAZARD: when a range grows from one replica, that replica alone is the old quorum. If it is lost
+//! before the others learn that the joint configuration ended, no leader can be elected. Applying a
+//! membership change wakes the core, which limits this window to two Raft rounds.
 //!
-//! A replica at a place that only *follows* stays a learner: it has everything and decides nothing, so that reads in the past are served near
-//! their readers, and no write waits for it.
+//! A target with `follows` set remains a learner. It serves nearby follower reads, and writes do
+//! not wait for it.
 //!
-//! Where the replicas are to be is a list of places; what comes next follows from that and from the members as they are. So
-//! whoever moves replicas can be anybody, stop anywhere, and begin anew.
+//! The next step depends only on the targets and current members, so any caller can resume an
+//! interrupted move.
 
 use crate::ids::{NodeId, ReplicaId, StoreId};
 use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 
-/// A store of a node: where a replica may live.
+/// A target store for a replica.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
 pub struct Place {
     /// The node.
@@ -44,7 +45,7 @@ impl Place {
         Place { node_id: node.0, store_id: node.0, follows: false }
     }
 
-    /// Where a replica is, which is to stay what it is or is becoming.
+    /// Returns the target that keeps a replica's store and its current or pending role.
     pub fn of(member: &Replica) -> Place {
         let follows = matches!(member.kind(), ReplicaKind::Learner | ReplicaKind::Demoting);
         Place { node_id: member.node_id, store_id: member.store().0, follows }
@@ -55,37 +56,36 @@ impl Place {
     }
 }
 
-/// What brings a range's replicas nearer to where they are to be.
+/// The next step towards the target placement.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Next {
-    /// They are there.
+    /// The placement is complete.
     Nothing,
-    /// The range is to have these members.
+    /// Change to this descriptor.
     Step(RangeDescriptor),
-    /// The lease is to be another's. By M2.
+    /// Transfer the lease before removing or demoting its holder (M2).
     HandOver,
 }
 
 impl RangeDescriptor {
-    /// True iff two majorities are asked.
+    /// Returns true in a joint configuration.
     pub fn is_joint(&self) -> bool {
         let settled = [ReplicaKind::Voter, ReplicaKind::Learner];
         self.replicas.iter().any(|member| !settled.contains(&member.kind()))
     }
 
-    /// The id of the replica that comes next. By M3.
+    /// Returns the next unused replica ID (M3).
     pub fn next_id(&self) -> ReplicaId {
         let last = self.replicas.iter().map(|member| member.replica_id).max().unwrap_or(0);
         ReplicaId(self.next_replica_id.max(last + 1))
     }
 
-    /// The lowest id that a replica may have that comes to a store after the one that has this descriptor.
+    /// Returns the lowest possible ID of a successor replica on `store`.
     pub fn heir_on(&self, store: StoreId) -> ReplicaId {
         self.replica_on(store).map_or(self.next_id(), |member| ReplicaId(member.replica_id + 1))
     }
 
-    /// Whether `now`, a later descriptor of the range, says that the replica with this one was removed from a store; then
-    /// the lowest id that a replica may have there from now on.
+    /// If the later descriptor `now` proves removal from `store`, returns the new replica ID floor.
     pub fn removed_by(&self, now: &RangeDescriptor, store: StoreId) -> Option<ReplicaId> {
         let heir = now.replica_on(store).map_or(now.next_id(), Replica::id);
         let is_later = now.range_id == self.range_id && now.generation >= self.generation;
@@ -113,7 +113,7 @@ impl RangeDescriptor {
         self.with_members(self.replicas.iter().map(changed).collect())
     }
 
-    /// The range with one more replica, which learns.
+    /// Returns the descriptor with a learner added.
     fn with_learner(&self, place: &Place) -> RangeDescriptor {
         let id = self.next_id();
         let learner = Replica {
@@ -144,7 +144,7 @@ impl RangeDescriptor {
         next
     }
 
-    /// True iff `next` is a step from here, by M1 and M3.
+    /// Returns true if `next` is a legal single step (M1 and M3).
     pub fn may_become(&self, next: &RangeDescriptor) -> bool {
         if self.is_joint() {
             return *next == self.after_joint();
@@ -168,7 +168,7 @@ impl RangeDescriptor {
         next.is_joint() && self.replicas.iter().all(is_legal) && *next == self.with_kinds(kind)
     }
 
-    /// What comes next on the way to one replica at each of these places, as `holder` has the lease. At one of them at least it votes.
+    /// Returns the next step towards `places`, which must include a voter. `holder` has the lease.
     pub fn towards(&self, places: &[Place], holder: ReplicaId) -> Next {
         if self.is_joint() {
             return Next::Step(self.after_joint());
@@ -258,7 +258,7 @@ mod tests {
         assert_eq!((range.next_id(), range.generation), (ReplicaId(5), 6));
     }
 
-    /// Whatever places are wanted, and however often others are: each step is legal, majorities meet, and it ends.
+    /// Even as targets change, steps are legal, quorums intersect and the move terminates.
     #[test]
     fn every_way_ends_and_majorities_always_meet() {
         let rng = Seeded::new(3);
@@ -274,7 +274,7 @@ mod tests {
                     nodes.sort_unstable();
                     nodes.dedup();
                     places = nodes.iter().map(|node| Place::first_of(NodeId(*node))).collect();
-                    // Somebody votes.
+                    // Keep at least one voter.
                     let follows = |place: &mut Place| place.follows = rng.below(3) == 0;
                     places.iter_mut().skip(1).for_each(follows);
                 }
@@ -302,7 +302,7 @@ mod tests {
         }
     }
 
-    /// True iff no two sets of members without one in common decide, each in its configuration.
+    /// Returns true if all quorums of the two configurations intersect.
     fn do_meet(one: &RangeDescriptor, other: &RangeDescriptor) -> bool {
         let decides = |range: &RangeDescriptor, set: u64| {
             let conf = range.conf_state();
@@ -314,7 +314,7 @@ mod tests {
         };
         let ids =
             one.replicas.iter().chain(&other.replicas).fold(0, |ids, m| ids | 1 << m.replica_id);
-        // Every subset of the members, and the others.
+        // Try every subset against its complement.
         let mut set: u64 = ids;
         loop {
             if decides(one, set) && decides(other, ids & !set) {

@@ -1,47 +1,52 @@
-//! How two neighbours become one range: the left one takes the right one's keys.
+//! Range merges: the left range takes over its right neighbour's keys.
 //!
 //! ```text
 //!  left    ── prepare ────────────────────────────── commit ──▶ [left, right)
-//!  right                 all have all ─ freeze ─ ─ ─ ─ ┘
-//!                                        └ not frozen, and never will be ─▶ left: rolled back
+//!  right                all caught up ─ freeze ─ ─ ─ ─ ┘
+//!                                        └ can never freeze ─▶ left rolls back
 //! ```
 //!
-//! - M1. From [`PrepareMerge`](super::command::PrepareMerge) until the merge is committed or rolled back the left side changes neither bounds
-//!   nor members, and both sides have their replicas on the same stores.
-//! - M2. Before the right side freezes each of its replicas has all of its keys, durably: nothing but leases may come in between. So
-//!   whoever applies the commit has what it takes.
-//! - M3. A range that is frozen applies nothing any more, and no lease: nobody serves it. There is no way back.
-//! - M4. The left side is rolled back only when it is a fact that the right side will never be frozen for it: its lease or its generation is
-//!   another than the freeze names. It is committed only when the right side is frozen. So of the two one alone can ever be.
-//! - M5. What has been served of the right side stays true: the lease of the whole begins anew, ends no earlier than the right side's, and closes no
-//!   less; what was read is remembered, by the node that has served it or by the time when its lease ended.
-//! - M6. The keys change hands in one batch of the engine, with the applied index. The right side's log goes once that is durable, and not
-//!   before: until then a crash brings the right side back, and the left side's log says again what becomes of it.
-//! - M7. The generation of the whole is above both. Whoever has a range's first key under another id, at a higher generation, proves that the
-//!   range is no more ([`RangeDescriptor::supersedes`]).
-//! - M8. What a store has of a range that is no more goes by that proof, unless its left neighbour there may yet take it.
+//! - M1. From [`PrepareMerge`](super::command::PrepareMerge) until commit or rollback, the left
+//!   range's bounds and members are fixed, and both ranges are on the same stores.
+//! - M2. Before the freeze, every right replica durably holds all data, and only lease commands may
+//!   intervene. Every store can therefore apply the commit.
+//! - M3. A frozen range applies no commands, not even leases, and serves nothing. Freezing is
+//!   final.
+//! - M4. Rollback requires that the freeze can never apply, as when the right range's lease or
+//!   generation has changed. Commit requires a frozen right range. The two are mutually exclusive.
+//! - M5. Reads of the right range stay valid. The merged lease gets a new start, and its end and
+//!   closed timestamp are at least the right range's. Earlier reads are covered by the serving
+//!   node's record of them or by the old lease's end.
+//! - M6. The keys move in one engine batch with the applied index. The right log is deleted only
+//!   when that is durable. An earlier crash restores the right range, and the left log replays the
+//!   merge.
+//! - M7. The merged generation exceeds both. A descriptor with another ID and a higher generation
+//!   that covers a range's start key proves that the range is gone
+//!   ([`RangeDescriptor::supersedes`]).
+//! - M8. A store deletes a replica on that proof, unless its local left neighbour may still absorb
+//!   it.
 //!
-//! Why so, and what happens when somebody dies in between: `docs/design/0015-merges.md`.
+//! See `docs/internals/splits-and-merges.md` for the rationale and failure cases.
 
 use crate::range::descriptor::{RangeDescriptor, Replica};
 use crate::range::lease::Lease;
 use crate::range::rejection::Rejection;
 
-/// What a range has to do with a merge that is under way.
+/// A range's role in a pending merge.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub enum Merging {
-    /// It is to take its right neighbour.
+    /// The prepared left range.
     #[prost(message, tag = "8")]
     Takes(Takes),
-    /// Its left neighbour takes it.
+    /// The frozen right range.
     #[prost(message, tag = "9")]
     Frozen(Frozen),
 }
 
-/// The neighbour that is to be taken.
+/// The right range of a prepared merge.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Takes {
-    /// As it is to be when it is frozen.
+    /// The descriptor expected at the freeze.
     #[prost(message, required, tag = "1")]
     pub right: RangeDescriptor,
     /// The sequence of the lease under which it is to be frozen.
@@ -49,19 +54,19 @@ pub struct Takes {
     pub sequence: u64,
 }
 
-/// Nothing is applied any more.
+/// The state of a range frozen for a merge.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Frozen {
-    /// The range that takes this one.
+    /// The left range.
     #[prost(uint64, tag = "1")]
     pub into: u64,
-    /// The lease index of the last command that has changed anything but the lease. All replicas have applied it.
+    /// Lease index of the last non-lease command. All replicas have applied it.
     #[prost(uint64, tag = "2")]
     pub lease_index: u64,
 }
 
 impl Takes {
-    /// True iff it is a fact that the right side will never be frozen for this merge, as it is now and has this lease. By M4.
+    /// Returns true if the right range's descriptor or lease rules out the freeze (M4).
     pub fn is_void(&self, now: &RangeDescriptor, lease: Option<&Lease>) -> bool {
         now.generation > self.right.generation
             || lease.is_some_and(|lease| lease.sequence > self.sequence)
@@ -69,7 +74,7 @@ impl Takes {
 }
 
 impl RangeDescriptor {
-    /// May this range take the other one, as both are? By M1.
+    /// Checks that the ranges are adjacent and colocated (M1).
     pub fn may_take(&self, right: &RangeDescriptor) -> Result<(), Rejection> {
         let is_there = |range: &RangeDescriptor, other: &RangeDescriptor| {
             let kind = |member: &Replica| other.replica_on(member.store()).map(Replica::kind);
@@ -84,15 +89,15 @@ impl RangeDescriptor {
         }
     }
 
-    /// True iff this descriptor, which was once applied, proves that the other range is no more. By M7.
+    /// Returns true if this applied descriptor proves that `other` was merged away (M7).
     pub fn supersedes(&self, other: &RangeDescriptor) -> bool {
         self.range_id != other.range_id
             && self.generation > other.generation
             && self.contains_key(&other.start)
     }
 
-    /// True iff one of the other ranges of a store may yet take this one, which `now` supersedes: it ends where this one begins, and is of
-    /// before that. By M8.
+    /// Returns true if a left neighbour older than `now` may still absorb this superseded range
+    /// (M8).
     pub fn is_awaited<'r>(
         &self,
         now: &RangeDescriptor,
@@ -108,7 +113,7 @@ mod tests {
     use crate::env::Rng;
     use crate::sim::testing::Seeded;
 
-    /// However ranges split, merge and change: what is superseded is gone, and what is gone is superseded by whoever has its first key.
+    /// After any splits and merges, exactly the merged-away ranges are superseded.
     #[test]
     fn a_range_is_superseded_iff_it_is_no_more() {
         let rng = Seeded::new(5);

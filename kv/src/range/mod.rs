@@ -1,12 +1,13 @@
-//! What a range is, the commands that change it, and how they are applied.
+//! Range state, commands and their application.
 //!
-//! - Bounds and members ([`descriptor`]) and how those change ([`members`], [`merge`]), who may serve ([`lease`]), who is being served
-//!   ([`tracker`]; of many that sleep, their `cohort`), and for which keys ([`load`]).
-//! - What is replicated and is not keys: [`state`], on the meta range with the [`directory`] of all ranges and the [`nodes`], how much there is
-//!   ([`size`]), and what is said of whole [`spans`] of keys ([`span_entry`]). How it begins: [`bootstrap`].
-//! - What changes it: a [`command`] in the range's log, mostly a [`batch`] of keys; and how entries are applied, the
-//!   [`machine`], which may find that one comes too late ([`rejection`]).
-//! - What a replica holds, as bytes: a [`snapshot`].
+//! - Bounds and membership: [`descriptor`], [`members`], [`merge`].
+//! - Serving: the [`lease`], in-flight requests ([`tracker`], and `cohort` for quiesced ranges),
+//!   and request sampling ([`load`]).
+//! - Replicated metadata: [`state`], [`size`], range tombstones ([`spans`], [`span_entry`]), and
+//!   the meta range's [`directory`] and [`nodes`]. [`bootstrap`] creates the initial state.
+//! - Changes: the state [`machine`] applies each [`command`], usually a [`batch`], or returns a
+//!   [`rejection`].
+//! - Serialized replica contents: [`snapshot`].
 
 pub(crate) mod cohort;
 pub mod descriptor;

@@ -1,13 +1,14 @@
-//! The nodes of a cluster, as the meta range has them written down: who there is, where they listen, and whether they stay.
+//! The meta range's registry of nodes, with their addresses and membership status.
 //!
 //! ```text
-//!  founded, or joined ──▶ member ◀──▶ leaving ── nothing is left on it ──▶ removed
+//!  founded or joined ──▶ member ◀──▶ leaving ── no replicas left ──▶ removed
 //! ```
 //!
-//! - N1. A number is given once: who was removed stays written down, and nobody comes under its number again.
-//! - N2. Changes are numbered one after the other, and each is made of the one before it: of two that are made of the same, one
-//!   applies. So whoever knows all up to a number needs only what has changed since.
-//! - N3. A node is known by what its store drew when it was created. An empty store in the place of a lost one is another node.
+//! - N1. Node IDs are never reused. Removed nodes stay registered.
+//! - N2. Changes have consecutive revisions, and only one change per base revision applies. A
+//!   reader needs only the changes since its last revision.
+//! - N3. A node is identified by a random number drawn when its store was created. A replacement
+//!   store is a new node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,72 +16,72 @@ use std::time::Duration;
 use crate::ids::NodeId;
 use crate::range::directory::Directory;
 
-/// Nodes that a cluster may ever have had.
+/// Maximum registered nodes, including removed ones.
 pub const NODES_MAX: usize = 10_000;
 
-/// Whether a node stays.
+/// A node's membership status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Standing {
-    /// It holds replicas, and takes more.
+    /// Holds replicas and accepts new ones.
     Member = 0,
-    /// Its replicas go elsewhere.
+    /// Decommissioning: its replicas are moving away.
     Leaving = 1,
-    /// It is gone, for ever.
+    /// Permanently removed.
     Removed = 2,
 }
 
-/// How much room a node has on its disk; less is greater. See `store::room`.
+/// Disk space status, ordered by increasing severity. See `store::room`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum Room {
-    /// Everything is written.
+    /// All writes are allowed.
     Enough = 0,
-    /// Rows are only deleted.
+    /// Rows can be deleted but not written.
     Short = 1,
-    /// No row is written, nor deleted: that takes room, too, before it gives some.
+    /// Even row deletes are rejected, because they use space before freeing any.
     Out = 2,
 }
 
-/// A node, as all others know it.
+/// A node's registry entry.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct NodeDescriptor {
-    /// Its number.
+    /// The node ID.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// The change that made this of it. By N2.
+    /// Revision of the last change to this entry (N2).
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// Drawn when its store was created. Zero: it has not said yet. By N3.
+    /// The store's random identity (N3). Zero until reported.
     #[prost(fixed64, tag = "3")]
     pub identity: u64,
-    /// Where it listens for other nodes. Empty: it has not said yet, or needs no address.
+    /// Address for peer connections. Empty if unreported or not needed.
     #[prost(string, tag = "4")]
     pub address: String,
-    /// Whether it stays.
+    /// Membership status.
     #[prost(enumeration = "Standing", tag = "5")]
     pub standing: i32,
-    /// Since when nothing was heard of it, in milliseconds of the Unix epoch. Zero: it is heard.
+    /// Start of the node's silence in Unix milliseconds, or zero if it is live.
     #[prost(uint64, tag = "6")]
     pub silent_since_ms: u64,
-    /// The version of its build, for people.
+    /// Build version, for display.
     #[prost(string, tag = "7")]
     pub build: String,
-    /// Where it is, as it says: a `crate::placement::Locality`.
+    /// The reported `crate::placement::Locality`.
     #[prost(string, tag = "8")]
     pub locality: String,
-    /// How much room it has, as it said last.
+    /// Last reported disk space status.
     #[prost(enumeration = "Room", tag = "9")]
     pub room: i32,
 }
 
 impl NodeDescriptor {
-    /// Its number.
+    /// Returns the node ID.
     pub fn id(&self) -> NodeId {
         NodeId(self.node_id)
     }
 
-    /// For how long nothing was heard of it at `now_ms`, if that is so.
+    /// Returns how long the node has been silent at `now_ms`, if it is.
     pub fn silence(&self, now_ms: u64) -> Option<Duration> {
         let since = (self.silent_since_ms != 0).then_some(self.silent_since_ms)?;
         Some(Duration::from_millis(now_ms.saturating_sub(since)))
@@ -100,7 +101,7 @@ impl Nodes {
         self.revision
     }
 
-    /// A node, if it is written down.
+    /// Returns a registered node.
     pub fn get(&self, node: NodeId) -> Option<&NodeDescriptor> {
         self.by_id.get(&node.0)
     }
@@ -110,12 +111,12 @@ impl Nodes {
         self.by_id.values()
     }
 
-    /// What has changed after a change.
+    /// Returns the entries changed after `revision`.
     pub fn since(&self, revision: u64) -> impl Iterator<Item = &NodeDescriptor> {
         self.iter().filter(move |node| node.revision > revision)
     }
 
-    /// Makes a change, if it is the next one. By N2.
+    /// Applies a change if it has the next revision (N2).
     pub fn change(&mut self, next: NodeDescriptor) -> bool {
         let is_next = next.revision == self.revision + 1 && next.node_id != 0;
         if is_next {
@@ -124,7 +125,7 @@ impl Nodes {
         is_next
     }
 
-    /// Takes what somebody else has, unless it is older.
+    /// Adopts an entry if it is newer than the known one.
     pub fn learn(&mut self, node: NodeDescriptor) {
         self.revision = self.revision.max(node.revision);
         let known = self.by_id.entry(node.node_id).or_default();
@@ -133,7 +134,7 @@ impl Nodes {
         }
     }
 
-    /// The number of the node that comes next: above those that are written down, and those that have replicas. By N1.
+    /// Returns an ID above all nodes that are registered or hold replicas (N1).
     pub fn next_id(&self, directory: &Directory) -> NodeId {
         let replicas = directory.from(&[]).flat_map(|range| &range.replicas);
         let highest = replicas.map(|replica| replica.node_id).max().unwrap_or(0);

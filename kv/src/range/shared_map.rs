@@ -1,18 +1,18 @@
-//! An ordered map whose copies share what is the same in both: a copy costs a hundredth of its entries, and a change after it a
-//! hundred. For what one loop changes again and again while others look at it as it was.
+//! A copy-on-write ordered map for one writer and many snapshot readers. A clone copies one pointer
+//! per chunk of about 100 entries, and a later update copies one chunk.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Entries of a chunk. One that has more is divided.
+/// Maximum entries per chunk before it splits.
 const CHUNK_MAX: usize = 128;
 
-/// See above.
+/// An ordered map whose clones share unmodified chunks.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedMap<K, V> {
-    /// Each has the keys from its own on to the next one's.
+    /// Chunks keyed by their lower bound.
     chunks: BTreeMap<K, Arc<BTreeMap<K, V>>>,
     len: usize,
 }
@@ -29,11 +29,11 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.len
     }
 
-    /// Puts an entry there; what it takes the place of.
+    /// Inserts an entry and returns the previous value.
     pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         let at = self.chunks.range(..=&key).next_back().map(|(at, _)| at.clone());
         let at = at.unwrap_or_else(|| {
-            // The first one begins earlier from now on.
+            // Lower the first chunk's bound.
             let first = self.chunks.pop_first().map(|(_, chunk)| chunk);
             self.chunks.insert(key.clone(), first.unwrap_or_default());
             key.clone()
@@ -78,7 +78,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.chunks.range::<Q, _>(to_key).next_back()?.1.get(key)
     }
 
-    /// The values behind a key, in the order of their keys.
+    /// Returns the values with keys greater than `key`, in order.
     pub(crate) fn after<'m, Q: Ord + ?Sized>(
         &'m self,
         key: &Q,

@@ -1,12 +1,13 @@
-//! How large a range is, and where its middle lies.
+//! Range size accounting and split key selection.
 //!
 //! The size counts the keys, suffixes and values of versions ([`Space::Data`], [`Space::History`])
 //! and intents ([`Space::Lock`]). Records, replicated locks and span entries hold no row values and
 //! are left out. Each batch carries its own growth, so all replicas reach the same sum.
 //!
-//! - Z1. A size that is *counted* is what [`Measure`] finds at the same applied index, to the byte.
-//! - Z2. After a split it is not known what each side has: each has half, and neither is counted. Its lease holder goes through
-//!   it then, and says in the log by how much it was wrong (`range::command::Recount`); what was written meanwhile is in both numbers.
+//! - Z1. A *counted* size exactly equals the result of [`Measure`] at the same applied index.
+//! - Z2. A split assigns half to each side and marks both uncounted. The leaseholder then scans the
+//!   range and replicates the difference (`range::command::Recount`), which concurrent writes do
+//!   not affect.
 
 use std::collections::BTreeMap;
 use std::ops::{AddAssign, ControlFlow, Range, Sub};
@@ -21,19 +22,19 @@ use crate::range::descriptor::RangeDescriptor;
 /// Bytes of versions and intents; or by how many bytes they grow.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Size {
-    /// Of the newest versions of keys.
+    /// Bytes of the newest versions.
     #[prost(sint64, tag = "1")]
     pub data: i64,
-    /// Of older ones.
+    /// Bytes of older versions.
     #[prost(sint64, tag = "2")]
     pub history: i64,
-    /// Of intents.
+    /// Bytes of intents.
     #[prost(sint64, tag = "3")]
     pub intents: i64,
 }
 
 impl Size {
-    /// All of it.
+    /// Returns the total bytes.
     pub fn total(&self) -> u64 {
         self.versions().saturating_add(u64::try_from(self.intents).unwrap_or(0))
     }
@@ -43,7 +44,7 @@ impl Size {
         u64::try_from(self.data.saturating_add(self.history)).unwrap_or(0)
     }
 
-    /// What one half has if nothing is known of it.
+    /// Estimates one side of a split.
     pub(super) fn half(self) -> Size {
         Size { data: self.data / 2, history: self.history / 2, intents: self.intents / 2 }
     }
@@ -82,10 +83,10 @@ impl Sub for Size {
 /// A walk through all versions and intents of a range, slice by slice.
 pub struct Measure {
     view: Arc<dyn EngineSnapshot>,
-    /// What is left, the next last.
+    /// Stack of spans still to scan.
     left: Vec<(Space, Range<Bytes>)>,
     size: Size,
-    /// A part ends when it has so many bytes of newest versions.
+    /// Target bytes of newest versions per part.
     part_bytes: u64,
     parts: Vec<Part>,
     /// Intents have separate parts, because a bulk load writes them where no versions exist.
@@ -100,7 +101,7 @@ struct Part {
 }
 
 impl Measure {
-    /// Of a range as the view has it. The middle is found to about `part_bytes`.
+    /// Starts measuring a range. Finds its midpoint to within about `part_bytes`.
     pub fn new(view: Arc<dyn EngineSnapshot>, range: &RangeDescriptor, part_bytes: u64) -> Measure {
         let span = |space| (space, keys::engine_span(space, &range.start, &range.end));
         let left = vec![span(Space::Lock), span(Space::History), span(Space::Data)];
@@ -108,7 +109,7 @@ impl Measure {
         Measure { view, left, size: Size::default(), part_bytes, parts, intent_parts, at: 0 }
     }
 
-    /// Goes through so many versions. False: these were the last.
+    /// Scans up to `versions` entries. Returns false when finished.
     pub fn slice(&mut self, versions: usize) -> Result<bool, EngineError> {
         let Some((space, span)) = self.left.pop() else { return Ok(false) };
         let (view, end) = (self.view.clone(), span.end.clone());
@@ -159,12 +160,12 @@ impl Measure {
         self.parts[self.at].bytes += bytes;
     }
 
-    /// What was found so far.
+    /// Returns the size measured so far.
     pub fn size(&self) -> Size {
         self.size
     }
 
-    /// Where the range may be cut, the key nearest to its middle first.
+    /// Returns candidate split keys, nearest to the midpoint first.
     pub fn cuts(&self) -> Vec<Bytes> {
         let mut parts: BTreeMap<&Bytes, u64> = BTreeMap::new();
         for part in self.parts.iter().chain(&self.intent_parts) {
@@ -191,7 +192,7 @@ mod tests {
     use crate::sim::disk::SimDisk;
     use crate::sim::engine::SimEngine;
 
-    /// Rows by name with so many bytes of data and of history; in slices of so many.
+    /// Measures rows given as (name, data bytes, history bytes), `slice` entries at a time.
     fn measure(rows: &[(&str, usize, usize)], slice: usize) -> Measure {
         let engine = SimEngine::open(SimDisk::new()).unwrap();
         let mut batch = EngineBatch::default();

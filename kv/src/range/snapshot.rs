@@ -1,9 +1,10 @@
-//! All that a replica holds, as bytes: what a snapshot is made of.
+//! Serializes a replica's contents for a Raft snapshot.
 //!
-//! A range has entries under its id and, in each keyed space, those of its span. Read from one view of the engine they are
-//! the range at one applied index, which is among them.
+//! A range consists of the entries under its ID and those within its span in each keyed space. One
+//! engine snapshot yields them at a single applied index, which is itself an entry.
 //!
-//! A *part* is entries one after the other: length of the key, length of the value (4 bytes each, big-endian), key, value.
+//! A *part* is a sequence of entries: key length, value length (4 bytes each, big-endian), key,
+//! value.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::engine::{EngineError, EngineSnapshot};
 use crate::keys::{self, Space};
 use crate::range::descriptor::RangeDescriptor;
 
-/// Bytes after which a part ends, or one entry.
+/// A part ends with the entry that reaches this size.
 pub const PART_BYTES_MAX: usize = 512 << 10;
 
 /// The engine spans of everything that a range holds.
@@ -32,13 +33,13 @@ pub fn keyed_spans(start: &[u8], end: &[u8]) -> impl Iterator<Item = Range<Bytes
 /// The parts of a snapshot, made one by one.
 pub struct Parts {
     view: Arc<dyn EngineSnapshot>,
-    /// What is left, the next last.
+    /// Stack of spans still to read.
     left: Vec<Range<Bytes>>,
     bytes_max: usize,
 }
 
 impl Parts {
-    /// Of a range as the view has it; about so many bytes in each.
+    /// Reads a range from `view` in parts of about `bytes_max`.
     pub fn new(
         view: Arc<dyn EngineSnapshot>,
         descriptor: &RangeDescriptor,
@@ -80,7 +81,7 @@ fn put(part: &mut BytesMut, key: &[u8], value: &[u8]) {
     part.put_slice(value);
 }
 
-/// The entries of a part. `None`: it is none.
+/// Decodes a part. Returns `None` if it is malformed.
 pub fn entries(mut part: Bytes) -> Option<Vec<(Bytes, Bytes)>> {
     let mut entries = Vec::new();
     while part.has_remaining() {

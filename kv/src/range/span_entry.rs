@@ -1,26 +1,26 @@
-//! One entry of [`super::spans`]: what is said of a span of keys, and how the engine keeps it.
+//! An entry of [`super::spans`] and its storage encoding.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 const VERSION: u8 = 1;
 
-/// An entry that is about a span.
+/// An entry that covers a key span, such as a range tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpanEntry {
     /// First key.
     pub start: Bytes,
     /// End key, exclusive.
     pub end: Bytes,
-    /// What tells entries under one key apart.
+    /// Distinguishes entries with the same start key.
     pub suffix: Bytes,
-    /// What is said.
+    /// The payload.
     pub value: Bytes,
-    /// Half-open, and within the span: no other keys have got other data since (E3 of `range::spans`). None: no keys.
+    /// Half-open subspan covering all keys written since the entry, if any (E3 of `range::spans`).
     pub changed: Option<(Bytes, Bytes)>,
 }
 
 impl SpanEntry {
-    /// Its value in the engine: a version, the length of the end (4 bytes, big-endian), the end, what is said.
+    /// Encodes the engine value: version, end key length (4 bytes, big-endian), end key, payload.
     pub fn stored(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(5 + self.end.len() + self.value.len());
         out.put_u8(VERSION);
@@ -41,7 +41,7 @@ impl SpanEntry {
         (start < end).then_some(SpanEntry { start, end, suffix, value: rest, changed: None })
     }
 
-    /// The parts of the span, half-open and perhaps empty, whose data are as they were when it was said.
+    /// Returns the two half-open, possibly empty subspans not written since the entry.
     pub fn unchanged(&self) -> [(&Bytes, &Bytes); 2] {
         match &self.changed {
             None => [(&self.start, &self.end), (&self.end, &self.end)],
@@ -53,7 +53,7 @@ impl SpanEntry {
         self.changed.as_ref().is_some_and(|(from, to)| &from[..] <= key && key < &to[..])
     }
 
-    /// What it says of the keys of a half-open span, if there are any.
+    /// Clips the entry to a half-open span, if they overlap.
     pub(super) fn clipped(&self, from: &Bytes, to: &Bytes) -> Option<SpanEntry> {
         let clip = |(start, end): (&Bytes, &Bytes)| {
             let (start, end) = (start.max(from).clone(), end.min(to).clone());

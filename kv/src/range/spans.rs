@@ -1,15 +1,15 @@
-//! What is said of spans of keys: the entries of [`Space::Erased`], of one range.
+//! A range's span entries (range tombstones), stored in [`Space::Erased`].
 //!
-//! Such an entry lies under the first key of its span, and its value begins with the span's end. What the value says
-//! behind that, and the suffix, are the owner's of the space. They are few, and every read asks for those that concern it:
-//! so a range has them in memory, as of its applied index.
+//! An entry is keyed by its start, and its value begins with its end. The space's owner defines the
+//! suffix and payload. Entries are few and every read consults them, so a range keeps them in
+//! memory as of its applied index.
 //!
-//! - E1. What is said of a key is found in the key's own range. An entry is under a key of its range; what of its span lies
-//!   beyond the range's end does not count here.
-//! - E2. A split says again of the right side, under its first key, what was said of a span that reaches into it.
-//!   A merge says again of the left side's spans that they end where it did: both sides' entries are those of the whole.
-//! - E3. Which keys beneath it have got other data since it was said is known of an entry, but to one span over them; and of
-//!   what was said before the process began, that it may have been all. It is no part of the replicated state.
+//! - E1. Entries that cover a key are stored in that key's range. Any part beyond the range's end
+//!   is ignored.
+//! - E2. A split copies entries that cross the split key to the right range's start. A merge clips
+//!   the left range's entries to its old end and combines both sets.
+//! - E3. Each entry tracks one subspan that covers all later writes. After a restart, that is the
+//!   entire span. This is not replicated state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,12 +26,12 @@ use crate::range::span_entry::SpanEntry;
 pub struct SpanEntries {
     /// Ascending by start and suffix.
     entries: Vec<SpanEntry>,
-    /// By position: how far the entries up to this one reach. Ascending.
+    /// Running maximum of the entries' end keys.
     reach: Vec<Bytes>,
 }
 
 impl SpanEntries {
-    /// Those under the keys of a half-open span, as the engine has them.
+    /// Loads the entries that start in a half-open span.
     pub fn load(
         engine: &dyn EngineSnapshot,
         (start, end): (&Bytes, &Bytes),
@@ -64,7 +64,7 @@ impl SpanEntries {
         }
     }
 
-    /// How many there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
@@ -74,7 +74,8 @@ impl SpanEntries {
         self.entries.is_empty()
     }
 
-    /// Those whose spans have keys in the half-open span. It costs about as much as there are.
+    /// Returns the entries overlapping a half-open span, in time roughly proportional to their
+    /// number.
     pub fn overlapping<'s>(
         &'s self,
         start: &'s [u8],
@@ -82,7 +83,7 @@ impl SpanEntries {
     ) -> impl Iterator<Item = &'s SpanEntry> + use<'s> {
         let behind = self.entries.partition_point(|entry| entry.start < end);
         let before = self.entries[..behind].iter().zip(&self.reach).rev();
-        // Nothing before this one reaches so far.
+        // Stop once no earlier entry reaches `start`.
         let before = before.take_while(move |(_, reach)| &reach[..] > start);
         before.map(|(entry, _)| entry).filter(move |entry| &entry.end[..] > start)
     }
@@ -102,31 +103,31 @@ impl SpanEntries {
         self.measure();
     }
 
-    /// What is said of the keys of a half-open span: a side of a split (E2).
+    /// Clips all entries to one side of a split (E2).
     pub fn within(&self, start: &Bytes, end: &Bytes) -> SpanEntries {
         Self::of(self.entries.iter().filter_map(|entry| entry.clipped(start, end)))
     }
 
-    /// Those whose spans end here.
+    /// Returns the entries that end at `end`.
     pub fn up_to<'s>(&'s self, end: &'s Bytes) -> impl Iterator<Item = &'s SpanEntry> {
         self.entries.iter().filter(move |entry| entry.end == *end)
     }
 
-    /// These and those of the range behind, which are under other keys.
+    /// Combines these entries with those of the right neighbour.
     pub fn with(&self, behind: &SpanEntries) -> SpanEntries {
         Self::of(self.entries.iter().chain(&behind.entries).cloned())
     }
 
-    /// Those under a key.
+    /// Returns the entries that start at `key`.
     pub fn under<'s>(&'s self, key: &'s Bytes) -> impl Iterator<Item = &'s SpanEntry> {
         self.entries.iter().filter(move |entry| entry.start == *key)
     }
 
-    /// Takes note of a change to a range that is being applied. None: what it says of a span is undecodable.
+    /// Updates the entries for an applied operation. Returns `None` if it cannot be decoded.
     pub fn note(self: &mut Arc<Self>, op: &BatchOp) -> Option<()> {
         match Space::keyed_from(op.space)? {
             Space::Erased => {
-                // Not a part of some message, which would stay in memory with it.
+                // Copy, to avoid pinning the message buffer.
                 let own = |part: &Bytes| Bytes::copy_from_slice(part);
                 let (start, suffix) = (own(&op.key), own(&op.suffix));
                 let spans = Arc::make_mut(self);
@@ -135,7 +136,7 @@ impl SpanEntries {
                     None => spans.remove(&start, &suffix),
                 }
             }
-            // What is removed is garbage: the rest is as it was.
+            // Deletes only remove garbage and do not count as changes.
             Space::Data | Space::History
                 if op.value.is_some() && !self.is_empty() && self.is_news(&op.key) =>
             {
@@ -146,12 +147,12 @@ impl SpanEntries {
         Some(())
     }
 
-    /// True iff some entry does not know yet that the key has got other data.
+    /// Returns true if a covering entry has not yet marked `key` as changed.
     fn is_news(&self, key: &[u8]) -> bool {
         self.overlapping(key, &keys::successor(key)).any(|entry| !entry.has_changed(key))
     }
 
-    /// A key has got other data.
+    /// Marks `key` as changed in all covering entries.
     fn note_change(&mut self, key: &[u8]) {
         let (key, behind) = (Bytes::copy_from_slice(key), keys::successor(key));
         let covering = self.entries.iter_mut().filter(|e| e.start <= key && key < e.end);

@@ -1,6 +1,6 @@
-//! A range's replicated state that is not keys, and how the engine keeps it.
+//! A range's replicated metadata and its storage.
 //!
-//! Replicas that have applied the same entries have the same state, byte for byte.
+//! Replicas that have applied the same entries have byte-identical state.
 
 use std::sync::Arc;
 
@@ -42,13 +42,13 @@ pub struct AppliedState {
     /// Highest lease index applied.
     #[prost(uint64, tag = "3")]
     pub lease_index: u64,
-    /// Writes at or below it are refused.
+    /// The GC threshold. Writes at or below it are rejected.
     #[prost(fixed64, tag = "4")]
     pub floor: u64,
-    /// Nothing that is applied from here on writes at or below it.
+    /// The closed timestamp. No later command writes at or below it.
     #[prost(fixed64, tag = "5")]
     pub closed_ts: u64,
-    /// What the range's versions and intents take.
+    /// Size of the range's versions and intents.
     #[prost(message, required, tag = "6")]
     pub size: Size,
     /// The size is right, and not a guess: Z1 and Z2 of `range::size`.
@@ -62,7 +62,7 @@ pub struct AppliedState {
     pub merging: Option<Merging>,
 }
 
-/// A range's replicated state that is not keys.
+/// A range's replicated metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RangeState {
     /// Bounds and members.
@@ -72,11 +72,11 @@ pub struct RangeState {
     /// How far the log is applied.
     pub applied: AppliedState,
     next_id: u64,
-    /// Shared with those who read it; copied when it changes under them.
+    /// The meta range's directory, shared with readers by copy-on-write.
     directory: Option<Arc<Directory>>,
-    /// As the directory, and where that is.
+    /// The meta range's node registry, also copy-on-write.
     nodes: Arc<Nodes>,
-    /// What is said of spans of keys. As the directory.
+    /// Range tombstones, also copy-on-write.
     pub(super) spans: Arc<SpanEntries>,
 }
 
@@ -97,7 +97,7 @@ impl RangeState {
         RangeState { descriptor, lease, applied, next_id: 0, directory: None, nodes, spans }
     }
 
-    /// Makes an initial range the meta range: it hands out ids from `next_id` and keeps a directory.
+    /// Makes this the meta range, with a directory and ID allocation from `next_id`.
     pub fn with_directory(mut self, next_id: u64, entries: &[RangeDescriptor]) -> Self {
         let mut directory = Directory::default();
         for entry in entries {
@@ -142,7 +142,7 @@ impl RangeState {
         }
     }
 
-    /// The floor of a range as a view of the engine has it; nothing is to be read of one that is not there.
+    /// Reads a range's GC threshold from an engine snapshot. Fails if the range is absent.
     pub(crate) fn floor_in(
         engine: &dyn EngineSnapshot,
         range: RangeId,
@@ -201,7 +201,7 @@ impl RangeState {
         &self.nodes
     }
 
-    /// What is said of spans of keys.
+    /// Returns the range tombstones.
     pub fn spans(&self) -> &Arc<SpanEntries> {
         &self.spans
     }
@@ -224,13 +224,13 @@ impl RangeState {
         batch.put(keys::range_id_key(self.descriptor.id(), APPLIED), encode(&self.applied));
     }
 
-    /// Bounds and members may change: no merge is under way.
+    /// Rejects changes to bounds or members during a merge.
     pub(super) fn ensure_apart(&self) -> Result<(), Rejection> {
         if self.applied.merging.is_none() { Ok(()) } else { Err(Rejection::Merging) }
     }
 
-    /// Says again of spans that reach beyond the range's end where that is: what was said there may have been taken back by whoever
-    /// had it.
+    /// Rewrites span entries clipped to the range's end, since the right range may have removed its
+    /// part.
     pub(super) fn keep_spans_within(&self, batch: &mut EngineBatch) {
         for entry in self.spans.up_to(&self.descriptor.end) {
             let place = keys::engine_key(Space::Erased, &entry.start, &entry.suffix);
@@ -238,7 +238,7 @@ impl RangeState {
         }
     }
 
-    /// Takes a neighbour over whose keys this range has now: what there is besides them. By M6 of `range::merge`.
+    /// Merges the right range's metadata into this range and deletes it (M6 of `range::merge`).
     pub(crate) fn absorb(&mut self, right: &RangeState, batch: &mut EngineBatch) {
         let range = right.descriptor.id();
         for name in [APPLIED, DESCRIPTOR, LEASE] {
@@ -265,7 +265,7 @@ impl RangeState {
             .directory
             .as_mut()
             .ok_or_else(|| damaged("directory change on another range", range))?;
-        // Most say what is known: nothing is copied for them.
+        // Most upserts change nothing, so avoid the copy.
         if let Some(displaced) = directory.displaced(&entry) {
             Arc::make_mut(directory).upsert(entry.clone());
             for old in displaced {
@@ -298,7 +298,7 @@ impl RangeState {
         Ok(applies)
     }
 
-    /// Takes so many ids, and gives the first.
+    /// Allocates `count` IDs and returns the first.
     pub(super) fn allocate(&mut self, count: u64, batch: &mut EngineBatch) -> u64 {
         let first = self.next_id;
         self.next_id = first.checked_add(count).expect("2^64 ranges are never allocated");

@@ -1,25 +1,24 @@
-//! The evaluations under way on a range: what may be promised of times gone by, and when a lease may be given away.
+//! Tracks in-flight evaluations, to advance the closed timestamp and drain a lease safely.
 //!
 //! ```text
-//!  begin ──▶ slot: "I write at or above 70" ──▶ evaluated ──▶ proposed, with the slot ──▶ has its place in the log: slot gone
-//!                                    60 is closed ──▶ 69 at most ─────────────────────────▶ what the lag allows
+//!  request  begin ─▶ slot: writes at 70 or above ─▶ propose ─▶ in the log: slot released
+//!  closed   60 ────▶ at most 69 ─────────────────────────────▶ as far as the lag allows
 //! ```
 //!
-//! A timestamp is *closed* when nothing will be written at or below it any more. The lease holder's core closes one with each
-//! command, in the order in which commands get their places, and says so in the command: whoever has applied it knows all
-//! that there ever will be up to there. Before a lease is given away it is *revoked*: nobody begins under it any more, and
-//! those who have begun are waited for.
+//! No new write occurs at or below the *closed timestamp*. The core attaches one to each command,
+//! in log order, so a replica that applies it has all writes up to that time. Before a transfer,
+//! the lease is *revoked*: new evaluations are refused and existing ones drain.
 //!
-//! - I1. Whoever takes a slot writes above all that was closed before; nothing is closed at or above an open slot.
-//! - I2. What is closed is never opened again: not by a lease of another's in between, either, whose commands say what it
-//!   has closed.
-//! - I3. Once a lease is revoked nobody takes a slot under it, and once the range is drained after that nobody has one.
+//! - I1. A new slot writes above the closed timestamp, which stays below every open write slot.
+//! - I2. The closed timestamp never regresses, even across other leaseholders, whose commands carry
+//!   theirs.
+//! - I3. No slot is taken under a revoked lease, and none remains after draining.
 //!
-//! HAZARD: of a split's right side this knows only who has begun there. Whoever began on the left side before, and reads the
-//! right side's keys, is kept track of by the latches of the transaction layer alone ([`crate::seam::RangeObserver`]).
+//! HAZARD: after a split, the right range's tracker does not know of requests that began on the
+//! left. Only the transaction layer's latches cover those ([`crate::seam::RangeObserver`]).
 //!
-//! Two buckets suffice: what is in the older one holds closing up, and the younger one takes its place when it is empty. So
-//! closing is late by two evaluations at most, and a slot costs two additions.
+//! Two buckets suffice: the older one holds back the closed timestamp, and the newer replaces it
+//! when it empties. The delay is at most two evaluations, and a slot costs two additions.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, MutexGuard};
@@ -31,21 +30,21 @@ use crate::clock::Timestamp;
 use crate::ids::RangeId;
 use crate::sync::{AtomicBool, AtomicU64, Mutex};
 
-/// Who evaluates on a range of this store.
+/// The in-flight evaluations on a local replica.
 #[derive(Debug, Default)]
 pub struct Tracker {
     open: AtomicU64,
     begun: AtomicU64,
-    /// The range's, as of its last command that was applied here.
+    /// The applied GC threshold.
     floor: AtomicU64,
     /// Leases through this sequence are revoked.
     revoked: AtomicU64,
-    /// Until when a lease held here lasts beyond what the log says.
+    /// End of the local lease as extended by store liveness.
     lasts: AtomicU64,
-    /// Somebody waits for the last slot to be given back.
+    /// A task is waiting for all slots to be released.
     is_awaited: AtomicBool,
     left: Notify,
-    /// Whether `writers` names a cohort: for readers, who take no lock otherwise.
+    /// Whether `writers` has a cohort. Lets readers skip the lock otherwise.
     has_cohort: AtomicBool,
     writers: Mutex<Writers>,
 }
@@ -56,19 +55,19 @@ struct Writers {
     /// Number of the older bucket; the younger one has the next.
     oldest: u64,
     buckets: [Bucket; 2],
-    /// Only while there are none. With the range that this is there.
+    /// The cohort and this range's ID. Set only while there are no writers.
     cohort: Option<(Arc<Cohort>, RangeId)>,
 }
 
-/// Slots, by what is known of all of them.
+/// A count of write slots with a common lower bound.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket {
-    /// They write at or above it.
+    /// Lower bound on their write timestamps.
     min: Timestamp,
     count: u64,
 }
 
-/// The place of an evaluation. Given back when it is dropped.
+/// Registers an evaluation until dropped.
 #[derive(Debug)]
 pub struct Slot {
     tracker: Arc<Tracker>,
@@ -82,10 +81,10 @@ struct Writer {
 }
 
 impl Tracker {
-    /// A slot under the lease of this sequence, for an evaluation that writes at or above `min_write_ts`, or later where that
-    /// is closed; or writes nothing. `None` when the lease is revoked.
+    /// Takes a slot under lease sequence `lease`, or returns `None` if it is revoked. Writers pass
+    /// `min_write_ts`, which is raised above the closed timestamp.
     pub fn enter(self: &Arc<Self>, lease: u64, min_write_ts: Option<Timestamp>) -> Option<Slot> {
-        // Counted first, and looked at then: who revokes does it the other way round.
+        // Count first, then check. Revocation uses the opposite order.
         self.open.fetch_add(1, Ordering::SeqCst);
         self.begun.fetch_add(1, Ordering::Relaxed);
         let mut slot = Slot { tracker: self.clone(), writer: None };
@@ -96,31 +95,31 @@ impl Tracker {
         Some(slot)
     }
 
-    /// How many evaluations there have been. A measure, and no more than that.
+    /// Returns the number of evaluations, for statistics only.
     pub fn begun(&self) -> u64 {
         self.begun.load(Ordering::Relaxed)
     }
 
-    /// True iff nobody is to be served under the lease of this sequence any more, whatever it says of itself.
+    /// Returns true if this lease sequence is revoked, regardless of its expiration.
     pub fn is_revoked(&self, lease: u64) -> bool {
         lease <= self.revoked.load(Ordering::SeqCst)
     }
 
-    /// Nobody begins under the lease of this sequence any more. False: that was so before.
+    /// Blocks new evaluations under this lease sequence. Returns false if already revoked.
     pub fn revoke(&self, lease: u64) -> bool {
         let is_news = self.revoked.fetch_max(lease, Ordering::SeqCst) < lease;
         self.leave();
         is_news
     }
 
-    /// Takes [`Tracker::revoke`] back: the lease was not given away, and certainly will not be.
+    /// Undoes [`Tracker::revoke`] after a transfer has definitely failed.
     pub fn restore(&self, lease: u64) {
         // If another was revoked meanwhile, that stays.
         let (before, order) = (lease.saturating_sub(1), Ordering::SeqCst);
         let _ = self.revoked.compare_exchange(lease, before, order, order);
     }
 
-    /// Completes when no slot is open. To be called after [`Tracker::revoke`], by whom that has returned true.
+    /// Waits until no slot is open. Call only after [`Tracker::revoke`] returned true.
     pub async fn drained(&self) {
         self.is_awaited.store(true, Ordering::SeqCst);
         loop {
@@ -133,7 +132,7 @@ impl Tracker {
         }
     }
 
-    /// Closes up to `target`, as far as open slots allow; says what is closed then.
+    /// Advances the closed timestamp towards `target` as open slots allow, and returns it.
     pub fn close(&self, target: Timestamp) -> Timestamp {
         let mut writers = self.writers();
         let allowed = match writers.oldest().count {
@@ -145,19 +144,19 @@ impl Tracker {
         writers.closed
     }
 
-    /// What lies at or below it may be gone: nobody may read there who looks only now.
+    /// Returns the GC threshold. New reads must be above it.
     pub fn floor(&self) -> Timestamp {
         Timestamp::from_raw(self.floor.load(Ordering::SeqCst))
     }
 
-    /// The range's floor is there, or higher.
+    /// Raises the GC threshold to at least `floor`.
     pub fn raise_floor(&self, floor: Timestamp) {
         self.floor.fetch_max(floor.raw(), Ordering::SeqCst);
     }
 
-    /// Until when a lease that is held here lasts without having been extended in the log, if it does.
+    /// Returns the end of the local lease as extended by store liveness.
     pub fn lasts(&self) -> Timestamp {
-        // The cohort's first: it is the own before the cohort is gone.
+        // Read the cohort first: leaving copies its value here before clearing it.
         let common = match self.has_cohort.load(Ordering::SeqCst) {
             true => self.writers().cohort.as_ref().map(|(cohort, _)| cohort.lasts()),
             false => None,
@@ -165,19 +164,19 @@ impl Tracker {
         Timestamp::from_raw(self.lasts.load(Ordering::SeqCst)).max(common.unwrap_or_default())
     }
 
-    /// A lease that is held here lasts until then, or longer.
+    /// Extends the local lease to at least `ts`.
     pub fn last_until(&self, ts: Timestamp) {
         self.lasts.fetch_max(ts.raw(), Ordering::SeqCst);
     }
 
-    /// Somebody else, or this store in an earlier life, has closed up to `ts`.
+    /// Adopts a closed timestamp from another leaseholder or an earlier incarnation.
     pub fn learn(&self, ts: Timestamp) {
         let mut writers = self.writers();
         writers.closed = writers.closed.max(ts);
     }
 
-    /// From now on the lease of this sequence lasts, and timestamps are closed, as the cohort's. False: somebody writes, the lease is
-    /// revoked, or the cohort is ahead (I2 of `range::cohort`).
+    /// Ties the lease end and closed timestamp to `cohort`. Returns false if there are writers, the
+    /// lease is revoked or the cohort is ahead (I2 of `range::cohort`).
     pub(crate) fn join(&self, cohort: &Arc<Cohort>, range: RangeId, lease: u64) -> bool {
         let lasts = self.lasts();
         let mut writers = self.single();
@@ -195,7 +194,7 @@ impl Tracker {
         drop(self.single());
     }
 
-    /// The writers, out of any cohort.
+    /// Leaves any cohort and returns the locked writers.
     fn single(&self) -> MutexGuard<'_, Writers> {
         let mut writers = self.writers();
         if let Some((cohort, range)) = writers.cohort.take() {
@@ -239,7 +238,7 @@ impl Writers {
 }
 
 impl Slot {
-    /// What this evaluation writes, it writes at or above this. Zero for one that writes nothing.
+    /// Returns the lowest allowed write timestamp, or zero for a read.
     pub fn min_write_ts(&self) -> Timestamp {
         self.writer.as_ref().map_or(Timestamp::ZERO, |writer| writer.min)
     }
@@ -300,7 +299,8 @@ mod tests {
         assert_eq!((times(), cohort.take_left()), ((30, 35), vec![RANGE]));
     }
 
-    /// I1 of `range::cohort`, which no seed can try: the simulator has one thread.
+    /// Races leaving with closing (I1 of `range::cohort`), which the single-threaded simulator
+    /// cannot.
     #[test]
     fn who_leaves_a_cohort_on_another_thread_writes_above_what_was_closed_for_it() {
         for _ in 0..2_000 {
@@ -360,7 +360,7 @@ mod tests {
         let tracker = Arc::new(Tracker::default());
         let mut last = tracker.enter(1, Some(ts(1))).unwrap();
         for now in 2..100 {
-            // There is always somebody.
+            // Keep one writer open at all times.
             let next = tracker.enter(1, Some(ts(now))).unwrap();
             drop(std::mem::replace(&mut last, next));
             assert!(tracker.close(ts(now)) >= ts(now - 2));
@@ -379,7 +379,7 @@ mod tests {
         assert!((&mut drained).now_or_never().is_none());
         drop(writer);
         assert!(drained.now_or_never().is_some());
-        // The lease of another, and then the next of one's own.
+        // This node's next lease, after another node held sequence 4.
         assert!(tracker.enter(5, None).is_some());
         tracker.restore(3);
         assert!(tracker.enter(3, None).is_some());

@@ -1,25 +1,25 @@
-//! Detours: a lease holder that this node cannot reach is asked by way of a node that can.
+//! Relays requests to an unreachable leaseholder through another node.
 //!
-//! Where only the link between two nodes is broken, a lease holder keeps its majority and its lease. Without a detour the other
-//! node's transactions would stand still with their intents written, alive by their heartbeats, and everybody else behind them.
-//! CockroachDB proxies requests for the same reason, since 24.1.
+//! If a single link fails, the leaseholder keeps its quorum and lease. Without relaying, the
+//! cut-off gateway's transactions would stall while heartbeating, and their intents would block
+//! others. CockroachDB has proxied requests for the same reason since 24.1.
 //!
 //! ```text
-//!  gateway ──╳──▶ lease holder
-//!     └─ Relay ─▶ another replica's node ─▶ lease holder, and the answer back as it is
+//!  gateway ──╳──▶ leaseholder
+//!     └─ Relay ─▶ another replica's node ─▶ leaseholder (response returned unchanged)
 //! ```
 //!
-//! - D1. A detour is taken only by a request that has certainly not left, and the next one only if it has certainly not arrived by
-//!   this one: a request is executed once at most, as on the direct way.
-//! - D2. Whose answer it is does not change: it is the lease holder's clock that a transaction has observed. Clocks are admitted
-//!   and moved ahead at each hop.
-//! - D3. A node is gone round only when it has been out of reach for [`DETOUR_AFTER`]. One that is dead has been given up by the
-//!   others then, too, and they say so at once: a failover is not delayed, and no outcome becomes unknown on the way to it.
-//! - D4. A relay is one hop. It is not relayed again, and it follows no redirect.
-//! - D5. A gateway is served for as long as it reaches a replica's node that reaches the lease holder.
+//! - D1. A request is relayed only if all earlier attempts definitely did not arrive, preserving
+//!   at-most-once execution.
+//! - D2. The response and its observed timestamp belong to the leaseholder. Each hop checks and
+//!   advances clocks.
+//! - D3. Relaying starts only after [`DETOUR_AFTER`]. By then other nodes have also detected a dead
+//!   node and refuse immediately, so failover is not delayed and no outcome becomes unknown.
+//! - D4. A relay is one hop and follows no redirects.
+//! - D5. A gateway is served while it can reach a replica's node that can reach the leaseholder.
 //!
-//! Not done: only nodes with a replica of the range are asked to relay. Raft's messages take no detour: the replica behind the
-//! broken link falls behind until that is mended.
+//! Limits: only nodes with a replica relay. Raft messages are not relayed, so the cut-off replica
+//! lags until the link recovers.
 
 use std::time::Duration;
 
@@ -35,7 +35,8 @@ use crate::rpc::{
 };
 use crate::seam::Protocol;
 
-/// See D3. Longer than the half second between a node's signs of life, by which two others differ in when they give it up.
+/// Delay before relaying (D3). Exceeds the half-second heartbeat interval, by which nodes' failure
+/// detection can differ.
 const DETOUR_AFTER: Duration = Duration::from_millis(600);
 
 impl<P: Protocol> Router<P> {
@@ -105,13 +106,13 @@ impl<P: Protocol> Router<P> {
     }
 }
 
-/// What a relay's answer says of the call that it was to make (D1).
+/// Extracts the relayed call's outcome, distinguishing unsent from unknown (D1).
 fn relayed(answer: RpcResponse) -> Result<RpcResponse, RpcError> {
     match answer.body {
         Some(ResponseBody::Relayed(response)) => {
             RpcResponse::decode(response).map_err(|_| RpcError::Unknown)
         }
-        // It is invalid to a build that knows of no relays.
+        // A build without relay support answers `Invalid`.
         Some(ResponseBody::Refused(refusal))
             if matches!(
                 RefusalReason::try_from(refusal.reason),

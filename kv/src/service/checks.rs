@@ -1,6 +1,5 @@
-//! Compares the replicas of the ranges that this node holds, one range after the other, each once in an interval.
-//!
-//! How, and what follows from a difference: `store::check`.
+//! Runs a consistency check (`store::check`) on each locally leased range in turn, once per
+//! interval.
 
 use std::time::Duration;
 
@@ -10,15 +9,15 @@ use crate::ids::RangeId;
 use crate::range::descriptor::RangeDescriptor;
 use crate::seam::Protocol;
 
-/// Longest time between two looks at whether a comparison is due.
+/// Maximum delay between checks of the schedule.
 const LOOK: Duration = Duration::from_secs(10);
 /// Shortest time between two comparisons, however many ranges there are.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 impl<P: Protocol> Service<P> {
-    /// Keeps comparing. An interval of zero: never, but for what others ask.
+    /// Runs consistency checks. With a zero interval, the node only answers other nodes' checks.
     pub async fn check_loop(self, env: Env, interval: Duration) {
-        // Not always from the first range on: many a process does not live for an interval.
+        // Start at a random range, since a process may not live for a full interval.
         let mut last: Option<RangeId> = None;
         let mut waited = Duration::ZERO;
         loop {
@@ -41,7 +40,7 @@ impl<P: Protocol> Service<P> {
             last = Some(range);
             match self.store.check(range).await {
                 Ok(None) => tracing::debug!(%range, "the replicas hold the same"),
-                // The store has said so.
+                // The store has already logged the difference.
                 Ok(Some(_)) => {}
                 Err(why) => tracing::debug!(%range, %why, "not compared"),
             }

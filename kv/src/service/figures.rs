@@ -1,8 +1,8 @@
-//! How ranges are: what lease holders say of those that they serve, and what placement makes of it.
+//! Range statistics that leaseholders report for placement.
 //!
-//! For each of its reports a node looks at a thousand ranges, or at a tenth of those that it has if that is more: so the node
-//! that places replicas knows all within ten seconds, and of a small cluster within one. Of a range that is as it was nothing is said,
-//! unless whoever listens has begun anew.
+//! Each report covers 1,000 ranges or a tenth of the node's ranges, whichever is more. The planner
+//! thus has all statistics within ten seconds, or one in a small cluster. Unchanged ranges are
+//! omitted unless the receiver has lost its state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,36 +13,37 @@ use crate::range::directory::Directory;
 use crate::rpc::{NodeReport, ServedRange};
 use crate::store::{Counts, StoreHandle};
 
-/// Ranges that are looked at for a report at least, if there are so many.
+/// Minimum ranges visited per report.
 const PORTION_MIN: usize = 1_000;
-/// For a report this part of all is looked at.
+/// Reports needed to cover all ranges.
 const PORTIONS: usize = 10;
-/// What was seen of a range longer ago than this is not compared with.
+/// Age at which a sample is discarded.
 const REMEMBERED: Duration = Duration::from_secs(60);
-/// What was said is said again after so long: of a range that the directory did not have yet it may have been forgotten.
+/// Interval for resending unchanged statistics, which may have been dropped before the directory
+/// knew the range.
 const REPEATED_AFTER: Duration = Duration::from_secs(600);
 
-/// What a node has said of the ranges that it serves.
+/// Tracks the statistics that this node has reported.
 #[derive(Default)]
 pub(super) struct Tally {
     seen: BTreeMap<RangeId, Seen>,
-    /// Whose turn comes next.
+    /// The range at which the next report starts.
     next: Option<RangeId>,
-    /// Who has heard it: see `NodesAnswer::census`.
+    /// The receiver's epoch: see `NodesAnswer::census`.
     census: Option<u64>,
 }
 
-/// A range as it was when it was last looked at.
+/// The last sample of a range.
 struct Seen {
     at: Duration,
     served: Counts,
-    /// What has followed from that, and when it was said.
+    /// The derived statistics, and when they were reported.
     figures: ServedRange,
     said: Option<Duration>,
 }
 
 impl Tally {
-    /// What is to be said now. `own` never changes.
+    /// Builds the next report, taking the static fields from `own`.
     pub(super) fn report(&mut self, store: &StoreHandle, own: &NodeReport) -> NodeReport {
         let report = store.report(own);
         let most = (report.replicas as usize / PORTIONS).max(PORTION_MIN);
@@ -56,7 +57,7 @@ impl Tally {
         NodeReport { served, ..report }
     }
 
-    /// The last report has gone into this census, or perhaps into none.
+    /// Records the receiver's epoch. If it changed or is unknown, all statistics are resent.
     pub(super) fn was_heard(&mut self, census: Option<u64>) {
         if census.is_none() || census != self.census {
             self.seen.values_mut().for_each(|seen| seen.said = None);
@@ -64,11 +65,12 @@ impl Tally {
         self.census = census;
     }
 
-    /// What is to be said of a range that is so now. What is asked for goes up and down: half of what it was counts.
+    /// Returns a range's statistics if they need reporting. Rates are smoothed with a weight of one
+    /// half.
     fn news(&mut self, served: Counts, now: Duration) -> Option<ServedRange> {
         let Counts { range, sequence, bytes, .. } = served;
         let before = self.seen.get(&range).filter(|seen| seen.served.sequence == sequence);
-        // Of the first time there is nothing to compare with.
+        // The first sample yields no rate.
         let (requests, foreign) =
             before.map_or((0, 0), |Seen { at, served: was, figures, .. }| {
                 let ms = u64::try_from((now - *at).as_millis()).unwrap_or(u64::MAX).max(1);
@@ -86,12 +88,12 @@ impl Tally {
     }
 }
 
-/// What all nodes have said of their ranges, and under leases of which sequences.
+/// Reported statistics of all ranges, with their lease sequences.
 #[derive(Default)]
 pub(super) struct Known(BTreeMap<RangeId, (u64, Figures)>);
 
 impl Known {
-    /// A node serves a range; or it did, and this comes late.
+    /// Records a report unless it is from an older lease.
     pub(super) fn hear(&mut self, node: NodeId, said: &ServedRange) {
         let ServedRange { range_id, sequence, bytes, requests, foreign } = *said;
         let known = self.0.entry(RangeId(range_id)).or_default();
@@ -100,19 +102,19 @@ impl Known {
         }
     }
 
-    /// What is known of a range.
+    /// Returns a range's latest statistics.
     pub(super) fn of(&self, range: RangeId) -> Figures {
         self.0.get(&range).map(|(_, figures)| *figures).unwrap_or_default()
     }
 
-    /// A range has another holder.
+    /// Records a lease transfer.
     pub(super) fn given(&mut self, range: RangeId, to: NodeId) {
         if let Some((_, known)) = self.0.get_mut(&range) {
             known.holder = Some(to);
         }
     }
 
-    /// Forgets ranges that there are no more.
+    /// Drops ranges that no longer exist.
     pub(super) fn sweep(&mut self, directory: &Directory) {
         if self.0.len() > 2 * directory.len() {
             self.0.retain(|range, _| directory.of(*range).is_some());

@@ -1,13 +1,13 @@
-//! Ranges that merge by themselves: neighbours that are small, and idle.
+//! Automatically merges small, idle neighbours.
 //!
-//! Flow: now and then the holder of a range looks at it and at its right neighbour. Where the two are small together, on the same terms and
-//! not in much use, look after look, it gets the neighbour's lease, has the neighbour's replicas brought to its own stores if they are
-//! elsewhere, and makes one range of both (`store::merges`). What others have left unfinished it brings to its end at once.
+//! A leaseholder periodically checks each range and its right neighbour. If they share a zone
+//! configuration and stay small and idle, it takes the neighbour's lease, colocates the replicas
+//! and merges them (`store::merges`). It resumes interrupted merges immediately.
 //!
-//! - G1. What was split does not merge at once, nor the other way round: both together have a quarter of what a range may have, and
-//!   hardly any requests. A split for load stays for ten minutes; one that somebody has asked for stays.
-//! - G2. A node merges one pair at a time, and finishes first what is begun.
-//! - G3. No range goes over a border of terms.
+//! - G1. To avoid oscillating with splits, the pair must fit in a quarter of the size limit and
+//!   have few requests. Load-based splits last ten minutes, and manual splits indefinitely.
+//! - G2. A node merges one pair at a time, unfinished merges first.
+//! - G3. No merge crosses a zone configuration boundary.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,32 +22,32 @@ use crate::range::members::Place;
 use crate::seam::Protocol;
 use crate::store::{Apart, Looks, Pair, StoreConfig, StoreHandle};
 
-/// So many looks in a row have to find two ranges small and idle.
+/// Consecutive checks in which a pair must be small and idle.
 const LOOKS: u32 = 3;
-/// Merges that a node makes after one look.
+/// Maximum merges per check.
 const MERGES_MAX: usize = 16;
-/// A lease that has come here for a merge, and was wanted elsewhere, stays there for so long.
+/// Delay before fetching a lease for a merge again, after it has moved away.
 const RESPITE: Duration = Duration::from_secs(600);
-/// So often a merge is tried again once what was in its way is not any more.
+/// Maximum merge attempts, clearing an obstacle between each.
 const ATTEMPTS: usize = 4;
-/// Between two attempts.
+/// Delay between attempts.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Longest time between two looks at what is unfinished.
+/// Maximum interval between checks for unfinished merges.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Neighbours that are small together.
 #[derive(Default)]
 struct Small {
-    /// By the left one: in how many looks in a row they were idle.
+    /// Consecutive idle checks, by left range.
     idle: BTreeMap<RangeId, u32>,
-    /// What each range was asked for when it was last looked at.
+    /// Each range's request count at the last check.
     begun: BTreeMap<RangeId, u64>,
-    /// Whose neighbours' leases have come here for a merge, and when.
+    /// When the right range's lease was fetched, by left range.
     brought: BTreeMap<RangeId, Duration>,
 }
 
 impl Small {
-    /// Looks at all of them, `waited` after the last time. Gives those that are ripe.
+    /// Returns the pairs ready to merge. `waited` is the time since the last check.
     fn take(
         &mut self,
         store: &StoreHandle,
@@ -71,7 +71,7 @@ impl Small {
             if requests > requests_max || was_wanted {
                 continue;
             }
-            // What has become one may go on at once.
+            // Keep the count, so that a merged range can merge again immediately.
             self.idle.insert(pair.left, looks);
             if looks >= LOOKS {
                 ripe.push(pair);
@@ -89,7 +89,7 @@ impl<P: Protocol> Service<P> {
         let (mut waited, mut unfinished) = (Duration::ZERO, Looks::default());
         loop {
             let since = env.clock.monotonic();
-            // A lease has come with a merge that is under way: half of its keys are served by nobody.
+            // Wake on acquiring a lease with a pending merge, whose right range may be unavailable.
             env.clock.timeout(LOOK, shared.merge_due.notified()).await;
             let open = self.store.unfinished_merges(&unfinished.take(&shared));
             for range in open {
@@ -110,16 +110,16 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Two ranges have been small and idle for long.
+    /// Merges a small, idle pair, or first fetches the right range's lease.
     async fn merge_small(&self, env: &Env, Pair { left, elsewhere, .. }: Pair, looks: &mut Small) {
         if let Some(right) = elsewhere {
-            // What it is asked for shows when it is here.
+            // The right range's load is visible only once its lease is here.
             if let Ok(()) = self.router.give_lease(&right, self.store.node()).await {
                 looks.idle.remove(&left);
                 looks.brought.insert(left, env.clock.monotonic());
                 return;
             }
-            // Where its replica here only follows, it is made to vote first.
+            // If the local replica is a non-voter, the merge promotes it first.
         }
         match self.merge(left).await {
             Ok(now) => {
@@ -130,7 +130,7 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Makes one range of a range that this node holds and its right neighbour, wherever that is.
+    /// Merges a locally leased range with its right neighbour, colocating them as needed.
     pub(super) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, Refusal> {
         let mut why = Apart::NotHere;
         for _ in 0..ATTEMPTS {
@@ -155,11 +155,11 @@ impl<P: Protocol> Service<P> {
         Err(invalid(&format!("{range} stays apart: {why}")))
     }
 
-    /// The replicas of the range that begins at a key are to be where those of another one are.
+    /// Colocates the range starting at `start` with `to`.
     async fn bring(&self, start: Bytes, to: &RangeDescriptor) -> bool {
         let places = to.replicas.iter().map(Place::of).collect();
         match self.router.move_replicas(start, places).await {
-            // As placement does: otherwise it would go on from what was.
+            // Update the directory, or placement would plan from the old descriptor.
             Ok(now) => self.router.report(now).await.is_ok(),
             Err(_) => false,
         }

@@ -1,15 +1,15 @@
-//! The cluster's nodes: who is heard, who comes and who goes. The lease holder of the meta range writes it down.
+//! Node liveness and membership, recorded by the meta range's leaseholder.
 //!
 //! ```text
-//!  every node ── "I am here, and listen there" ──▶ lease holder of the meta range ── changes ──▶ range::nodes, replicated
-//!             ◀── what has changed since revision 7 ──
+//!  every node ── status and address ──▶ meta leaseholder ── changes ──▶ range::nodes
+//!             ◀── changes since revision 7 ──
 //! ```
 //!
-//! - E1. Who is silent is written down with the time since when: so the next lease holder does not begin to count anew, and who
-//!   is silent for long is known to all.
-//! - E2. A node hears by its own entry that it was removed, or that its number is another store's: it stops then, and says so. It
-//!   is not asked to believe anybody who is not the lease holder.
-//! - E3. A node is removed when the directory has no replica of it, and it was told to leave before.
+//! - E1. The start of a node's silence is replicated, so it survives lease changes and all nodes
+//!   see it.
+//! - E2. A node stops with an error if its registry entry shows it as removed or names another
+//!   store. It trusts only the leaseholder's registry for this.
+//! - E3. A node can be removed only if it is decommissioning and has no replicas in the directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -32,43 +32,43 @@ use crate::rpc::{
 };
 use crate::seam::{Protocol, SendError};
 
-/// How often a node says that it is there.
+/// Interval between a node's status reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A status request probes the nodes whose last report is older than this.
 const OVERDUE_AFTER: Duration = Duration::from_millis(1_500);
-/// Whoever has said so within this time is there: nothing is placed on others, nor counted upon them.
+/// Placement treats only nodes that reported within this time as live.
 const THERE_FOR: Duration = Duration::from_secs(3);
-/// Who has not said so for this part of the time after which it is dead is silent.
+/// A node is marked silent after `dead_after` divided by this.
 const SILENT_PART: u32 = 2;
-/// Bounds of that.
+/// Bounds on the silence threshold.
 const SILENT_AFTER: std::ops::RangeInclusive<Duration> =
     Duration::from_secs(4)..=Duration::from_secs(15);
-/// Attempts at a change. Another lease holder may make some meanwhile, and then no more.
+/// Maximum attempts at a registry change, which can briefly race with a previous leaseholder's.
 const ATTEMPTS: usize = 5;
 /// How long a change may take.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a node that is drained tries to get rid of its leases before it says what is left.
+/// How long a drain request tries to transfer leases before responding.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(5);
 
-/// What the lease holder of the meta range has heard.
+/// The reports received by the meta range's leaseholder.
 #[derive(Default)]
 pub(super) struct Census {
     heard: Mutex<Heard>,
-    /// Changes are made one after the other: each is made of the one before.
+    /// Serializes registry changes, since each builds on the previous revision.
     turn: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct Heard {
-    /// Since when this node counts, on its own clock.
+    /// Monotonic time at which this node began collecting reports.
     since: Option<Duration>,
-    /// Tells this count from all others: the time of its first answer.
+    /// Identifies this collection period by the time of its first response.
     number: Option<u64>,
-    /// The last directory of which it is known that all its nodes are written down.
+    /// The last directory whose nodes were all registered.
     directory: Weak<Directory>,
-    /// What each node has said last, and when.
+    /// Each node's latest report and its arrival time.
     reports: BTreeMap<NodeId, (Duration, NodeReport)>,
-    /// What they have said of the ranges that they serve.
+    /// Reported range statistics.
     figures: Known,
 }
 
@@ -77,7 +77,7 @@ impl Census {
         self.heard.lock().expect("no panic while reports are held")
     }
 
-    /// Somebody else has the lease: what was heard here will be old when it comes back.
+    /// Discards all reports after losing the meta lease, since they would become stale.
     pub(super) fn forget(&self) {
         *self.heard() = Heard::default();
     }
@@ -89,7 +89,7 @@ impl Census {
         draining.map(|(node, _)| *node).collect()
     }
 
-    /// Shows what is known of the ranges of a directory.
+    /// Calls `look` with the statistics of the directory's ranges.
     pub(super) fn with_figures<T>(
         &self,
         directory: &Directory,
@@ -100,14 +100,14 @@ impl Census {
         look(&heard.figures)
     }
 
-    /// A range has another holder.
+    /// Records a lease transfer.
     pub(super) fn given(&self, range: RangeId, to: NodeId) {
         self.heard().figures.given(range, to);
     }
 }
 
 impl<P: Protocol> Service<P> {
-    /// Answers what is asked about nodes, or said of them.
+    /// Handles a node registry request.
     pub(super) async fn nodes(&self, request: NodesRequest) -> Result<NodesAnswer, Refusal> {
         match request.wish {
             Some(NodeWish::Drain(node) | NodeWish::CheckStop(node))
@@ -133,7 +133,7 @@ impl<P: Protocol> Service<P> {
             let onwards = NodesRequest { pass_on: false, ..request };
             return self.router.nodes(onwards).await.map_err(to_refusal);
         }
-        // Before anything is heard: that may be forgotten meanwhile.
+        // Read the epoch first, since the report may be discarded before the response.
         let now = self.store.clock().now().raw();
         let census = *self.census.heard().number.get_or_insert(now);
         let joined_as = match request.wish {
@@ -175,8 +175,8 @@ impl<P: Protocol> Service<P> {
         overdue.iter().filter(|id| !answers.contains_key(id)).map(|id| id.0).collect()
     }
 
-    /// What is known of each node that is not gone. A replica counts when it votes, or is to follow: until then its node could be lost with
-    /// another one, and the range too. On a node that leaves it counts until nothing is left of it.
+    /// Returns a report for each non-removed node. A replica counts once it has its final role,
+    /// since it adds no fault tolerance before. On a decommissioning node, all replicas count.
     fn reports(&self, nodes: &Nodes) -> Vec<NodeReport> {
         let mut replicas: BTreeMap<u64, u64> = BTreeMap::new();
         let directory = self.store.shared().directory();
@@ -207,7 +207,7 @@ impl<P: Protocol> Service<P> {
         there.map(report).collect()
     }
 
-    /// Makes one change, of what the nodes are when it is made; `None` if there is nothing to change.
+    /// Replicates the change computed from the current registry, unless `change` returns `None`.
     async fn change_nodes(
         &self,
         change: impl Fn(&Nodes) -> Result<Option<NodeDescriptor>, Refusal>,
@@ -220,7 +220,7 @@ impl<P: Protocol> Service<P> {
             let nodes = self.store.nodes();
             let Some(next) = change(&nodes)? else { return Ok(()) };
             let next = NodeDescriptor { revision: nodes.revision() + 1, ..next };
-            // The others wait for their turn: not for a proposal of which nobody knows what becomes.
+            // Time out, so that a stuck proposal does not block other changes.
             let proposed = self.propose(META_RANGE, CommandKind::ChangeNode(next));
             let applied = self.store.clock().timeout(CHANGE_TIMEOUT, proposed).await;
             let Some(applied) = applied else { break };
@@ -231,14 +231,14 @@ impl<P: Protocol> Service<P> {
         Err(self.store.not_holder(META_RANGE))
     }
 
-    /// A node has said that it is there.
+    /// Records a node's status report.
     async fn hear(&self, mut report: NodeReport) -> Result<(), Refusal> {
         if report.node_id == 0 {
             return Err(invalid("a node without a number"));
         }
         let id = NodeId(report.node_id);
         if self.store.nodes().get(id).is_some_and(|known| !is_same(known, &report)) {
-            // By E2 its entry tells it.
+            // The node will see its registry entry and stop (E2).
             return Ok(());
         }
         let now = self.store.clock().monotonic();
@@ -265,7 +265,7 @@ impl<P: Protocol> Service<P> {
         .await
     }
 
-    /// An empty store becomes a node. If it was told so before and has forgotten, it is told the same.
+    /// Registers an empty store as a node. A repeated request gets the same ID.
     async fn admit(&self, newcomer: &NodeReport) -> Result<NodeId, Refusal> {
         if newcomer.identity == 0 {
             return Err(invalid("a store without an identity cannot join"));
@@ -298,7 +298,8 @@ impl<P: Protocol> Service<P> {
         .await?;
         let joined = known(&self.store.nodes());
         let joined = joined.unwrap_or_else(|| Err(self.store.not_holder(META_RANGE)))?;
-        // Whoever was there before is not: it has lost its store, or is elsewhere, and will say so.
+        // Clear the address of any node that used it before. That node lost its store or will
+        // report a new one.
         self.change_nodes(|nodes| {
             let mut others = nodes.iter().filter(|node| node.id() != joined);
             let former =
@@ -310,7 +311,7 @@ impl<P: Protocol> Service<P> {
         Ok(joined)
     }
 
-    /// An operator says whether a node stays.
+    /// Changes a node's membership status.
     async fn stand(&self, change: NodeStanding) -> Result<(), Refusal> {
         let id = NodeId(change.node_id);
         let standing =
@@ -351,8 +352,8 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Who has a replica and is not written down yet, as in a cluster that has just begun, is; and so is who has fallen silent.
-    /// By E1. Gives who is there; `None` as long as this node has not listened for long enough to say.
+    /// Registers unknown nodes that hold replicas, as after bootstrap, and marks silent nodes (E1).
+    /// Returns the live nodes, or `None` if it is too early to tell.
     pub(super) async fn judge(
         &self,
         env: &Env,
@@ -396,7 +397,8 @@ impl<P: Protocol> Service<P> {
         Ok((now.saturating_sub(since) >= THERE_FOR).then_some(there))
     }
 
-    /// Says again and again that this node is there, and learns who else is. `own` is what does not change.
+    /// Reports this node's status periodically and fetches registry changes. `own` has the static
+    /// fields.
     pub async fn presence_loop(self, env: Env, own: NodeReport) {
         let mut tally = Tally::default();
         loop {
@@ -406,7 +408,7 @@ impl<P: Protocol> Service<P> {
                 wish: Some(NodeWish::Report(report)),
                 ..NodesRequest::default()
             };
-            // Whoever does not answer now does so later.
+            // On failure, retry in the next round.
             let answer = self.router.nodes(request).await.ok();
             tally.was_heard(answer.as_ref().map(|answer| answer.census));
             if let Some(answer) = answer {
@@ -428,7 +430,7 @@ impl<P: Protocol> Service<P> {
     }
 }
 
-/// Whoever says this is the node that is written down, and has not been removed.
+/// Returns true if the report matches a registered node that has not been removed.
 fn is_same(known: &NodeDescriptor, report: &NodeReport) -> bool {
     let is_it = known.identity == 0 || known.identity == report.identity;
     is_it && known.standing() != Standing::Removed

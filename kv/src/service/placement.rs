@@ -1,13 +1,14 @@
-//! Carries out what [`crate::placement`] plans: on the node that has the lease of the meta range, and there alone.
+//! Executes the plans of [`crate::placement`], only on the meta range's leaseholder.
 //!
-//! - P1. Nothing is remembered that matters: what moves, and where to, follows anew from the directory and the nodes in every
-//!   round. A driver that dies leaves replicas that learn, or a joint configuration, and the next one's plan has a use for them or
-//!   lets them go.
-//! - P2. Two drivers at a time do no harm: the range's lease holder takes one legal step after the other, whoever asks for which.
-//! - P3. A range counts as moving until the directory has it as it is then. Otherwise the next round would plan by what it was.
-//! - P4. Before the rules of spans are known nothing is planned: what is where a rule has it would be brought back.
-//! - P5. A move outlasts the request that asks for it: snapshots wait for each other, and a large one takes minutes. To the next plan
-//!   its learner would be in nobody's place, and be let go; and the plan after that would begin it again, for ever.
+//! - P1. Each round plans from the directory and registry, so no essential state is kept. A failed
+//!   driver leaves learners or a joint configuration, which the next plan uses or removes.
+//! - P2. Concurrent drivers are safe, because each range's leaseholder takes one legal step at a
+//!   time.
+//! - P3. A range counts as moving until the directory is updated, so no round plans from its old
+//!   descriptor.
+//! - P4. Planning waits for the zone configurations, or it would undo their placement.
+//! - P5. A move outlasts a single request, because snapshots queue and can take minutes. Otherwise
+//!   successive plans would remove and re-add the learner forever.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,20 +27,20 @@ use crate::range::directory::Directory;
 use crate::range::members::Place;
 use crate::seam::{Protocol, SendError};
 
-/// Between two rounds.
+/// Interval between planning rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Of more ranges than this a round looks at all only where something has changed, or was planned in the round before,
+/// Above this many ranges, a round is skipped if nothing changed and the last plan was empty.
 const MANY: usize = 1_000;
-/// and otherwise once in so many.
+/// Maximum consecutive skipped rounds.
 const CALM_ROUNDS: u32 = 10;
-/// A lease that was moved so that nodes serve alike much stays for so long.
+/// Cooldown after rebalancing a lease.
 const REST: Duration = Duration::from_secs(60);
-/// A lease that is to be where a rule prefers it is tried to be moved again after so long.
+/// Retry delay for a transfer to a preferred locality.
 const RETRY: Duration = Duration::from_secs(5);
-/// A move that has not come to its end after so long is planned anew, whatever holds it up.
+/// Time after which an unfinished move is replanned.
 const MOVE_MAX: Duration = Duration::from_secs(600);
 
-/// What the loop shares with the moves that it has begun.
+/// State shared between the loop and its running moves.
 #[derive(Clone, Default)]
 struct Moving {
     /// The ranges that move, and where they go.
@@ -58,7 +59,7 @@ impl Moving {
     }
 }
 
-/// One of them; forgotten when it has been moved, or was not.
+/// Marks a range as moving until dropped.
 struct Busy {
     moving: Moving,
     range: RangeId,
@@ -70,7 +71,7 @@ impl Drop for Busy {
     }
 }
 
-/// What the last round went by.
+/// The inputs of the last round.
 #[derive(Default)]
 struct Last {
     hosts: Vec<Host>,
@@ -81,7 +82,8 @@ struct Last {
 }
 
 impl Last {
-    /// True iff this round can be left out: there are many ranges, and a plan would be what the last one was, which was none.
+    /// Returns true if the round can be skipped: many ranges, unchanged inputs and an empty last
+    /// plan.
     fn is_calm(
         &mut self,
         hosts: &[Host],
@@ -104,10 +106,10 @@ impl Last {
 }
 
 impl<P: Protocol> Service<P> {
-    /// Moves replicas to where they are to live, for as long as this node has the lease of the meta range.
+    /// Runs replica and lease placement whenever this node holds the meta lease.
     pub async fn placement_loop(self, env: Env, policy: Policy) {
         let moving = Moving::default();
-        // Ranges whose leases were moved, and until when they rest.
+        // End of each moved lease's cooldown.
         let mut rested: BTreeMap<RangeId, Duration> = BTreeMap::new();
         let mut last = Last::default();
         loop {
@@ -117,7 +119,7 @@ impl<P: Protocol> Service<P> {
                 moving.hosts().clear();
                 continue;
             }
-            // Whoever is not written down, or not as silent, is before anything is planned.
+            // Register new and silent nodes before planning.
             let Ok(Some(heard)) = self.judge(&env, &policy).await else { continue };
             let Some(rules) = self.store.shared().rules() else { continue };
             let (nodes, directory) = (self.store.nodes(), self.store.shared().directory());
@@ -162,7 +164,7 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// All ranges with what is known of them.
+    /// Returns all ranges with their configurations and statistics.
     fn views<'r>(&self, directory: &'r Directory, rules: &'r SpanRules) -> Vec<RangeView<'r>> {
         self.census.with_figures(directory, |figures| {
             let view = |range| RangeView {
@@ -174,7 +176,7 @@ impl<P: Protocol> Service<P> {
         })
     }
 
-    /// Asks for a move. It counts from the call on, and until the future ends.
+    /// Runs a move. The range counts as moving from this call until the future ends.
     fn move_range(
         self,
         env: Env,
@@ -188,7 +190,7 @@ impl<P: Protocol> Service<P> {
         async move {
             tracing::info!(%range, to = ?nodes_of(&places), ?why, "replicas move");
             let deadline = env.clock.monotonic() + MOVE_MAX;
-            // By P5.
+            // Keep retrying beyond a single request (P5).
             let goes_on = || {
                 let directory = self.store.shared().directory();
                 let hosts = busy.moving.hosts();
@@ -209,9 +211,9 @@ impl<P: Protocol> Service<P> {
                 }
             };
             match moved {
-                // By P3. If nobody takes it now, the range's lease holder says so again.
+                // Update the directory first (P3). On failure, the leaseholder reports it later.
                 Ok(now) => drop(self.router.report(now).await),
-                // What was done stays. The next round finds out what is left to do.
+                // Completed steps remain, and the next round plans the rest.
                 Err(why) => tracing::info!(%range, %why, "a move was given up"),
             }
             drop(busy);

@@ -1,14 +1,14 @@
-//! Ranges that split by themselves.
+//! Automatic range splits.
 //!
-//! Flow: now and then the lease holder looks which of its ranges are beyond the bound, or of a size that nobody has counted (Z2 of
-//! `range::size`). It goes through such a range, slice by slice, over one view of the engine. If the size in the log is wrong, that is
-//! put right; if the range is too large, it is split at the key nearest to its middle that divides no row. Both sides are
-//! counted by the next look, and split again if need be.
+//! The leaseholder periodically scans ranges that are too large or uncounted (Z2 of `range::size`),
+//! in slices over one engine snapshot. It corrects the recorded size and splits an oversized range
+//! at the row boundary nearest its midpoint. The next pass counts both sides and splits them again
+//! if needed.
 //!
-//! A range that is asked for too much, look after look, is split too: where a sample of the requests says that each side has its
-//! share of them ([`crate::range::load`]).
+//! A range under sustained high load is split at the key that balances a request sample
+//! ([`crate::range::load`]).
 //!
-//! A range of one large row stays as it is, and is not gone through again before it has grown by an eighth.
+//! A range with one large row cannot split, and is rescanned only after growing by an eighth.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -26,15 +26,15 @@ use crate::range::size::Measure;
 use crate::seam::{Protocol, Ranges};
 use crate::store::{Looks, StoreConfig};
 
-/// Versions that are gone through between two times that others go first: about a millisecond.
+/// Versions scanned between yields: about a millisecond of work.
 const SLICE: usize = 4_096;
-/// Ranges that are gone through at the same time.
+/// Maximum concurrent range scans.
 const COUNTED_AT_ONCE: usize = 16;
-/// How exactly the middle is found: to a part of so many of the largest size.
+/// The midpoint's precision is the size limit divided by this.
 const PARTS: u64 = 64;
-/// What was split for what it is asked for stays so for so long: that goes up and down.
+/// How long a load-based split is protected from merging, since load fluctuates.
 const RELIEF: Duration = Duration::from_secs(600);
-/// So many looks in a row have to find a range too busy.
+/// Consecutive checks in which a range must be overloaded.
 const BUSY_LOOKS: usize = 5;
 
 impl<P: Protocol> Service<P> {
@@ -43,9 +43,9 @@ impl<P: Protocol> Service<P> {
         let interval = config.split_interval;
         let interval_ms = interval.as_millis() as u64;
         let requests_max = config.range_requests_max.saturating_mul(interval_ms) / 1_000;
-        // Those that cannot be split, and from which size on it is tried again.
+        // Unsplittable ranges, with the size at which to retry.
         let mut stuck: BTreeMap<RangeId, u64> = BTreeMap::new();
-        // Samples of those that are too busy, a part for each look.
+        // Request samples of overloaded ranges, one per check.
         let mut busy: BTreeMap<RangeId, Vec<Vec<(Bytes, Bytes)>>> = BTreeMap::new();
         let (shared, mut looks) = (self.store.shared(), Looks::default());
         loop {
@@ -64,7 +64,7 @@ impl<P: Protocol> Service<P> {
             let changed = looks.take(&shared);
             let bordered = self.store.bordered_ranges(&changed);
             let large = self.store.large_ranges(&changed);
-            // Whatever comes of it, the next look finds out.
+            // Recheck these ranges regardless of the outcome.
             looks.look_again(bordered.iter().map(|(range, _)| *range));
             looks.look_again(large.iter().map(|(range, ..)| *range));
             self.divide_by_rules(bordered).await;
@@ -72,7 +72,7 @@ impl<P: Protocol> Service<P> {
             let is_free = |(range, size, _): &(RangeId, u64, u64)| {
                 stuck.get(range).is_none_or(|from| size >= from)
             };
-            // After many splits there are many that are to be counted, and have little.
+            // Many splits leave many small uncounted ranges, so scan those concurrently.
             let (counted, large): (Vec<_>, Vec<_>) =
                 large.into_iter().filter(is_free).partition(|(_, size, max)| size <= max);
             for some in counted.chunks(COUNTED_AT_ONCE).chain(large.chunks(1)) {
@@ -86,7 +86,7 @@ impl<P: Protocol> Service<P> {
                     match divided {
                         Ok(Divided::Stuck(size)) => drop(stuck.insert(*range, size + size / 8)),
                         Ok(Divided::Done) => {}
-                        // It has another holder, or the meta range none.
+                        // The lease has moved, or the meta range is unavailable.
                         Err(refusal) => tracing::debug!(%range, why = refusal.message, "not split"),
                     }
                 }
@@ -94,7 +94,7 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Splits ranges where other terms begin: by U2 of `placement::rules`.
+    /// Splits ranges at zone configuration boundaries (U2 of `placement::rules`).
     async fn divide_by_rules(&self, bordered: Vec<(RangeId, Bytes)>) {
         for (range, border) in bordered {
             match self.split(range, border, 0).await {
@@ -104,7 +104,7 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Splits a range where that divides what is asked for, if any key does.
+    /// Splits a range at the key that balances its load, if there is one.
     async fn relieve(&self, env: &Env, range: RangeId, sample: &[(Bytes, Bytes)]) {
         let Some(key) = fair_cut(sample).map(|key| self.policy.boundary(&key)) else { return };
         let kept_until_ms = env.clock.now().wall_ms() + RELIEF.as_millis() as u64;
@@ -114,7 +114,7 @@ impl<P: Protocol> Service<P> {
         }
     }
 
-    /// Goes through a range, puts its size right, and splits it if it is too large.
+    /// Scans a range, corrects its size, and splits it if too large.
     async fn divide(&self, env: &Env, range: RangeId, bytes_max: u64) -> Result<Divided, Refusal> {
         let broken = |error| {
             self.store.damaged(&error);
@@ -149,9 +149,9 @@ impl<P: Protocol> Service<P> {
     }
 }
 
-/// What became of a range that was looked at.
+/// The outcome of a size check.
 enum Divided {
     Done,
-    /// It is of this size, and has no place to be cut.
+    /// The range has this size and no valid split key.
     Stuck(u64),
 }

@@ -1,17 +1,17 @@
-//! A simulated disk of one node: it outlives the node's incarnations and forgets what was not synced.
+//! A simulated disk that survives node restarts and can lose unsynced data.
 //!
-//! A file is a growing row of bytes in pages of 4 KiB. What a real disk may do at a power loss, it does:
+//! Files are append-only, in 4 KiB pages. The power loss model:
 //!
-//! - D1. Bytes that were appended before a completed [`SimDisk::sync`] began survive every crash.
-//! - D2. Every un-synced page, and the un-synced part of the page where the synced part ends, is by itself kept,
-//!   zeroed, or torn (a prefix kept, the rest zeroed). A later page may survive an earlier one.
-//! - D3. The file ends anywhere between its synced and its full length.
-//! - D4. [`SimDisk::replace`] is atomic, but its rename is durable only after the next sync: a crash before it
-//!   may bring back the old file whole, in turn with its own un-synced pages.
-//! - D5. The same calls with the same random numbers give the same bytes: nothing else is consulted.
+//! - D1. Bytes appended before a completed [`SimDisk::sync`] began survive every crash.
+//! - D2. Each unsynced page or partial page is independently kept, zeroed or torn (a prefix kept,
+//!   the rest zeroed). A later page may survive an earlier one.
+//! - D3. The file ends anywhere between its synced and full length.
+//! - D4. [`SimDisk::replace`] is atomic, but durable only after the next sync. An earlier crash may
+//!   restore the old file, with its own unsynced pages at risk.
+//! - D5. The same calls and random numbers produce the same bytes.
 //!
-//! A sync that is dropped at its await (the node crashed) has synced nothing. Calls do not overlap in time
-//! except for syncs; a sync makes durable what was there when it began.
+//! A cancelled sync has no effect. Only syncs overlap other calls, and each covers the data present
+//! when it began.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -30,12 +30,12 @@ use crate::env::Rng;
 /// The engine's journal: the one file that [`Stall::Engine`] stops.
 pub(crate) const ENGINE_FILE: &str = "engine";
 
-/// The unit that reaches the platter or does not.
+/// The unit of write-back.
 pub const PAGE: usize = 4096;
-/// How large a disk says that it is.
+/// The reported disk capacity.
 const SIZE: u64 = 1 << 40;
 
-/// What a failure hook is asked about.
+/// The operation passed to a failure hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskOp {
     /// Bytes are about to be appended.
@@ -52,9 +52,9 @@ pub enum DiskOp {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}disk failed at {op:?} of {file}", if *full { "No space left on device: " } else { "" })]
 pub struct DiskError {
-    /// What was asked for.
+    /// The failed operation.
     pub op: DiskOp,
-    /// Of which file.
+    /// The file name.
     pub file: String,
     /// There is no room left.
     pub full: bool,
@@ -63,7 +63,7 @@ pub struct DiskError {
 /// Decides whether an operation on a file fails.
 pub type FailureHook = Arc<dyn Fn(DiskOp, &str) -> bool + Send + Sync>;
 
-/// What of a disk gives no answer, without an error.
+/// Which operations hang without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stall {
     /// The engine's writes and syncs: it is behind with its compactions, say. The log's go on.
@@ -88,9 +88,9 @@ struct File {
     bytes: Vec<u8>,
     /// Everything before this length is durable.
     synced: usize,
-    /// What a crash may bring back: see D4. Always the durable one, however many replacements followed.
+    /// The last durable version of a replaced file, which a crash may restore (D4).
     before_rename: Option<Box<File>>,
-    /// Changes with every replacement, so that a sync that began before one does not count its lengths.
+    /// Incremented on replacement, so that an overlapping sync does not apply its old length.
     generation: u64,
 }
 
@@ -100,7 +100,7 @@ struct State {
     latency: Option<SyncLatency>,
     failing: Option<FailureHook>,
     full: bool,
-    /// What it says is free, unless that is everything.
+    /// Reported free space, or `None` for the full capacity.
     free: Option<u64>,
     stall: Option<Stall>,
     syncs: u64,
@@ -134,23 +134,23 @@ impl SimDisk {
         DiskImage(std::mem::replace(&mut self.lock().files, image.0))
     }
 
-    /// From now on syncs take this long, or no time.
+    /// Sets or clears the sync latency.
     pub fn set_latency(&self, latency: Option<SyncLatency>) {
         self.lock().latency = latency;
     }
 
-    /// From now on the hook decides what fails, or nothing does. A real disk that failed a sync has to be
-    /// given up by its node: see that the hook keeps failing, or crash the node.
+    /// Sets or clears the failure hook. A real node must abandon its disk after a failed sync, so
+    /// keep failing or crash the node.
     pub fn set_failing(&self, hook: Option<FailureHook>) {
         self.lock().failing = hook;
     }
 
-    /// From now on there is no room for another byte, or there is again.
+    /// Sets whether writes fail for lack of space.
     pub fn set_full(&self, full: bool) {
         self.lock().full = full;
     }
 
-    /// From now on it says that so many bytes are free, or all are. It takes what is written nevertheless.
+    /// Overrides the reported free space. Writes still succeed.
     pub fn set_free(&self, bytes: Option<u64>) {
         self.lock().free = bytes;
     }
@@ -160,18 +160,18 @@ impl SimDisk {
         DiskSpace { free: self.lock().free.unwrap_or(SIZE), total: SIZE }
     }
 
-    /// From now on what an engine reads fails its checksum, or does not.
+    /// Sets whether engine reads fail their checksums.
     pub fn set_rotten(&self, rotten: bool) {
         self.rotten.store(rotten, Ordering::Relaxed);
     }
 
-    /// From now on this gives no answer, or all does again.
+    /// Starts or ends a stall.
     pub fn set_stalled(&self, stall: Option<Stall>) {
         self.lock().stall = stall;
         self.unstalled.notify_waiters();
     }
 
-    /// What to wait for before a work on the file that is asked for now, if the disk gives no answer.
+    /// Returns a future that waits out the stall, if the file is stalled.
     pub(crate) fn stall(&self, name: &'static str) -> Option<BoxFuture<'_, ()>> {
         self.lock().stalls(name).then(|| {
             let wait = async move {
@@ -187,7 +187,7 @@ impl SimDisk {
         })
     }
 
-    /// See [`SimDisk::set_rotten`]. Asked by what keeps in memory what it would read.
+    /// Tells in-memory readers to simulate corruption: see [`SimDisk::set_rotten`].
     pub(crate) fn is_rotten(&self) -> bool {
         self.rotten.load(Ordering::Relaxed)
     }
@@ -214,7 +214,7 @@ impl SimDisk {
         self.append_parts(name, &[bytes])
     }
 
-    /// Appends what lies in several places, one behind the other.
+    /// Appends several slices in order.
     pub(crate) fn append_parts(&self, name: &str, parts: &[&[u8]]) -> Result<(), DiskError> {
         let mut state = self.lock();
         state.check(DiskOp::Append, name)?;
@@ -251,7 +251,7 @@ impl SimDisk {
         }
     }
 
-    /// Makes durable what was appended before the call.
+    /// Makes all earlier appends durable.
     pub async fn sync(&self, name: &'static str) -> Result<(), DiskError> {
         if let Some(stall) = self.stall(name) {
             stall.await;
@@ -268,7 +268,7 @@ impl SimDisk {
         let mut state = self.lock();
         state.syncs += 1;
         if let (Some((generation, len)), Some(file)) = (target, state.files.get_mut(name)) {
-            // A replacement in between holds everything the old file held, and is durable once renamed.
+            // A concurrent replacement includes the old contents and is durable once renamed.
             file.before_rename = None;
             if file.generation == generation {
                 file.synced = file.synced.max(len);
@@ -277,7 +277,7 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Power loss. What survives is as good as synced: it is what the platter holds.
+    /// Simulates a power loss. Surviving data counts as synced.
     pub fn crash(&self, rng: &dyn Rng) {
         for file in self.lock().files.values_mut() {
             if let Some(old) = file.before_rename.take()

@@ -1,14 +1,14 @@
-//! `SimEngine`: the engine of a simulated node, an ordered map in memory with a journal on a [`SimDisk`].
+//! `SimEngine`: an in-memory ordered map with a journal on a [`SimDisk`].
 //!
-//! It keeps the promises of [`crate::engine`], and breaks what they leave open as hard as it can: an un-synced
-//! batch is lost at a crash whenever the disk loses one page of it or of an earlier batch.
+//! It gives only the guarantees of [`crate::engine`]: a crash loses an unsynced batch if any page
+//! of it or an earlier batch is lost.
 //!
-//! - S1. A key holds its versions in ascending sequence; a version that no snapshot can see is dropped when the
-//!   key is next written or its turn in the garbage queue comes.
-//! - S2. No lock is held between two entries of a scan: a scan reads chunks, each for itself, and the
-//!   snapshot's sequence keeps them consistent.
-//! - S3. The journal is rewritten to the live entries when it has grown to three times of what they took, so
-//!   its length is bounded by the content.
+//! - S1. A key's versions are in sequence order. Invisible versions are dropped on the next write
+//!   or through the garbage queue.
+//! - S2. A scan reads in chunks and holds no lock between entries. The snapshot's sequence keeps
+//!   the chunks consistent.
+//! - S3. The journal is rewritten to the live entries at three times its last rewritten size, so
+//!   the contents bound its length.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -31,7 +31,7 @@ const CHECKPOINT_RECORD: usize = 64 << 10;
 /// A scan's first chunk is small, since most scans want one entry; later ones grow to this.
 const LONGEST_CHUNK: usize = 128;
 
-/// What an operation takes in the journal beside its key and its value, at most.
+/// Maximum journal overhead per operation.
 const OP_BYTES: usize = 9;
 
 const PUT: u8 = 1;
@@ -57,7 +57,7 @@ struct State {
     checkpoint_len: usize,
 }
 
-/// A key behind its first bytes as a number: most comparisons look nowhere else.
+/// A key with its first bytes cached as an integer, which decides most comparisons.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Key(u128, Bytes);
 
@@ -77,7 +77,7 @@ struct Version {
 }
 
 impl SimEngine {
-    /// Opens what the disk holds.
+    /// Opens the engine and replays its journal.
     pub fn open(disk: Arc<SimDisk>) -> Result<Self, EngineError> {
         Self::open_with(disk, CHECKPOINT_FLOOR)
     }
@@ -194,7 +194,7 @@ impl State {
                 self.queue(seq, key);
             }
         }
-        // What this batch could not drop because of a snapshot waits for that snapshot's end.
+        // Prune versions that were pinned by snapshots that have since closed.
         while let Some((at, _)) = self.garbage.front()
             && self.snapshots.keys().next().is_none_or(|oldest| oldest >= at)
         {
@@ -209,12 +209,12 @@ impl State {
         }
     }
 
-    /// The oldest batch behind which somebody looks.
+    /// Returns the oldest sequence number still visible.
     fn oldest(&self) -> u64 {
         self.snapshots.keys().next().copied().unwrap_or(self.seq)
     }
 
-    /// What a key has too much is looked at when the snapshots of now are gone.
+    /// Queues a key for pruning once the current snapshots close.
     fn queue(&mut self, seq: u64, key: Bytes) {
         if self.garbage.back().is_none_or(|(_, queued)| *queued != key) {
             self.garbage.push_back((seq, key));
@@ -222,15 +222,15 @@ impl State {
     }
 }
 
-/// What is left of a key.
+/// The versions that remain after pruning.
 enum Left {
     Nothing,
     Newest,
-    /// Somebody can still see something older, or that the key is deleted.
+    /// A snapshot still needs an older version or the tombstone.
     More,
 }
 
-/// Drops the versions that nobody can see. See S1.
+/// Drops the versions that no snapshot can see (S1).
 fn prune(versions: &mut Vec<Version>, oldest: u64) -> Left {
     let seen = versions.iter().rposition(|version| version.seq <= oldest).unwrap_or(0);
     versions.drain(..seen);
@@ -260,7 +260,7 @@ impl Drop for SimSnapshot {
 }
 
 impl SimSnapshot {
-    /// Fails where a real engine would find a bad checksum: the entries are in memory, and the disk is only asked.
+    /// Simulates a checksum failure if the disk is marked corrupt.
     fn check(&self) -> Result<(), EngineError> {
         match self.disk.is_rotten() {
             true => Err(EngineError::Corrupt("checksum mismatch".into())),
@@ -294,7 +294,7 @@ impl EngineSnapshot for SimSnapshot {
     }
 }
 
-/// A scan on its way: `left` is what was not yet read.
+/// A scan in progress. `left` is the unread span.
 struct Walk<'a> {
     snapshot: &'a SimSnapshot,
     left: Range<Bytes>,
@@ -304,7 +304,7 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    /// Reads the next chunk. It counts keys, visible or not, so that the lock is never held for long.
+    /// Reads the next chunk. Invisible keys count too, which bounds the time under the lock.
     fn fill(&mut self) {
         let state = self.snapshot.shared.read().expect("no panic while the engine is held");
         let Range { start, end } = self.left.clone();

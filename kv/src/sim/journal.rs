@@ -1,10 +1,10 @@
-//! The journal of a simulated store: checksummed records on a [`SimDisk`], cut at the first bad one.
+//! A simulated store's journal: checksummed records on a [`SimDisk`].
 //!
-//! A record is: version byte 1, length of the body (u32, little endian), CRC-32 of version, length and body,
-//! body. A zeroed page reads as version 0 and is never a record.
+//! A record is version byte 1, the body length (u32, little endian), a CRC-32 of version, length
+//! and body, and the body. A zeroed page has version 0 and is never valid.
 //!
-//! The cut at opening is what makes a crash a crash: valid records behind a bad one are lost by rule, because
-//! to a reader they may be remnants of anything.
+//! Opening truncates at the first bad record. Valid records after it are discarded, since they
+//! could be stale remnants.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ impl Journal {
     /// Replaces everything by these records, atomically.
     pub(crate) fn rewrite(&self, bodies: Vec<Vec<u8>>) -> Result<(), DiskError> {
         let len: usize = bodies.iter().map(|body| HEADER + body.len()).sum();
-        // With room until it is rewritten again, so that it is not copied as it grows.
+        // Reserve enough to avoid reallocation before the next rewrite.
         let mut bytes = Vec::with_capacity(4 * len);
         for body in bodies {
             bytes.extend(header(&body));
@@ -53,7 +53,7 @@ impl Journal {
         self.disk.replace(self.file, bytes)
     }
 
-    /// Makes durable what was appended before the call.
+    /// Makes all earlier appends durable.
     pub(crate) async fn sync(&self) -> Result<(), DiskError> {
         self.disk.sync(self.file).await
     }

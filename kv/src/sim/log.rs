@@ -1,11 +1,10 @@
-//! `SimLog`: the Raft log of a simulated node, in memory with a journal on a [`SimDisk`].
+//! `SimLog`: an in-memory Raft log with a journal on a [`SimDisk`].
 //!
-//! One batch is one checksummed record, so a batch is there whole or not at all, and a crash leaves all synced
-//! batches and a prefix of the others. A flush that is dropped at its await has synced nothing: after it the node is gone, and
-//! nobody was told that anything is durable.
+//! Each batch is one checksummed record, so batches are atomic and a crash keeps all synced ones
+//! plus a prefix of the rest. A flush cancelled by a crash syncs and acknowledges nothing.
 //!
-//! With the mutant *ack before fsync*, `flush` with `sync` returns at once and syncs only every eighth time:
-//! what a forgotten or misplaced fsync does. It never shows without a crash.
+//! The *ack before fsync* mutant models a missing fsync by performing only every eighth sync. Only
+//! a crash reveals it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,7 +43,7 @@ struct State {
 }
 
 impl SimLog {
-    /// Opens what the disk holds.
+    /// Opens the log and replays its journal.
     pub fn open(disk: Arc<SimDisk>, mutant_ack_before_fsync: bool) -> Result<Self, LogError> {
         Self::open_with(disk, mutant_ack_before_fsync, REWRITE_FLOOR)
     }
@@ -71,7 +70,7 @@ impl SimLog {
         })
     }
 
-    /// Writes the whole anew when the journal is much longer than that.
+    /// Rewrites the journal when it is much larger than the live state.
     fn keep_short(&self, state: &mut State) -> Result<(), LogError> {
         if self.journal.len() > self.rewrite_floor + 3 * state.rewritten_len {
             let batches = state
@@ -107,7 +106,7 @@ impl RaftLog for SimLog {
             return Ok(Vec::new());
         }
         let group = state.groups.get(&range).ok_or(LogError::NoEntry { range, index: low })?;
-        // All or nothing, even where the bound would have ended before the missing one.
+        // Require the entire interval, even if the byte limit would stop before a missing entry.
         for index in [low, high - 1] {
             if group.entry(index).is_none() {
                 return Err(LogError::NoEntry {
@@ -183,7 +182,7 @@ impl State {
     }
 }
 
-/// The write that makes the group out of nothing.
+/// Returns a batch that recreates the group.
 fn whole(range: RangeId, group: &MemGroup) -> LogBatch {
     let write = GroupWrite {
         reset: Some(group.state.truncated),

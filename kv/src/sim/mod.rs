@@ -1,7 +1,7 @@
-//! Simulated twins of what lies below kv: the disk, and the journal both simulated stores keep on it.
+//! Simulated storage: a disk, a journal, an engine and a log.
 //!
-//! They live here and not in `node` because [`crate::sim::engine::SimEngine`] and [`crate::sim::log::SimLog`]
-//! must be comparable, in this crate's tests, with the stores they stand for.
+//! They are in this crate so that its tests can compare [`crate::sim::engine::SimEngine`] and
+//! [`crate::sim::log::SimLog`] with the real implementations.
 
 pub mod damage;
 pub mod disk;

@@ -27,7 +27,7 @@ impl Rng for Seeded {
     }
 }
 
-/// Fails unless a script comes to other results than it has written down, when it is run by something that has a deliberate bug.
+/// Asserts that a runner with a deliberate bug changes the script's output.
 pub(crate) fn assert_finds(dir: &str, script: &str, mut buggy: impl goldenscript::Runner) {
     let expected = std::fs::read_to_string(Path::new(dir).join(script)).expect("a script");
     let found = goldenscript::generate(&mut buggy, &expected).expect("it runs to its end");

@@ -1,7 +1,6 @@
-//! The apply loop: committed entries become engine state, then events, then answers.
+//! The apply loop: writes committed entries to the engine, emits events and answers proposers.
 //!
-//! It is the one who writes to the engine, so snapshots are staged and installed here too, between the entries: a portion
-//! of an installation, then whatever is to be applied, then the next portion.
+//! It also stages and installs snapshots, interleaving installation batches with entries.
 
 mod taken;
 
@@ -35,32 +34,32 @@ use crate::store::snapshot::{Stage, Staging, check};
 
 /// Tasks that go into the engine together.
 const TASKS_PER_BATCH_MAX: usize = 64;
-/// Their bytes, or one task: what is waited for by those who have been in it.
+/// Byte threshold that ends an engine batch, bounding the wait of its proposers.
 const BYTES_PER_BATCH_MAX: usize = 256 << 10;
 
-/// What the core asks of the apply loop, in this order.
+/// Work from the core, executed in order.
 pub(crate) enum Work {
     Apply(ApplyTask),
-    /// The snapshot takes the place of what the replica has. Nothing of the group comes before that is done.
+    /// Installs a snapshot. The group sends no other work until it completes.
     Install(Box<Staged>),
     /// The snapshot that is staged for a range is not wanted.
     Discard(RangeId),
-    /// The replica was removed, and the log has forgotten it: what is left of it goes.
+    /// Deletes the data of a removed replica whose log is already deleted.
     Remove(RangeId),
-    /// The log of a range begins behind its snapshot now.
+    /// Deletes the installation marker after the log has been reset.
     Forget(RangeId),
 }
 
-/// Committed entries of one range, with those who wait for them.
+/// Committed entries of one range, with their waiters.
 pub(crate) struct ApplyTask {
     pub(crate) range: RangeId,
     pub(crate) entries: Vec<(Entry, Option<Waiter>)>,
-    /// What they count for in the queue.
+    /// Bytes charged to the apply budget.
     pub(crate) bytes: usize,
 }
 
 impl ApplyTask {
-    /// False iff it only changes keys, and nobody here has proposed that.
+    /// Returns false if the task has only batches without local waiters.
     pub(crate) fn is_awaited(&self) -> bool {
         self.entries
             .iter()
@@ -68,7 +67,7 @@ impl ApplyTask {
     }
 }
 
-/// What the apply loop works with.
+/// The apply loop's state.
 pub(crate) struct Applier {
     pub(crate) env: Env,
     pub(crate) store: StoreId,
@@ -80,34 +79,34 @@ pub(crate) struct Applier {
     pub(crate) tasks: mpsc::Receiver<Work>,
     /// Parts of snapshots.
     pub(crate) stages: mpsc::Receiver<Stage>,
-    /// The snapshot that is being taken.
+    /// The snapshot being received.
     pub(crate) staging: Option<Staging>,
     /// The snapshot that is being installed.
     pub(crate) installing: Option<(Install, Answer)>,
-    /// What is left of replicas that were removed.
+    /// Removed replicas whose data awaits deletion.
     pub(crate) remains: Remains,
-    /// Ranges that are no more, whose groups may not know it yet: what comes of their logs is skipped.
+    /// Subsumed ranges, whose remaining entries are skipped.
     pub(crate) gone: BTreeSet<RangeId>,
 }
 
-/// What the loop does next.
+/// The loop's next action.
 enum Next {
     Work(Work),
     Stage(Stage),
-    /// A portion of an installation, or of a removal.
+    /// One batch of an installation or removal.
     Portion,
     Over,
 }
 
-/// What goes into the engine together.
+/// Changes written in one engine batch.
 #[derive(Default)]
 struct Pass {
     batch: EngineBatch,
-    /// The ranges that it is about: how far they are applied goes with it.
+    /// Ranges whose applied state is written with the batch.
     touched: BTreeSet<RangeId>,
 }
 
-/// What follows from a task once its batch is in the engine.
+/// Effects to deliver once a task's batch is in the engine.
 struct Done {
     range: RangeId,
     bytes: usize,
@@ -116,7 +115,7 @@ struct Done {
     reports: Vec<RangeId>,
     truncate: Option<u64>,
     answers: Vec<(Waiter, ProposalResult)>,
-    /// Ranges that are no more.
+    /// Subsumed ranges.
     ended: Vec<taken::Ended>,
     /// It has a new leader's first entry.
     begins_term: bool,
@@ -144,7 +143,7 @@ impl Applier {
                 return;
             }
             if self.has_portions() {
-                // It is long, and nobody waits for it.
+                // Yield during long background work.
                 self.env.tasks.give_way().await;
             }
         }
@@ -170,12 +169,12 @@ impl Applier {
         match select(pin!(self.tasks.recv()), pin!(self.stages.recv())).await {
             Either::Left((Some(work), _)) => Next::Work(work),
             Either::Right((Some(stage), _)) => Next::Stage(stage),
-            // Whoever could send parts or proposals is gone, or the consensus loop is.
+            // All handles were dropped, or the consensus loop ended.
             Either::Left((None, _)) | Either::Right((None, _)) => Next::Over,
         }
     }
 
-    /// Does what is ready: entries go into the engine together.
+    /// Processes queued work, combining entries into one engine batch.
     async fn take(&mut self, first: Work) -> Result<(), EngineError> {
         let mut next = Some(first);
         let (mut tasks, mut bytes) = (Vec::new(), 0);
@@ -200,7 +199,7 @@ impl Applier {
         }
     }
 
-    /// Does what the core asks for.
+    /// Executes one work item.
     pub(super) fn work(&mut self, work: Work) -> Result<(), EngineError> {
         match work {
             Work::Apply(task) => {
@@ -216,7 +215,7 @@ impl Applier {
             }
             Work::Forget(range) => install::forget(&*self.engine, range),
             Work::Remove(range) => {
-                // From here on nobody sees the replica.
+                // Unpublish the replica before deleting its data.
                 self.shared.hide(range);
                 if let Some(state) = self.states.remove(&range) {
                     let bytes = state.applied.size.total();
@@ -229,7 +228,7 @@ impl Applier {
         }
     }
 
-    /// A part of a snapshot has come.
+    /// Stages a snapshot part.
     pub(super) fn stage(&mut self, stage: Stage) -> Result<(), EngineError> {
         let now = self.env.clock.monotonic();
         if stage.part.number == 0 {
@@ -275,7 +274,7 @@ impl Applier {
             self.shared.notify(|notices| notices.installed.push((range, None)));
             return Ok(());
         }
-        // From here on nobody sees the replica.
+        // Unpublish the replica before replacing its data.
         self.shared.hide(range);
         if let Some(old) = self.states.remove(&range) {
             note.old_start = old.descriptor.start;
@@ -294,7 +293,8 @@ impl Applier {
         self.installing.is_some() || !self.remains.is_empty()
     }
 
-    /// Does a portion of a removal, or else of the installation, if there is one. Its last one shows the replica.
+    /// Runs one batch of a removal, or else of an installation. Publishes the replica when
+    /// installed.
     pub(super) fn portion(&mut self) -> Result<(), EngineError> {
         if !self.remains.is_empty() {
             return self.remains.portion(&*self.engine);
@@ -314,19 +314,20 @@ impl Applier {
         self.observer.on_event(&RangeEvent::Installed { descriptor: descriptor.clone() });
         let own = state.lease.as_ref().filter(|lease| lease.is_held_by(self.holder));
         if let Some(lease) = own.cloned() {
-            // It was handed over here, by another's clock.
+            // A transferred lease's start comes from another node's clock.
             let _ = self.env.clock.update(lease.start_ts());
             self.observer.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary: None });
         }
         let mut shown = None;
         self.shared.publish(&state, |_, state| {
-            // By S10 of `store::snapshot`, before anybody sees it.
+            // The read summary is missing, so revoke the lease before publishing
+            // (S10 of `store::snapshot`).
             if let Some(lease) = own {
                 state.tracker.revoke(lease.sequence);
             }
             shown = Some(state.clone());
         });
-        // It may have come with the lease.
+        // The snapshot may have made this node the leaseholder.
         self.shared.report(range);
         self.states.insert(range, state);
         self.staging = None;
@@ -341,7 +342,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies committed entries, of several ranges perhaps, by one engine batch. Says what is to be announced.
+    /// Applies tasks of any ranges in one engine batch and returns their effects.
     fn apply(&mut self, tasks: Vec<ApplyTask>) -> Result<Vec<Done>, EngineError> {
         let mut pass = Pass::default();
         let mut done = Vec::with_capacity(tasks.len());
@@ -355,7 +356,7 @@ impl Applier {
         Ok(done)
     }
 
-    /// Gives the engine what there is so far.
+    /// Writes the accumulated batch with the applied states.
     fn write(&mut self, pass: &mut Pass) -> Result<(), EngineError> {
         let Pass { mut batch, touched } = std::mem::take(pass);
         for range in touched {
@@ -397,7 +398,8 @@ impl Applier {
                 let result = match &outcome {
                     Ok(effects) => ProposalResult::Applied(effects.value),
                     Err(rejection) if waiter.was_told() => {
-                        // By I5 of `store::core` this cannot be. The others have it in their logs.
+                        // Early acknowledgement guarantees success (I5 of `store::core`), and other
+                        // logs have the entry.
                         let what = format!("{range} rejects what was acknowledged: {rejection:?}");
                         return Err(EngineError::Corrupt(what));
                     }
@@ -407,7 +409,7 @@ impl Applier {
             }
             let Ok(effects) = outcome else { continue };
             if effects.is_compared {
-                // As of this entry, and of none behind it.
+                // Take the snapshot at exactly this entry.
                 self.write(pass)?;
                 pass.touched.insert(range);
                 let (view, now) = (self.engine.snapshot(), self.env.clock.monotonic());
@@ -421,7 +423,7 @@ impl Applier {
                 done.reports.push(range);
                 continue;
             }
-            // What a split takes away is here still.
+            // A split shrinks the range but deletes nothing.
             if gone > 0 && effects.created.is_none() {
                 self.shared.removed.fetch_add(gone, Ordering::Relaxed);
             }
@@ -463,7 +465,8 @@ impl Applier {
                 RangeEvent::LeaseAcquired { lease, .. } => {
                     let range = done.range;
                     tracing::debug!(%range, sequence = lease.sequence, "this node has the lease");
-                    // One that was handed over begins by the clock of another. Beyond the offset it is waited for.
+                    // A transferred lease starts by another node's clock. If it is too far ahead,
+                    // serving waits.
                     let _ = self.env.clock.update(lease.start_ts());
                 }
                 RangeEvent::LeaseLost { .. } => {
@@ -516,7 +519,7 @@ impl Applier {
         if done.events.iter().any(begins) && state.is_some_and(|s| s.applied.merging.is_some()) {
             self.shared.merge_due.notify_one();
         }
-        // Somebody waits for the answers, and hardly ever anybody for the core.
+        // Answer first: proposers are waiting, while the core's work is rarely urgent.
         for (waiter, result) in done.answers {
             waiter.settle(result);
         }
@@ -528,7 +531,7 @@ impl Applier {
     }
 }
 
-/// A deliberate bug: the values that are written become others.
+/// A deliberate bug: corrupts written values.
 fn flipped(batch: EngineBatch) -> EngineBatch {
     let mut flipped = EngineBatch::default();
     for op in batch.into_ops() {
@@ -545,7 +548,7 @@ fn flipped(batch: EngineBatch) -> EngineBatch {
     flipped
 }
 
-/// What a replaced lease means for this holder.
+/// Returns the local event for a lease change, if any.
 fn lease_event(holder: Holder, state: &RangeState, replaced: LeaseReplaced) -> Option<RangeEvent> {
     let lease = state.lease.clone().expect("a lease was just applied");
     let (is_ours, previous) = (lease.is_held_by(holder), replaced.previous);

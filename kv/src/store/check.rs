@@ -1,17 +1,18 @@
-//! Do the replicas of a range hold the same bytes? Its lease holder finds out, now and then, without being asked.
+//! Consistency checks: the leaseholder periodically compares a range's replicas.
 //!
 //! ```text
-//!  holder   "compare" ──▶ log ──▶ each replica keeps a view of its engine, as of that entry
-//!           what is the digest of these entries, here and there? ── the same ── and of the next ones?
-//!                          └ another ── of half of them? … down to a single key ── whose differs from a majority's?
+//!  propose a check ──▶ each replica keeps an engine snapshot at that entry
+//!  compare digests of a span ── equal ── next span
+//!       └ different ── bisect to one key ── find the replicas outside the majority
 //! ```
 //!
-//! - V1. What is compared is all that a range holds ([`crate::range::snapshot`]), as of one entry of its log: replicas that have applied
-//!   the same log hold the same there, or one of them is damaged.
-//! - V2. Whoever differs from a majority of the range's replicas that agree stops, and says what it has wrong: its disk, its memory or our
-//!   code has changed what was written, and nobody knows what else. Where no majority agrees nobody stops: the operator is told.
-//! - V3. A replica that does not answer proves nothing. The others are compared without it.
-//! - V4. Views keep garbage in the engine: there are few, and they are forgotten soon.
+//! - V1. The check covers all range data ([`crate::range::snapshot`]) at one log index. Any
+//!   difference means corruption.
+//! - V2. A replica that differs from an agreeing majority stops and reports the keys, since the
+//!   disk, memory or software fault may have damaged more. Without a majority, the difference is
+//!   only logged.
+//! - V3. An unresponsive replica is left out of the comparison.
+//! - V4. Engine snapshots pin garbage, so they are few and short-lived.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -36,9 +37,9 @@ use crate::store::handle::StoreHandle;
 
 /// Entries whose digest is asked for at once: some milliseconds of computing.
 const PORTION: usize = 4_096;
-/// Their bytes, or one entry.
+/// Byte threshold that ends a digest's span.
 const PORTION_BYTES: usize = 1 << 20;
-/// How long another replica is waited for: it may have to apply what comes before the comparison.
+/// Timeout for a replica, which may first need to apply earlier entries.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Keys that are found and named.
 const KEYS_MAX: usize = 8;
@@ -49,7 +50,7 @@ struct Portion {
     digest: u32,
     entries: usize,
     first: Option<Bytes>,
-    /// Where the next one begins.
+    /// Start key of the next span.
     end: Bytes,
 }
 
@@ -80,19 +81,19 @@ fn digest(
     Ok(portion)
 }
 
-/// What replicas do not agree on.
+/// An inconsistency between replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
-    /// The first keys found, for people.
+    /// The first differing keys, formatted for display.
     pub keys: Vec<String>,
-    /// The nodes that hold something else than a majority.
+    /// The nodes that differ from the majority.
     pub wrong: BTreeSet<NodeId>,
-    /// For some of it no majority agrees.
+    /// Some key has no agreeing majority.
     pub is_open: bool,
 }
 
 impl Difference {
-    /// Takes in what each node has under a key.
+    /// Records each node's digest for a differing key.
     fn add(&mut self, key: &[u8], digests: &BTreeMap<NodeId, u32>, replicas: usize) {
         if self.keys.len() < KEYS_MAX {
             self.keys.push(shown(key));
@@ -108,7 +109,7 @@ impl Difference {
     }
 }
 
-/// An engine key, for people.
+/// Formats an engine key for display.
 fn shown(key: &[u8]) -> String {
     let keyed = key.first().and_then(|space| Space::keyed_from((*space).into()));
     let parts = keys::decode_engine_key(&Bytes::copy_from_slice(key));
@@ -119,15 +120,15 @@ fn shown(key: &[u8]) -> String {
 }
 
 impl StoreHandle {
-    /// Compares the replicas of a range that this node holds, and stops those that are wrong. `None`: they hold the same, as far as they
-    /// answer.
+    /// Checks a locally leased range and stops divergent replicas. Returns `None` if all responding
+    /// replicas agree.
     ///
     /// # Errors
-    /// When the comparison could not begin.
+    /// If the check could not start.
     pub(crate) async fn check(&self, range: RangeId) -> Result<Option<Difference>, ProposeError> {
         let index = self.propose_command(range, CommandKind::Checksum(Checksum {})).await?;
         let view = self.shared.views().find(range, index);
-        // It was applied here, and may be forgotten by now.
+        // The local engine snapshot may already have been evicted.
         let Some(view) = view else { return Ok(None) };
         match self.compare(range, index, &*view).await {
             Ok(difference) if difference == Difference::default() => Ok(None),
@@ -167,7 +168,7 @@ impl StoreHandle {
                 };
                 let answers = others.iter().map(|node| self.ask_digest(*node, asked.clone()));
                 let answers = join_all(answers).await;
-                // By V3.
+                // Skip unresponsive replicas (V3).
                 let there: BTreeMap<NodeId, DigestAnswer> = answers.into_iter().flatten().collect();
                 others.retain(|node| there.contains_key(node));
                 if there.values().all(|answer| answer.digest == here.digest) {
@@ -204,7 +205,7 @@ impl StoreHandle {
         }
     }
 
-    /// By V2.
+    /// Logs the difference and stops the replicas outside the majority (V2).
     async fn stop_wrong(&self, range: RangeId, index: u64, difference: &Difference) {
         let Difference { keys, wrong, is_open } = difference;
         let nodes: Vec<String> = wrong.iter().map(NodeId::to_string).collect();
@@ -223,7 +224,7 @@ impl StoreHandle {
         }
     }
 
-    /// What this replica holds of a span of the engine, as of an entry of the range's log. Waits for that to be applied.
+    /// Returns a span's digest at a log index, waiting for that index to apply.
     pub(crate) async fn digest(&self, request: DigestRequest) -> Result<DigestAnswer, Refusal> {
         let DigestRequest { range_id, index, from, to } = request;
         let range = RangeId(range_id);
@@ -250,7 +251,7 @@ impl StoreHandle {
         Ok(DigestAnswer { digest: found.digest, first: found.first.unwrap_or_default() })
     }
 
-    /// The lease holder of a range has found that this replica is wrong. Only somebody who has compared it can say so.
+    /// Stops the store on a divergence report, if it refers to a check that ran here.
     pub(crate) fn differs(&self, told: &Differs) {
         if self.shared.views().find(RangeId(told.range_id), told.index).is_some() {
             self.shared.fail(Failure::new(FailureKind::Damaged, told.what.clone()));

@@ -68,7 +68,7 @@ impl ClockBound {
         Ok(ClockBound { clock: clock.clone(), lead, bound: Timestamp::from_raw(bound) })
     }
 
-    /// Applies B2. The store's ranges must be open.
+    /// Makes leases and reads respect the stored bound (B2). The store's ranges must be open.
     pub(super) fn restore(&self, shared: &Shared) -> Result<(), ClockBehind> {
         if self.bound == Timestamp::ZERO {
             return Ok(());
@@ -114,7 +114,7 @@ impl ClockBound {
         engine.apply(batch)
     }
 
-    /// Applies B1, once the last bound written is durable.
+    /// Limits support to the last bound written, which must be durable (B1).
     pub(super) fn limit_support(&self, shared: &Shared) {
         // A lease serves no timestamp in its last maximum offset.
         shared.supports().set_limit(self.bound.saturating_add(self.clock.max_offset()));

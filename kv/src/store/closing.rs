@@ -1,22 +1,25 @@
-//! What is closed where nothing happens, and reads in the past on any replica.
+//! The closed timestamp side channel for idle ranges, and follower reads.
 //!
-//! With each command a lease holder says what is closed. Of a range without commands nobody else would hear, so its recent past
-//! could be read at its lease holder alone. So the core closes timestamps there, too, twice a second ([`super::core`]), and tells the
-//! nodes that have replicas: one message a pair of nodes, with one timestamp for all ranges, and of the ranges only those that have
-//! become quiet or busy since the message before.
+//! Commands carry closed timestamps, but idle ranges have none. To let their followers serve recent
+//! reads, the core closes a timestamp twice a second ([`super::core`]). It sends one message per
+//! peer, with one timestamp and only the ranges that became idle or active.
 //!
 //! ```text
-//!  holder   closed 70 on r3 and r4 ──▶ "70. New: r3 at index 12, r4 at 9. No more: r5" ─┐
-//!  replica                  has applied r3 through index 12 ─ serves r3 as of 70 and before ◀┘
+//!  leaseholder  closes 70 ──▶ "70; idle: r3 at index 12, r4 at 9; active: r5" ─┐
+//!  follower     has applied r3 through index 12, serves r3 at or below 70 ◀────┘
 //! ```
 //!
-//! - P1. A replica serves a time that is closed, once it has applied all that was written up to there; and no other time.
-//! - P2. What is said of a quiet range is said of a place in its log: under this lease, whatever comes behind this lease index
-//!   is later. That stays true for ever. But a message that leaves out what has become busy would say it of the wrong place: so
-//!   messages are counted, and after one that may be lost everything is said again.
-//! - P3. Whoever gets a lease handed over writes above all that was closed under it, beside commands too: the command that hands it
-//!   over says so. Whoever has waited for a lease's end writes above that end, and nothing is closed beyond it.
-//! - P4. What was collected as garbage is not missed: the floor is read from the very view that is served.
+//! - P1. A replica serves a follower read only at a closed timestamp whose writes it has all
+//!   applied.
+//! - P2. An update permanently promises that, under a given lease, commands after a given lease
+//!   index write above the timestamp. Missing a range's return to activity would pair later
+//!   timestamps with an old index. Messages are therefore numbered, and a possible loss triggers a
+//!   full resend.
+//! - P3. A lease transfer carries the closed timestamp, including side-channel updates, so the
+//!   target writes above it. A lease acquired after expiration starts above the old end, beyond
+//!   which nothing is closed.
+//! - P4. The GC threshold is read from the snapshot being served, so a read never misses collected
+//!   versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,13 +40,13 @@ use crate::seam::RangeSnapshot;
 use crate::store::handle::StoreHandle;
 use crate::store::shared::{Place, Published, Quiet, Shared, SharedRef};
 
-/// Longest that a node is waited for. The others wait as long for the next message.
+/// Timeout per peer. A slow peer delays the next update to the others by this much.
 const TELL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Quiet ranges that one message tells of. More follow with the next ones.
 const NEWS_MAX: usize = 10_000;
 
 impl StoreHandle {
-    /// Takes what the lease holder of other ranges has closed.
+    /// Accepts a closed timestamp update from another node.
     pub(crate) fn hear_closed(
         &self,
         from: NodeId,
@@ -65,7 +68,8 @@ impl StoreHandle {
         }
     }
 
-    /// A span of a range as it was at a time; none if this replica does not know all of that. See [`crate::seam::Ranges::look_back`].
+    /// Returns a follower read snapshot, if `ts` is closed here. See
+    /// [`crate::seam::Ranges::look_back`].
     pub(super) fn view_of_past(
         &self,
         range: RangeId,
@@ -84,7 +88,8 @@ impl StoreHandle {
             return Ok(None);
         }
         let view = self.engine.snapshot();
-        // A part that was split off has a floor of its own; and the replica may be no more.
+        // Recheck: a split-off span has its own GC threshold, and the replica may have been
+        // removed.
         let is_same = self.shared.published(range).is_some_and(|shown| has_span(&shown));
         if !is_same || self.shared.hidden() != hidden {
             return Ok(None);
@@ -103,19 +108,19 @@ impl StoreHandle {
     }
 }
 
-/// What a node is told.
+/// Sender state for one peer.
 #[derive(Default)]
 struct Peer {
-    /// The last message; zero if it has to hear everything.
+    /// Number of the last delivered message, or zero if a full update is needed.
     number: u64,
     /// The quiet ranges with replicas there.
     ranges: Quiet,
-    /// Those of which it has not heard how they are now; and whether it was told of them before.
+    /// Ranges with unsent changes, and whether the peer already knows each as idle.
     due: BTreeMap<RangeId, bool>,
 }
 
 impl Peer {
-    /// A range is quiet at this place now, or is not, or has no replica there.
+    /// Records a range's idle position, or `None` if it is active or not on this peer.
     fn note(&mut self, range: RangeId, place: Option<Place>) {
         let before = match place {
             Some(place) => self.ranges.insert(range, place),
@@ -143,7 +148,7 @@ impl Peer {
         }
     }
 
-    /// The message has arrived.
+    /// Records successful delivery.
     fn has_heard(&mut self, news: &ClosedTimestamps) {
         self.number = news.number;
         for range in &news.quiet {
@@ -156,29 +161,29 @@ impl Peer {
         });
     }
 
-    /// Nobody knows whether it has.
+    /// Schedules a full update after uncertain delivery.
     fn begin_anew(&mut self) {
         self.number = 0;
         self.due = self.ranges.keys().map(|range| (*range, false)).collect();
     }
 }
 
-/// Who tells other nodes what is closed on quiet ranges.
+/// Sends closed timestamp updates for idle ranges.
 #[derive(Default)]
 pub(crate) struct Teller {
     incarnation: u64,
-    /// Of the last round.
+    /// Number of the last round.
     number: u64,
     peers: BTreeMap<NodeId, Peer>,
 }
 
 impl Teller {
-    /// Of this life of a store.
+    /// Creates a sender for this store incarnation.
     pub(crate) fn new(incarnation: u64) -> Self {
         Teller { incarnation, ..Teller::default() }
     }
 
-    /// Tells every other node that has replicas of quiet ranges, once. What it costs goes by the ranges that have changed.
+    /// Sends one update to each peer with idle ranges. The cost scales with the changed ranges.
     pub(crate) async fn round(&mut self, env: &Env, shared: &Shared) {
         let Some((through, changed)) = shared.closings().take_news(env.node_id) else { return };
         for (range, place) in changed {
@@ -194,7 +199,7 @@ impl Teller {
             }
         }
         self.number += 1;
-        // Whoever has no quiet range any more hears that, and nothing after it.
+        // A peer with no idle ranges left gets one final update.
         self.peers.retain(|_, peer| !peer.ranges.is_empty() || !peer.due.is_empty());
         let calls = self.peers.iter_mut().map(|(node, peer)| {
             let number = if peer.number == 0 { self.number } else { peer.number + 1 };
@@ -215,7 +220,7 @@ impl Teller {
     }
 }
 
-/// Tells other nodes what is closed on quiet ranges, for as long as the store runs.
+/// Sends closed timestamp updates until the store stops.
 pub(crate) async fn closing_loop(env: Env, shared: SharedRef, incarnation: u64) {
     let mut teller = Teller::new(incarnation);
     while shared.failure.get().is_none() {
@@ -259,14 +264,14 @@ mod tests {
         assert_eq!(say(&mut closings, &mut peer, 2, &first), (true, 0, 0));
         assert_eq!(say(&mut closings, &mut peer, 3, &second), (true, 2, 2));
         assert_eq!(ranges(&closings), second);
-        // A message is lost; nothing of the next one is taken, and then everything is said.
+        // After a lost message, the next delta is rejected and a full update follows.
         become_so(&mut peer, &first);
         peer.has_heard(&peer.news((7, 4)));
         assert!(!say(&mut closings, &mut peer, 5, &first).0);
         assert_eq!(ranges(&closings), second);
         assert_eq!(say(&mut closings, &mut peer, 6, &first), (true, 2, 0));
         assert_eq!(ranges(&closings), first);
-        // What comes late is not heard, unless it is of another life.
+        // An old message number is rejected unless the incarnation differs.
         let late =
             ClosedTimestamps { incarnation: 7, number: 1, begins: true, ..Default::default() };
         assert!(!closings.hear(HOLDER, late.clone()));

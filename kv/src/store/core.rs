@@ -1,27 +1,33 @@
-//! The store's consensus core, sans-I/O: `step` takes one input, `turn` says what to do.
+//! The store's sans-I/O consensus core: `step` consumes an input and `turn` returns effects.
 //!
-//! It owns the groups and decides what a leader does by itself: acquire and extend leases, truncate logs.
+//! It owns the Raft groups and makes leaders acquire and extend leases and truncate logs.
 //!
-//! Leases, which are bound to the leadership ([`leases`]):
-//! - I1. Only a leader that has applied an entry of its own term proposes a lease, so it knows the current one.
-//! - I2. A lease of another replica, or of an earlier incarnation of this one, is succeeded only after its
-//!   expiration by this node's clock, or by whom it is handed to ([`super::hand_over`]). A holder never serves in the last maximum offset of its lease, so no
-//!   clock within the offset sees two holders at one timestamp.
-//! - I3. A lease is extended while [`StoreConfig::lease_renewal`] is left of it, unless it rests on [`pledges`]. At most one lease proposal of a group is in flight.
-//! - I4. The leadership goes where the lease is: only the holder may serve, and only a leader can write. A leader hands it
-//!   over to the holder while the lease is good for longer than that takes, and at once when the lease has changed hands; a
-//!   holder whose group has no leader stands for election, again and again.
+//! Leases are tied to leadership ([`leases`]):
 //!
-//! Answers:
-//! - I5. Whoever has proposed a batch hears of it when it is committed, if nothing that is applied before it can make it fail:
-//!   all that stands between what is applied here and the batch are other batches under the same lease. Otherwise when it is
-//!   applied, as with all other commands. (CockroachDB acknowledges so, too.)
+//! - I1. A leader proposes a lease only after applying an entry of its own term, so it knows the
+//!   current lease.
+//! - I2. The lease of another replica or an earlier incarnation is replaced only after it expires
+//!   by the local clock, or by a transfer ([`super::hand_over`]). A leaseholder never serves the
+//!   last maximum offset of its lease, so no clock within the offset sees two holders of a
+//!   timestamp.
+//! - I3. A lease is extended when [`StoreConfig::lease_renewal`] remains, unless fortification
+//!   ([`pledges`]) sustains it. A group has at most one lease proposal in flight.
+//! - I4. Leadership follows the lease, since only the leaseholder serves and only the leader
+//!   proposes. A leader transfers leadership to the leaseholder if the lease will outlast the
+//!   transfer, and does so immediately after a lease transfer. A leaseholder without a leader
+//!   campaigns repeatedly.
 //!
-//! Replicas without data yet are a chapter of their own ([`uninitialised`]), and so are snapshots ([`snapshots`]), replicas that
-//! come and go ([`members`]), and ranges that sleep ([`sleep`]).
+//! Acknowledgements:
 //!
-//! HAZARD: raft-rs forgets no transfer before an election timeout has passed, and drops proposals until then. So none is
-//! begun that a lease's end could meet.
+//! - I5. As in CockroachDB, a batch is acknowledged at commit if it cannot fail to apply: all
+//!   unapplied entries before it are batches under the same lease. All other proposals are
+//!   acknowledged when applied.
+//!
+//! See also [`uninitialised`] replicas, [`snapshots`], membership ([`members`]) and quiescence
+//! ([`sleep`]).
+//!
+//! HAZARD: raft-rs drops proposals during a leadership transfer and aborts it only after an
+//! election timeout. The core therefore starts none that could overlap the lease's expiration.
 
 mod closing;
 mod leases;
@@ -61,22 +67,21 @@ use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Place, Published, SharedRef};
 use crate::store::truncation::{self, Bounds, Length};
 
-/// Proposals of one group that are not decided; more are refused.
+/// Maximum undecided proposals per group.
 const PENDING_PROPOSALS_MAX: usize = 4_096;
-/// Bytes of one group's entries that its leader has not applied; more proposals are refused, but for the leader's own. A
-/// good part of what Raft itself admits (of what is not committed) stays free for those: a lease must be extended under any
-/// load.
+/// Maximum unapplied bytes per group, except for lease proposals. Well below Raft's limit on
+/// uncommitted bytes, so that a lease can be extended under any load.
 const PENDING_BYTES_MAX: usize = 32 << 20;
 const _: () = assert!(PENDING_BYTES_MAX + (1 << 20) <= UNCOMMITTED_BYTES_MAX);
 const _: () = assert!(MAX_COMMAND_BYTES <= PENDING_BYTES_MAX);
-/// Ticks between two candidacies of a lease holder whose group has no leader: time for an answer.
+/// Ticks between campaigns of a leaderless leaseholder, allowing time for responses.
 const CANDIDACY_TICKS: u64 = 3;
-/// Ticks between a leader's looks at its log's length.
+/// Ticks between log truncation checks.
 const TRUNCATION_TICKS: u64 = 10;
-/// Ticks without a message after which a replica counts as gone, for the length of the log.
+/// Ticks of silence after which log truncation treats a replica as down.
 const GONE_TICKS: u64 = 30;
 
-/// What may happen to a store.
+/// An input to the core.
 pub(crate) enum Input {
     /// Messages of other nodes' replicas, and their bytes in the queue.
     Raft(Vec<RaftMessage>, Option<Taken>),
@@ -86,29 +91,30 @@ pub(crate) enum Input {
     Tick,
 }
 
-/// What one turn asks for, in this order: send `messages`, hand over the entries of `apply`, give `log` to the log; when that is
-/// written, call [`Core::persisted`] with `persisting` and send `after_sync`. Meanwhile the core goes on.
+/// The effects of one turn, in order: send `messages`, dispatch `apply`, write `log`. After the
+/// write, call [`Core::persisted`] with `persisting` and send `after_sync`. The core keeps running
+/// meanwhile.
 #[derive(Default)]
 pub(crate) struct Effects {
     pub(crate) messages: BTreeMap<NodeId, Vec<RaftMessage>>,
-    /// The nodes that get anything but appends to spare replicas: see [`super::thrift`].
+    /// Nodes with a message that must not be delayed for batching: see [`super::thrift`].
     pub(crate) awaited: BTreeSet<NodeId>,
     pub(crate) log: LogBatch,
     pub(crate) must_sync: bool,
     pub(crate) persisting: Vec<Persisting>,
     pub(crate) after_sync: BTreeMap<NodeId, Vec<RaftMessage>>,
     pub(crate) apply: Vec<Work>,
-    /// Others may commit what is written before it is written here.
+    /// Followers may commit these entries before the local write completes.
     pub(crate) is_replicated: bool,
-    /// A log ends, or begins anew: nothing else is written meanwhile, and nothing done before it is. Then
-    /// [`Core::logs_are_reset`] is to be called, and behind it what `apply` has besides entries is handed over.
+    /// A log is removed or reset, so this write must complete alone before anything else runs. Then
+    /// call [`Core::logs_are_reset`] and dispatch the non-entry work in `apply`.
     pub(crate) is_alone: bool,
 }
 
 /// A turn of a group whose write is under way.
 pub(crate) struct Persisting {
     range: RangeId,
-    /// The group may be another one by then.
+    /// Identifies the group instance, which may be replaced during the write.
     group: u64,
     turn: u64,
 }
@@ -118,17 +124,17 @@ struct Replica {
     group: Group<Waiter>,
     /// Tells this group from earlier ones of the range.
     number: u64,
-    /// The range as it was last applied, as far as this core was told. (Who leads it the group knows better.) `None`: it has
-    /// nothing yet.
+    /// Last applied state reported to the core, or `None` if uninitialised. Its leader may be
+    /// stale.
     state: Option<Arc<Published>>,
-    /// Where the others live.
+    /// Addresses of the other replicas.
     peers: Peers,
-    /// Bytes of its committed entries that are on their way through the engine.
+    /// Bytes of committed entries being applied.
     applying: usize,
     /// Last lease index given out, for this lease sequence.
     lease_index: (u64, u64),
-    /// In the log of the leader's term, all entries behind this index are batches: they change keys, and not what commands are
-    /// checked against.
+    /// A term, and the index after which its log has only batches. Batches do not affect apply-time
+    /// checks.
     last_rule: (u64, u64),
     lease_in_flight: Option<oneshot::Receiver<ProposalResult>>,
     truncation_in_flight: Option<oneshot::Receiver<ProposalResult>>,
@@ -137,26 +143,26 @@ struct Replica {
     truncate_to: u64,
     durable: u64,
     durable_to_log: bool,
-    /// The log has to hear that no replica with a lower id than this one comes back.
+    /// This replica's ID must be persisted as the lowest allowed on the store.
     floor_to_log: bool,
-    /// The log has to hear how far it is committed: U6 of `core::uninitialised`, and I8 of `kv::raft`.
+    /// The commit index must be persisted (U6 of `core::uninitialised`, I8 of `kv::raft`).
     commit_to_log: bool,
-    /// A snapshot takes the place of what it has: until that is done it says and hears nothing.
+    /// A snapshot is being installed. The replica sends and receives nothing meanwhile.
     is_installing: bool,
-    /// The leader and the lease need no look before this time, unless something is applied.
+    /// Leadership and lease checks are skipped until this time or the next applied entry.
     quiet_until: Timestamp,
     /// Something was applied since the log's length was last looked at.
     has_grown: bool,
     /// The tick in which the log was last cut.
     truncated_in: u64,
-    /// Where its log ended when timestamps were last closed beside commands.
+    /// Log position at the last closed timestamp side-channel update.
     closed_at: Place,
-    /// The others were last told that it is quiet there.
+    /// Log position at which the range was last announced as idle.
     said_quiet: Option<Place>,
-    /// Since which tick it is not known what these replicas have.
+    /// Tick at which probing began for each follower.
     probed: BTreeMap<ReplicaId, u64>,
     pledges: pledges::Pledges,
-    /// The last tick in which there was something to do but for the lease.
+    /// Last tick with activity other than lease maintenance.
     busy_in: u64,
 }
 
@@ -198,18 +204,18 @@ impl Replica {
         }
     }
 
-    /// True iff all that could make a command fail that is proposed now is known, when the log is known to be applied through
-    /// `applied`: I5.
+    /// Returns true if only batches follow `applied`, so a new command's outcome is predictable
+    /// (I5).
     fn sees_all_rules(&mut self, applied: u64) -> bool {
         let term = self.group.term();
         if self.last_rule.0 != term {
-            // What earlier leaders have left here may be anything.
+            // Entries from earlier leaders may be of any kind.
             self.last_rule = (term, self.group.last_index());
         }
         self.last_rule.1 <= applied
     }
 
-    /// The range is now in this state.
+    /// Adopts a newly applied state.
     fn is_now(&mut self, state: Arc<Published>) -> Result<(), LogError> {
         let is_known = self
             .state
@@ -223,7 +229,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The last index of the log that may go now, if that is worth a command. `is_due`: the log counts as old.
+    /// Returns the index to truncate to, if worth a command. `is_due` treats the log as old.
     fn may_truncate(
         &mut self,
         config: &StoreConfig,
@@ -242,7 +248,8 @@ impl Replica {
         };
         let mut followers = Vec::new();
         for (id, mut follower) in self.group.followers() {
-            // Who installs a snapshot is silent (S8 of `store::snapshot`): whether it is there, its sender finds out.
+            // A replica is silent while installing a snapshot (S8 of `store::snapshot`). The sender
+            // detects its failure.
             if follower.state != FollowerState::TakesSnapshot
                 && tick - self.peers.heard(id) > GONE_TICKS
             {
@@ -262,7 +269,7 @@ impl Replica {
         index
     }
 
-    /// Says in a message from whom and to whom it is, by node and store. False: where it should go is not known.
+    /// Fills in a message's nodes and stores. Returns false if the destination is unknown.
     fn address(&self, own: Address, message: &mut RaftMessage) -> bool {
         let to = ReplicaId(message.to);
         let Some(address) = self.peers.address(to) else { return false };
@@ -277,7 +284,7 @@ impl Replica {
         true
     }
 
-    /// Bytes that this replica has taken on and not applied: not committed, waiting for room, or on the way to the engine.
+    /// Returns the bytes that are uncommitted, awaiting apply budget or being applied.
     fn pending_bytes(&self) -> usize {
         self.group.uncommitted_bytes() + self.group.withheld_bytes() + self.applying
     }
@@ -293,41 +300,40 @@ pub(crate) struct Core {
     own: Address,
     recent: Arc<RecentBytes>,
     replicas: BTreeMap<RangeId, Replica>,
-    /// Groups that were made.
+    /// Number of groups created so far.
     groups: u64,
     /// Right sides of splits whose votes are being written, with their left sides.
     late: BTreeMap<RangeId, (RangeId, Arc<Published>)>,
-    /// Those of them that have nothing yet, and in which tick they were last heard of.
+    /// Uninitialised replicas, with the tick of their last message.
     uninitialised: BTreeMap<RangeId, u64>,
-    /// The groups whose logs are to begin behind snapshots.
+    /// Groups whose logs must be reset to follow a snapshot.
     resets: BTreeMap<RangeId, snapshots::Reset>,
     /// The replicas that were removed, or may have been.
     leaving: members::Leaving,
-    /// What the apply loop has to do beside applying, with the next turn.
+    /// Non-entry work to send to the apply loop in the next turn.
     orders: Vec<Work>,
     /// The snapshot that is being sent. Meanwhile Raft may not ask for another.
     sending: Option<(RangeId, ReplicaId)>,
     gate: Arc<SnapshotGate>,
-    /// Ranges whose last snapshot did not arrive, and until which tick they do not ask for the next one.
+    /// Ranges whose last snapshot failed, with the tick at which they may retry.
     paused: BTreeMap<RangeId, u64>,
-    /// Snapshots that were asked for and not ordered.
+    /// Snapshots that Raft requested but the store declined to send.
     refused: Vec<(RangeId, ReplicaId)>,
-    /// The groups that count time: all others are pledged, or sleep.
+    /// Groups that tick. The rest are fortified followers or quiesced leaders.
     awake: BTreeSet<RangeId>,
-    /// Those that sleep and are led from here.
+    /// Quiesced ranges led by this store.
     sleepers: sleepers::Sleepers,
-    /// Ranges of which the others have been told that they are quiet, and that are not held here any more.
+    /// Ranges announced as idle whose lease this store no longer holds.
     unsaid: BTreeSet<RangeId>,
-    /// Until when this store can have promised something in a former life, by its own clock; zero if it had none.
+    /// Upper bound, by the local clock, on support promised before a restart. Zero for a new store.
     promised_before: Timestamp,
-    /// The groups that may have something to do: those that inputs, notices and ticks have touched. A turn looks at no
-    /// others.
+    /// Groups touched by inputs, notices or ticks. A turn visits only these.
     active: BTreeSet<RangeId>,
-    /// The groups whose leader may be another one than is shown.
+    /// Groups whose published leader may be stale.
     turned: BTreeSet<RangeId>,
-    /// What is on its way through the engine.
+    /// Work in flight in the apply loop.
     applying: Applying,
-    /// The groups whose committed entries wait for room there.
+    /// Groups whose committed entries await apply budget.
     waiting: BTreeSet<RangeId>,
     ticks: u64,
     /// [`StoreConfig::sleep_after`] in ticks.
@@ -387,8 +393,8 @@ impl Core {
         &self.config
     }
 
-    /// Adds the group of a range that has a state. What the log knows of it goes on: the vote of a replica that had nothing
-    /// before, too, and whom that has heard.
+    /// Opens the group of an initialised range, keeping any vote and peers from its uninitialised
+    /// replica.
     pub(crate) fn open_group(
         &mut self,
         range: RangeId,
@@ -418,7 +424,7 @@ impl Core {
         Ok(())
     }
 
-    /// The replica of a range has this group now.
+    /// Registers a replica with a new group.
     fn add(
         &mut self,
         range: RangeId,
@@ -476,7 +482,8 @@ impl Core {
             return;
         };
         let is_batch = matches!(command.kind, Some(CommandKind::Batch(_)));
-        // A lease that cannot be extended under load would end all service; there is one in flight at most.
+        // Lease proposals bypass the limit, or load could stop all service. At most one is in
+        // flight.
         let is_full = replica.group.pending_len() >= PENDING_PROPOSALS_MAX
             || replica.pending_bytes() + command.encoded_len() > PENDING_BYTES_MAX;
         if !is_lease && is_full {
@@ -497,7 +504,7 @@ impl Core {
                 return;
             }
             if needs_plain_lease && !state.is_plain() && replica.lease_in_flight.is_none() {
-                // By Q4 of `store::support`.
+                // The lease must first be extended in the log (Q4 of `store::support`).
                 waiter.settle(ProposalResult::Overloaded);
                 return;
             }
@@ -507,7 +514,7 @@ impl Core {
             }
             replica.lease_index.1 = replica.lease_index.1.max(state.lease_index) + 1;
             command.max_lease_index = replica.lease_index.1;
-            // Below the lease's end: whoever has the next one begins above what is closed.
+            // Stay below the lease's end, so that the next lease starts above the closed timestamp.
             let end = state.lease_end().prev().unwrap_or_default();
             let target = now.saturating_sub(self.config.closed_lag).min(end);
             let closed = match self.env.mutation(Mutant::CloseOverWriters) {
@@ -518,7 +525,7 @@ impl Core {
         } else if matches!(&command.kind, Some(CommandKind::Lease(change)) if change.handed_over_by.is_some())
             && !self.env.mutation(Mutant::HandOverForgetsClosed)
         {
-            // By P3 of `store::closing`.
+            // A lease transfer carries the closed timestamp (P3 of `store::closing`).
             command.closed_ts = state.tracker.close(Timestamp::ZERO).raw();
         }
         drop(slot);
@@ -531,8 +538,8 @@ impl Core {
             waiter.is_certain = true;
             waiter.committed();
         }
-        // Followers may be late with keys. A range that they do not know yet cannot elect anybody, and a lease that they do
-        // not know makes them ask.
+        // Only batches may reach followers late. A delayed split prevents elections in the new
+        // range, and a delayed lease causes extra requests.
         let data = command.to_entry_data();
         let proposed = match &command.kind {
             Some(CommandKind::ChangeReplicas(next)) => {
@@ -548,7 +555,7 @@ impl Core {
         self.active.insert(range);
     }
 
-    /// A unit of time for every group that does not sleep: Raft's counters go on, and what is due is looked at.
+    /// Ticks every awake group and runs any maintenance that is due.
     fn tick(&mut self, now: Timestamp) {
         let may_stand =
             self.ticks.is_multiple_of(CANDIDACY_TICKS) && !self.shared.disk.is_suspected();
@@ -599,10 +606,10 @@ impl Core {
         }
     }
 
-    /// What a replica does by itself.
+    /// Maintains a replica's leadership, lease, configuration and log.
     fn look(&mut self, range: RangeId, now: Timestamp, looks_at_log: bool) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
-        // Of a range that is frozen nothing would be applied.
+        // A frozen range applies no commands.
         let Some(state) = replica.state.clone().filter(|state| !state.is_frozen()) else { return };
         if !replica.group.is_leader() {
             let holds = |lease: &Lease| lease.is_held_by(self.holder) && now < state.lease_end();
@@ -649,7 +656,7 @@ impl Core {
         self.propose(now, Proposal::of_store(range, command, waiter));
     }
 
-    /// Takes what the applier and the sync loop have done.
+    /// Processes notices from the apply and sync loops.
     pub(crate) fn notices(&mut self) -> Result<(), LogError> {
         let notices = self.shared.take_notices();
         let splits = notices.created.iter().map(|(right, (left, _))| (*right, *left));
@@ -664,7 +671,7 @@ impl Core {
             self.end_superseded(&now);
         }
         if !notices.applied.is_empty() {
-            // There is room again.
+            // Apply budget is available again.
             self.active.append(&mut self.waiting);
         }
         for (range, applied) in notices.applied {
@@ -683,20 +690,21 @@ impl Core {
                 let known = replica.state.as_ref().map(|state| state.descriptor.replicas.len());
                 let counts = known != Some(applied.state.descriptor.replicas.len());
                 let changes_members = applied.state.descriptor.is_joint();
-                // By I8 of `kv::raft`.
+                // Persist the commit index after a membership change (I8 of `kv::raft`).
                 replica.commit_to_log |= replica.state.as_ref().is_some_and(|known| {
                     known.descriptor.replicas != applied.state.descriptor.replicas
                 });
                 replica.is_now(applied.state)?;
                 replica.group.applied_to(index, term);
                 replica.truncate_to = replica.truncate_to.max(applied.truncate.unwrap_or(0));
-                // It does not wait for the engine, either.
+                // This mutant does not wait for the engine sync.
                 replica.durable_to_log |= self.env.mutation(Mutant::LogCutBeforeSync);
                 replica.quiet_until = Timestamp::ZERO;
                 replica.has_grown = true;
                 replica.pledges.is_heir = false;
                 self.active.insert(range);
-                // Whoever got the lease from this node is to lead at once, and whoever leads anew to get the lease.
+                // Move leadership to a new leaseholder, or acquire the lease as a new leader,
+                // immediately.
                 if (changed_hands || changes_members || is_new_term) && replica.group.is_leader() {
                     self.look(range, self.env.clock.now(), false);
                 }
@@ -707,7 +715,7 @@ impl Core {
         }
         for (range, index) in notices.durable {
             self.leaving.unsynced_splits.remove(&range);
-            // What is said of a replica that was removed since is not true of one that has nothing yet.
+            // A removed replica's durable index does not apply to its uninitialised successor.
             if let Some(replica) = self.replicas.get_mut(&range)
                 && replica.state.is_some()
                 && index > replica.durable
@@ -758,7 +766,7 @@ impl Core {
             if replica.is_installing {
                 continue;
             }
-            // By I5, whether or not it is on this disk.
+            // Acknowledge at commit, even before the local write is durable (I5).
             replica.group.newly_committed().for_each(Waiter::committed);
             let mut write = None;
             if replica.group.has_turn() {
@@ -830,7 +838,7 @@ impl Core {
                 replica.durable_to_log = false;
                 let write = write.get_or_insert_default();
                 write.durable_applied = Some(replica.durable);
-                // I4 of `kv::log`: not beyond what the engine keeps.
+                // Never truncate beyond the engine's durable index (I4 of `kv::log`).
                 let cut = match self.env.mutation(Mutant::LogCutBeforeSync) {
                     true => replica.truncate_to,
                     false => replica.truncate_to.min(replica.durable),
@@ -861,7 +869,7 @@ impl Core {
         Ok((!nothing).then_some(effects))
     }
 
-    /// What these turns have written is in the log, durably where they asked for it.
+    /// Records that these turns' log writes are complete, and synced where required.
     pub(crate) fn persisted(&mut self, turns: Vec<Persisting>) {
         for Persisting { range, group, turn } in turns {
             if let Some(replica) = self.replicas.get_mut(&range)
@@ -873,7 +881,7 @@ impl Core {
         }
     }
 
-    /// Publishes who leads, where that may have changed.
+    /// Publishes leader changes.
     pub(crate) fn publish_leaders(&mut self) {
         if self.turned.is_empty() {
             return;
@@ -888,7 +896,7 @@ impl Core {
     }
 }
 
-/// Committed entries on their way through the engine.
+/// Builds an apply task and charges it to the apply budget.
 fn apply_task(
     range: RangeId,
     mut entries: Vec<(Entry, Option<Waiter>)>,

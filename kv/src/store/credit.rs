@@ -1,23 +1,23 @@
-//! Bytes that wait in a store's queues, and how many of them may.
+//! Backpressure: byte limits on a store's queues.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Bytes of proposals on their way to the consensus loop; more are refused.
 const PROPOSED_BYTES_MAX: usize = 64 << 20;
-/// Bytes of other replicas' messages on their way to the consensus loop; of more, only those without entries get in.
+/// Maximum bytes of queued Raft messages. Above it, only messages without entries are accepted.
 const RECEIVED_BYTES_MAX: usize = 64 << 20;
-/// Committed entries of one group that are on their way through the engine, in bytes. More stay in the log.
+/// Maximum bytes being applied per group. Further entries wait in the log.
 const GROUP_APPLYING_BYTES_MAX: usize = 8 << 20;
-/// The same of all groups of a store.
+/// Maximum bytes being applied per store.
 const APPLYING_BYTES_MAX: usize = 64 << 20;
 /// Batches of committed entries that wait for the apply loop.
 pub(crate) const APPLY_TASKS_MAX: usize = 4_096;
-/// Other things that the core has asked of it: about the one snapshot that is being taken, about the logs that were reset
-/// after a restart, a few a turn, and about replicas that were removed, 64 at a time.
+/// Queue capacity for other apply work: one incoming snapshot, a few log resets per turn after a
+/// restart, and up to 64 replica removals.
 pub(crate) const ORDERS_MAX: usize = 1_024;
 
-/// The queues' levels of one store.
+/// The byte budgets of a store's queues.
 pub(crate) struct Credits {
     pub(crate) proposed: Credit,
     pub(crate) received: Credit,
@@ -39,14 +39,14 @@ struct Level {
     max: usize,
 }
 
-/// Bytes taken from a credit, given back with it.
+/// A reservation, released on drop.
 pub(crate) struct Taken {
     credit: Arc<Level>,
     bytes: usize,
 }
 
 impl Credit {
-    /// Takes bytes, if there are so many left. An empty queue takes whatever there is.
+    /// Reserves `bytes` if available. An empty queue accepts any size.
     pub(crate) fn take(&self, bytes: usize) -> Option<Taken> {
         let level = &self.0;
         let used = level.used.fetch_add(bytes, Ordering::Relaxed);
@@ -54,7 +54,7 @@ impl Credit {
         (used == 0 || used + bytes <= level.max).then_some(taken)
     }
 
-    /// Bytes that are taken.
+    /// Returns the reserved bytes.
     pub(crate) fn used(&self) -> usize {
         self.0.used.load(Ordering::Relaxed)
     }
@@ -66,7 +66,7 @@ impl Drop for Taken {
     }
 }
 
-/// What is on its way through the engine.
+/// Work in flight in the apply loop.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Applying {
     pub(crate) bytes: usize,
@@ -79,7 +79,7 @@ impl Applying {
         self.tasks += 1;
     }
 
-    /// With what another one has.
+    /// Adds the counts of `other`.
     pub(crate) fn merge(&mut self, other: Applying) {
         self.bytes += other.bytes;
         self.tasks += other.tasks;
@@ -90,8 +90,8 @@ impl Applying {
         self.tasks -= done.tasks;
     }
 
-    /// Bytes that one group may send after the `own` that it has on the way, where this is what all have. Who has nothing on
-    /// the way may send something of any size, and so may the first of all.
+    /// Returns the budget of a group with `own` bytes in flight. A group with none may send any
+    /// size unless the store's budget is exhausted.
     pub(crate) fn room(&self, own: usize) -> usize {
         let left = APPLYING_BYTES_MAX.saturating_sub(self.bytes);
         match own {
@@ -114,7 +114,7 @@ pub struct QueuedBytes {
 }
 
 impl QueuedBytes {
-    /// What they are at most: each bound, and one more command or frame that came when there was room.
+    /// Upper bounds: each limit plus one maximum-size command or frame.
     pub const MAX: QueuedBytes = QueuedBytes {
         proposed: PROPOSED_BYTES_MAX + crate::range::command::MAX_COMMAND_BYTES,
         received: RECEIVED_BYTES_MAX + crate::rpc::MAX_MESSAGE_BYTES,

@@ -1,23 +1,26 @@
-//! The consensus loop carries out what the core asks for, in the order that it asks for it; so do others in its place.
+//! Executes the core's effects in order, on the consensus loop or inline on a caller's thread.
 //!
 //! ```text
-//!  one client   proposes ─▶ takes the turn itself: log, fsync, committed ─▶ goes on
-//!  many         propose ─▶ the loop is woken ─▶ one turn, one fsync for all ─▶ they are woken
+//!  one client   proposes ─▶ runs the turn inline: log, fsync, commit ─▶ continues
+//!  many         propose ─▶ the loop wakes ─▶ one turn, one fsync for all ─▶ they wake
 //! ```
 //!
-//! Where little happens, what a write costs beside its fsync is waking threads: the loop's, and then that of whoever waits. So
-//! whoever brings something, a proposal, messages or a write that has ended, takes the turn that follows, if nobody else sits in the [`Seat`].
+//! Under light load, thread wakeups are a write's main cost besides fsync. A caller that delivers a
+//! proposal, message or completed write therefore runs the next turn itself if the [`Seat`] lock is
+//! free.
 //!
-//! - D1. One takes turns at a time, and has the seat for as long as that takes.
-//! - D2. Only the loop waits in the seat. Whoever else would have to gets up, and what is not done yet stays with the
-//!   [`Driver`], as [`Due`]. The loop is woken for it, and does that first.
-//! - D3. What comes while somebody sits there is the loop's.
-//! - D4. Where turns have had more than [`CROWD`] inputs lately all is left to the loop, so that one fsync serves many; and so it is
-//!   behind an fsync that took longer than [`BRIEF`], for the threads of sessions are not to stand still for a disk.
-//! - D5. Rows that nobody waits for, as on a follower, go to the apply loop together: with the next tick, with whatever else is to be applied, or
-//!   when they are many. It is woken once for them, and the engine takes one batch.
-//! - D6. Who proposes while a crowd waits for proposals lets the other tasks of its thread go first, and wakes the loop behind them: what they
-//!   propose has the same turn, messages and fsync. Where nobody else is ready, that is no wait.
+//! - D1. Turns run one at a time, under the lock.
+//! - D2. Only the loop awaits while holding the lock. Other callers leave unfinished work in the
+//!   [`Driver`] as [`Due`] and wake the loop, which completes it first.
+//! - D3. The loop handles inputs that arrive while the lock is held.
+//! - D4. The loop runs all turns if recent ones had more than [`CROWD`] inputs, so that they share
+//!   fsyncs. It also does so after an fsync slower than [`BRIEF`], so that session threads do not
+//!   block on the disk.
+//! - D5. Writes without waiters, as on a follower, are buffered until the next tick, other apply
+//!   work or a size limit. They share one wakeup and one engine batch.
+//! - D6. When many proposals are pending, a proposer yields before waking the loop, so that other
+//!   ready tasks' proposals share its turn, messages and fsync. With no ready tasks, this adds no
+//!   delay.
 
 use std::pin::pin;
 use std::sync::{Arc, Weak};
@@ -43,18 +46,18 @@ use crate::store::writer::{Write, Writes, bytes_in};
 
 /// Inputs taken in before the log is written.
 const INPUTS_PER_TURN_MAX: usize = 1_024;
-/// More inputs than this in a turn are a crowd.
+/// A turn with more inputs than this counts as busy.
 pub(super) const CROWD: usize = 3;
-/// So many turns without a crowd, and whoever brings something takes the next one.
+/// Consecutive non-busy turns after which callers run turns inline.
 const CALM_TURNS: u32 = 8;
-/// What sessions' threads may wait for the disk.
+/// Longest fsync acceptable on a session thread.
 const BRIEF: Duration = Duration::from_millis(1);
-/// Tasks of the apply loop that are gathered at most: D5.
+/// Maximum buffered apply tasks (D5).
 const GATHERED_MAX: usize = 64;
-/// The same in bytes.
+/// Maximum bytes of buffered apply tasks.
 const GATHERED_BYTES_MAX: usize = 256 << 10;
 
-/// What turns are taken with.
+/// The state needed to run turns.
 pub(crate) struct Driver {
     env: Env,
     core: Core,
@@ -63,31 +66,31 @@ pub(crate) struct Driver {
     shared: SharedRef,
     inputs: mpsc::Receiver<Input>,
     apply: mpsc::Sender<Work>,
-    /// What the apply loop has not been given yet, in its order, and how many bytes that is: D5.
+    /// Buffered apply work in order, and its size in bytes (D5).
     gathered: (Vec<Work>, usize),
     thrift: Thrift,
-    /// When the loop comes by for what `thrift` holds.
+    /// When the loop wakes to send the appends buffered in `thrift`.
     alarm: Option<Duration>,
     /// The rest of a turn.
     due: Option<Due>,
-    /// Turns without a crowd, in a row.
+    /// Consecutive non-busy turns.
     calm: u32,
     /// The last fsync here was a brief one.
     is_brief: bool,
 }
 
-/// What remains of a turn when its messages are sent and its entries handed over.
+/// The remainder of a turn after its messages and entries are dispatched.
 struct Due {
-    /// `None`: the log has taken it.
+    /// `None` once appended to the log.
     log: Option<LogBatch>,
     write: Write,
-    /// What the apply loop is to do when the log is written.
+    /// Work for the apply loop after the log write.
     orders: Vec<Work>,
     is_alone: bool,
     is_replicated: bool,
 }
 
-/// Where the driver sits: D1.
+/// The lock that serializes turns (D1).
 pub(crate) struct Seat(Mutex<Driver>);
 
 impl Seat {
@@ -116,7 +119,7 @@ impl Seat {
         }))
     }
 
-    /// The consensus loop. Runs until the store fails or everybody who could send inputs is gone.
+    /// Runs the consensus loop until the store fails or all input senders are dropped.
     pub(crate) async fn run(self: Arc<Self>, env: Env, shared: SharedRef, tick: Duration) {
         let _stop = StopOnPanic { shared: shared.clone(), what: "consensus" };
         let mut next_tick = env.clock.monotonic() + tick;
@@ -131,7 +134,7 @@ impl Seat {
             };
             let mut driver = self.0.lock().await;
             let now = env.clock.monotonic();
-            // Where there is always something to do, the timer is not asked.
+            // Under constant load, `select` never polls the timer.
             let is_tick = has_rung || now >= next_tick;
             if is_tick {
                 // A stall counts as one tick: a node that slept must listen before it campaigns.
@@ -149,14 +152,14 @@ impl Seat {
         }
     }
 
-    /// After something was left for the core: its turn is taken here and now, or the loop is woken.
+    /// Runs a turn inline after queuing an input, or else wakes the loop.
     pub(crate) fn offer_turn(seat: Option<&Weak<Seat>>, shared: &Shared) {
         if !seat.and_then(Weak::upgrade).is_some_and(|seat| seat.take_turn()) {
             shared.wake.notify_one();
         }
     }
 
-    /// Takes the turn of somebody who has just brought something, by D2 to D4. False: the loop has to be woken.
+    /// Tries to run a turn inline (D2 to D4). Returns false if the loop must be woken.
     pub(super) fn take_turn(&self) -> bool {
         let Ok(mut driver) = self.0.try_lock() else { return false };
         if !driver.is_calm() {
@@ -184,12 +187,12 @@ impl Driver {
             && !self.shared.disk.is_suspected()
     }
 
-    /// True iff something is held that the loop would come too late for.
+    /// Returns true if buffered appends are due before the loop's alarm.
     fn needs_alarm(&self) -> bool {
         self.thrift.due().is_some_and(|due| self.alarm.is_none_or(|alarm| due < alarm))
     }
 
-    /// Sends what has been held for long enough. What is returned completes when it is time for more.
+    /// Sends overdue appends and returns a timer for the next deadline.
     fn send_overdue(&mut self) -> BoxFuture<'static, ()> {
         let now = self.env.clock.monotonic();
         for (node, messages) in self.thrift.overdue(now) {
@@ -199,8 +202,7 @@ impl Driver {
         self.alarm.map_or_else(|| pending().boxed(), |due| self.env.clock.sleep(due - now))
     }
 
-    /// Takes in what has come, and the turns that follow. False: the store has come to its end. May be dropped wherever it
-    /// waits: D2.
+    /// Consumes inputs and runs turns. Returns false if the store has stopped. Cancel-safe (D2).
     async fn go_on(&mut self, is_tick: bool) -> Result<bool, LogError> {
         if self.shared.failure.get().is_some() {
             return Ok(false);
@@ -227,7 +229,7 @@ impl Driver {
             return Ok(false);
         }
         self.calm = if inputs.len() > CROWD { 0 } else { self.calm.saturating_add(1) };
-        // After the inputs were taken: whoever sent them may have seen what is noted here, or heard of what was written.
+        // Read these after the inputs, whose senders may already have observed them.
         while let Some(written) = self.writes.try_next() {
             self.core.persisted(written.persisting);
         }
@@ -240,7 +242,7 @@ impl Driver {
             self.core.step(self.env.clock.now(), Input::Tick)?;
         }
         if self.shared.disk.is_suspected() {
-            // By W5 of `store::writer`.
+            // Block on a stalled disk, so that this node stops leading (W5 of `store::writer`).
             self.finish_writes().await?;
         }
         while let Some(effects) = self.core.turn()? {
@@ -251,7 +253,7 @@ impl Driver {
         Ok(true)
     }
 
-    /// Does of a turn what comes before the log.
+    /// Runs the part of a turn that precedes the log write.
     fn begin(&mut self, effects: Effects) -> Result<(), LogError> {
         for (node, messages) in effects.messages {
             check_size(node, &messages)?;
@@ -260,8 +262,8 @@ impl Driver {
                 self.env.transport.send_raft(node, messages);
             }
         }
-        // What is committed is durable already, and keeps others waiting until it is applied. What else the apply loop is to do
-        // may rest on what is written now.
+        // Committed entries are already durable and have waiters. Other work may depend on this
+        // write.
         let (entries, orders): (Vec<_>, Vec<_>) =
             effects.apply.into_iter().partition(|work| matches!(work, Work::Apply(_)));
         self.hand_on(entries);
@@ -301,7 +303,7 @@ impl Driver {
                 let due = self.due.take().expect("it was just there");
                 return self.writes.begin(due.write);
             }
-            // By W3 and W4.
+            // Complete the write inline (W3 and W4).
             if is_empty {
                 return self.written();
             }
@@ -312,7 +314,7 @@ impl Driver {
         self.written()
     }
 
-    /// What this turn had to write is in the log.
+    /// Completes a turn after its log write.
     fn written(&mut self) -> Result<(), LogError> {
         let Some(Due { write, orders, is_alone, .. }) = self.due.take() else { return Ok(()) };
         self.core.persisted(write.persisting);
@@ -335,7 +337,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Gives the apply loop something to do, now or by D5.
+    /// Sends work to the apply loop, buffering it if it has no waiters (D5).
     fn hand_on(&mut self, work: Vec<Work>) {
         let (gathered, bytes) = &mut self.gathered;
         let mut is_awaited = false;
@@ -351,7 +353,7 @@ impl Driver {
         }
     }
 
-    /// Where the apply loop has ended, it has said why, and turns end at the next look.
+    /// Sends buffered work. A stopped apply loop has recorded a failure, which the next turn sees.
     fn hand_on_gathered(&mut self) {
         self.gathered.1 = 0;
         for work in self.gathered.0.drain(..) {
@@ -362,8 +364,8 @@ impl Driver {
     }
 }
 
-/// A message that no transport takes would be repeated and dropped for ever, and the range would stand still behind it
-/// while this replica leads: the store stops instead, and the others go on.
+/// Stops the store on an oversized message, so that another replica can lead. Otherwise the message
+/// would be retried forever and block the range.
 pub(crate) fn check_size(node: NodeId, messages: &[RaftMessage]) -> Result<(), LogError> {
     let mut sizes = messages.iter().map(|message| (message.range_id, message.encoded_len()));
     match sizes.find(|(_, bytes)| *bytes > MAX_MESSAGE_BYTES) {

@@ -1,12 +1,11 @@
-//! Leases go where their ranges are asked for.
+//! Follow-the-workload: moves a lease to the node that sends most of the range's requests.
 //!
-//! A statement whose gateway holds the lease of what it reads and writes needs no other node before it commits: that is half of
-//! the time, and half of the work. So a holder counts who asks, and when most of a range's requests come from one other node
-//! for a while, the lease is handed over to the replica there.
+//! A statement whose gateway is the leaseholder needs no other node before commit, which halves its
+//! latency and work.
 //!
-//! - F1. A lease moves only for a share that the next holder has for itself: while gateways share a range it stays.
-//! - F2. It moves after two looks in a row, and so no more often than that.
-//! - F3. It never goes to a node where the range's rule likes it less. Who decides when: `placement::leases`.
+//! - F1. A lease moves only to a dominant requester, and stays while gateways share the range.
+//! - F2. A move requires two consecutive intervals, which also limits its frequency.
+//! - F3. A lease never moves to a node with a worse lease preference. See `placement::leases`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -17,22 +16,22 @@ use crate::store::StoreConfig;
 use crate::store::handle::StoreHandle;
 use crate::store::shared::Favourite;
 
-/// Fewer requests of another node in an interval move nothing.
+/// Minimum lead in requests per interval for a transfer.
 const REQUESTS_MIN: u64 = 200;
-/// Intervals in a row in which a node has to be the favourite.
+/// Consecutive intervals for which one node must dominate.
 const INTERVALS: u32 = 2;
 
-/// What the loop remembers of a range from one look to the next.
+/// Per-range state kept between intervals.
 #[derive(Clone, Copy, Debug, Default)]
 struct Seen {
-    /// How many requests there had been, of all nodes.
+    /// Total requests from all nodes at the last check.
     begun: u64,
     node: Option<NodeId>,
     intervals: u32,
 }
 
 impl Seen {
-    /// Whether the lease is to move to the favourite, who has such a lead among all requests until now.
+    /// Returns whether to transfer to `favourite`, given the cumulative request count `begun`.
     fn look(&mut self, favourite: Favourite, begun: u64) -> bool {
         let asked = begun.saturating_sub(std::mem::replace(&mut self.begun, begun));
         let is_most = favourite.lead >= REQUESTS_MIN && favourite.lead >= asked / 4 * 3;
@@ -45,7 +44,7 @@ impl Seen {
     }
 }
 
-/// Hands leases over to those who ask for their ranges, for as long as the store runs.
+/// Transfers leases to dominant requesters until the store stops.
 pub(crate) async fn follow_loop(env: Env, handle: StoreHandle, config: StoreConfig) {
     let shared = handle.shared();
     let mut seen: BTreeMap<RangeId, Seen> = BTreeMap::new();

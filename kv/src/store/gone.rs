@@ -1,8 +1,8 @@
-//! Notes about ranges that were merged away: their logs are to go.
+//! Merge tombstones: markers for subsumed ranges whose logs must still be deleted.
 //!
-//! A range's state leaves the engine in one batch with a note, so a crash leaves either the range or the note. The log forgets the range
-//! once the engine is durable with that, and the note goes then: M6 of `range::merge`. A store that opens with notes carries on
-//! from there.
+//! One batch deletes the range's state and writes the tombstone, so a crash leaves exactly one of
+//! them. Once that is durable, the log and then the tombstone are deleted (M6 of `range::merge`).
+//! Startup resumes from any remaining tombstones.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -20,7 +20,7 @@ fn key(range: RangeId) -> Bytes {
     keys::store_key(&name)
 }
 
-/// Notes that a range is no more, and gives the lowest id that a replica of it could have.
+/// Writes a tombstone and returns the range's lowest unused replica ID.
 pub(crate) fn note(old: &RangeDescriptor, batch: &mut EngineBatch) -> ReplicaId {
     let heir = old.next_id();
     let mut value = BytesMut::new();
@@ -30,7 +30,7 @@ pub(crate) fn note(old: &RangeDescriptor, batch: &mut EngineBatch) -> ReplicaId 
     heir
 }
 
-/// The log has forgotten the range.
+/// Deletes the tombstone once the range's log is deleted.
 pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineError> {
     if engine.snapshot().get(&key(range))?.is_none() {
         return Ok(());
@@ -40,7 +40,7 @@ pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineEr
     engine.apply(batch)
 }
 
-/// The notes that there are.
+/// Loads all tombstones.
 pub(crate) fn load_all(
     view: &dyn EngineSnapshot,
 ) -> Result<Vec<(RangeId, ReplicaId)>, EngineError> {

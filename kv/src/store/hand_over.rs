@@ -1,19 +1,20 @@
-//! A lease changes hands while it is good: what its holder does before it may, and what a node does before it ends.
+//! Lease transfers, and draining a node before shutdown.
 //!
 //! ```text
-//!  holder   who would take it? ── revoked ── drained ── what was served? ── command ─ applied ─▶ refuses, and says who serves
-//!              │     ▲                       (the observer keeps            │
-//!  taker       ▼     │ its incarnation        everybody off)               ▼ applied, with what was served ─▶ serves
+//!  holder  offer ── revoke ── drain requests ── summarize reads ── propose ─▶ redirect
+//!          │   ▲              (the observer blocks new requests)      │
+//!  target  ▼   │ incarnation                                          ▼ apply ─▶ serve
 //! ```
 //!
-//! - I1. From the moment that its lease is revoked the holder serves nothing under it, until it is certain that the lease was
-//!   not given away. Where nobody knows, the lease is left to end.
-//! - I2. The next lease begins after everything that the holder has written, by the holder's clock; what it has read, and what
-//!   else must not be forgotten, is in the summary. Whoever gets the lease serves once its own clock shows the beginning.
-//! - I3. A lease is given to a replica that has just said that it would serve, and to that life of its process alone.
-//! - I4. Everything here ends in time: whoever cannot get rid of a lease goes on with it, or ends with it.
+//! - I1. After revoking its lease, the leaseholder serves again only if the transfer definitely
+//!   failed. If the outcome is unknown, the lease is left to expire.
+//! - I2. The new lease starts after all of the old leaseholder's writes, by the old leaseholder's
+//!   clock. The summary carries its reads and other state that must survive. The target serves once
+//!   its own clock reaches the start.
+//! - I3. A lease is transferred only to the process incarnation that has just accepted the offer.
+//! - I4. Every step has a timeout. A node that cannot transfer a lease keeps it, even at shutdown.
 //!
-//! The leadership follows the lease: I4 of `store::core`.
+//! Raft leadership follows the lease (I4 of `store::core`).
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -36,44 +37,44 @@ use crate::store::handle::StoreHandle;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::Published;
 
-/// How long others are asked whether they would take a lease.
+/// Timeout for a lease offer.
 const ASK_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long those are waited for who are being served, and then the command. Others stand still meanwhile.
+/// Timeout for in-flight requests to finish, and again for the command. New requests block.
 pub(super) const STEP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Entries that a taker may be behind.
+/// Maximum lag of a transfer target, in entries.
 const BEHIND_MAX: u64 = 1_000;
-/// So often a lease is tried to be given away that was being extended meanwhile.
+/// Maximum attempts when a transfer races with lease extensions.
 const ATTEMPTS: usize = 3;
-/// Bytes of a summary at most.
+/// Maximum size of a read summary.
 pub(crate) const SUMMARY_BYTES_MAX: usize = 512 << 10;
-/// Leases that are given away at the same time.
+/// Maximum concurrent transfers.
 const AT_ONCE: usize = 16;
-/// Between two looks at what a draining store still has.
+/// Polling interval while draining.
 const DRAIN_PAUSE: Duration = Duration::from_millis(20);
-/// Without getting rid of anything for so long, it gives up.
+/// Draining gives up after this long without progress.
 const DRAIN_STUCK: Duration = Duration::from_secs(1);
 
-/// Why a lease stays where it is.
+/// Why a lease transfer did not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Kept {
-    /// It is not here, or is being handed over already.
+    /// This node does not hold the lease, or is already transferring it.
     #[error("the lease is not here")]
     NotHere,
     /// No other replica would take it.
     #[error("no other replica would take the lease")]
     NoTaker,
-    /// Those who are being served did not get done in time.
+    /// In-flight requests did not finish in time.
     #[error("the range is busy")]
     Busy,
     /// Raft did not take the command.
     #[error("the command was refused")]
     Refused,
-    /// The command is under way. Nobody serves until it is applied, or the lease ends.
+    /// The command is in flight. The range is unavailable until it applies or the lease expires.
     #[error("nobody knows whether the lease has changed hands")]
     Unknown,
 }
 
-/// A lease that nobody is served under any more. Restored when this is dropped, unless it may be given away.
+/// Guards a revoked lease. Restores it on drop, unless the transfer may have succeeded.
 pub(super) struct Revoked {
     pub(super) tracker: Arc<Tracker>,
     pub(super) sequence: u64,
@@ -89,7 +90,7 @@ impl Drop for Revoked {
 }
 
 impl StoreHandle {
-    /// Would this store take the lease of a range? By I3.
+    /// Answers a lease offer with this store's incarnation, if it can serve (I3).
     pub(crate) fn lease_taker(&self, range: RangeId) -> Result<LeaseTaker, Refusal> {
         let published = self.shared.published(range);
         let would = self.trouble().is_none() && self.trusts_clock();
@@ -102,13 +103,13 @@ impl StoreHandle {
         }
     }
 
-    /// Gives the lease of a range to another of its replicas, if this node holds it and one would take it: the one that has
-    /// applied most. Returns who has it. The range is not served for a round of its log.
+    /// Transfers the lease to the best willing replica and returns its node. The range is
+    /// unavailable for one Raft round.
     pub async fn hand_over(&self, range: RangeId) -> Result<NodeId, Kept> {
         self.hand_over_to(range, None).await
     }
 
-    /// As [`StoreHandle::hand_over`], to the replica on this node and no other if one is named.
+    /// Like [`StoreHandle::hand_over`], but only to node `to` if given.
     pub async fn hand_over_to(&self, range: RangeId, to: Option<NodeId>) -> Result<NodeId, Kept> {
         let published = self.shared.published(range).ok_or(Kept::NotHere)?;
         let lease = self.usable_lease(&published, self.env.clock.now()).ok_or(Kept::NotHere)?;
@@ -130,7 +131,7 @@ impl StoreHandle {
             Some((served, published.descriptor.end.clone()))
         };
         let quiet = self.env.clock.timeout(STEP_TIMEOUT, quiet).await.flatten();
-        // Whoever is kept off the range goes on when it is known who serves.
+        // Blocked requests resume when the transfer attempt ends.
         let (served, end) = quiet.ok_or(Kept::Busy)?;
         if served.summary.0.len() > SUMMARY_BYTES_MAX {
             return Err(Kept::Refused);
@@ -159,7 +160,7 @@ impl StoreHandle {
                 |lease: &&Lease| lease.sequence == revoked.sequence && now < published.lease_end();
             let previous = published.lease.as_ref().filter(is_it).cloned().ok_or(Kept::NotHere)?;
             if published.descriptor.end > summed_up {
-                // It has taken its neighbour since, of which the summary says nothing.
+                // A merge has added keys that the summary does not cover.
                 return Err(Kept::Refused);
             }
             let end = now.saturating_add(self.lease_duration).max(published.lease_end());
@@ -193,7 +194,7 @@ impl StoreHandle {
             revoked.restores = false;
             match self.env.clock.timeout(STEP_TIMEOUT, result).await {
                 Some(Ok(ProposalResult::Applied(_))) => return Ok(()),
-                // It has been extended meanwhile, or is another's.
+                // The lease was extended or replaced concurrently.
                 Some(Ok(ProposalResult::Rejected(_))) => revoked.restores = true,
                 Some(Ok(ProposalResult::Superseded | ProposalResult::Overloaded)) => {
                     revoked.restores = true;
@@ -205,8 +206,7 @@ impl StoreHandle {
         Err(Kept::Refused)
     }
 
-    /// The other replica that is to serve by the range's rule and has applied most, of those that would take the lease; on one
-    /// node, if it is named.
+    /// Picks a willing voter by lease preference, then by applied index. `to` restricts the node.
     async fn find_taker(
         &self,
         range: RangeId,
@@ -235,15 +235,14 @@ impl StoreHandle {
         let takers = join_all(others.map(ask)).await.into_iter().flatten();
         let able =
             takers.filter(|(_, taker)| taker.applied_index + BEHIND_MAX >= published.applied_index);
-        // By the range's rule some may be better than others.
         let rank = |node: u64| self.shared.rank(&published.descriptor, NodeId(node));
         able.min_by_key(|(replica, taker)| {
             (rank(replica.node_id), Reverse(taker.applied_index), replica.node_id)
         })
     }
 
-    /// Gives away what the store leads and serves, as far as others take it, and takes nothing more: the node is about to end.
-    /// Returns once that is done, or `patience` is over, or nothing goes on.
+    /// Transfers leases and leaderships before shutdown, and stops accepting new ones. Returns when
+    /// done, after `patience`, or when progress stalls.
     pub async fn drain(&self, patience: Duration) {
         self.shared.draining.store(true, Ordering::SeqCst);
         let clock = &self.env.clock;
@@ -268,7 +267,7 @@ impl StoreHandle {
         }
     }
 
-    /// The ranges whose lease is here, and the number of those that are led from here; of those that others could serve.
+    /// Returns the ranges leased here and the number led here, among those with another voter.
     fn burden(&self) -> (Vec<RangeId>, usize) {
         let table: Vec<_> = self
             .shared

@@ -1,5 +1,4 @@
-//! The handle to a store: reading permissions and proposals for the transaction server, administration for the
-//! node.
+//! The store handle: admission and proposals for the transaction server, and node administration.
 
 use std::ops::{Deref, Range};
 use std::sync::atomic::Ordering;
@@ -39,23 +38,23 @@ use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, SharedRef};
 use crate::store::snapshot::Stage;
 
-/// Descriptors in a refusal. Whoever needs more asks the directory.
+/// Maximum descriptors in a refusal. Callers get more from the directory.
 const REFUSAL_DESCRIPTORS_MAX: usize = 16;
 
 type View = Arc<dyn EngineSnapshot>;
-/// What the clock shows, and whether it is to be trusted.
+/// The current time, and whether the clock is trusted.
 type Reading = (Timestamp, bool);
 
-/// How a range is that this node serves.
+/// Statistics of a range leased to this node.
 #[derive(Clone, Copy)]
 pub(crate) struct Counts {
     pub(crate) range: RangeId,
-    /// Of its lease.
+    /// The lease sequence.
     pub(crate) sequence: u64,
     pub(crate) bytes: u64,
-    /// Since the store was opened.
+    /// Requests since the store was opened.
     pub(crate) requests: u64,
-    /// Those of other nodes.
+    /// The part of `requests` that came from other nodes.
     pub(crate) foreign: u64,
 }
 
@@ -71,15 +70,15 @@ impl Deref for StoreHandle {
     }
 }
 
-/// What all handles of a store share.
+/// State shared by all handles of a store.
 pub struct Running {
     pub(super) env: Env,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) shared: SharedRef,
     pub(super) inputs: mpsc::Sender<Input>,
-    /// Once the store runs.
+    /// Set when the store starts.
     pub(super) seat: OnceLock<Weak<Seat>>,
-    /// Held by each who waits for a proposal.
+    /// The reference count tracks waiting proposers.
     proposers: Arc<()>,
     parts: mpsc::Sender<Stage>,
     pub(super) holder: Holder,
@@ -126,8 +125,8 @@ impl StoreHandle {
         self.shared.failure.get().cloned()
     }
 
-    /// Messages from another node's replicas; what it says in another's name is dropped. Dropped when the store is behind;
-    /// those without entries, by which leaders are elected and known to live, last.
+    /// Queues Raft messages, dropping those that name a sender other than `from`. Under overload,
+    /// drops messages with entries before votes and heartbeats.
     pub fn receive(&self, from: NodeId, mut messages: Vec<RaftMessage>) {
         messages.retain(|message| message.from_node == from.0);
         let bytes = messages.iter().map(|message| message.encoded_len()).sum();
@@ -135,17 +134,17 @@ impl StoreHandle {
         if taken.is_none() {
             messages.retain(|message| message.entries.is_empty());
         }
-        // Raft repeats what matters.
+        // Raft retransmits as needed.
         let _ = self.inputs.try_send(Input::Raft(messages, taken));
         self.take_turn();
     }
 
-    /// After something was given to the core: its turn is taken here and now, or the consensus loop is woken.
+    /// Runs a turn inline after queuing an input, or else wakes the consensus loop.
     pub(super) fn take_turn(&self) {
         Seat::offer_turn(self.seat.get(), &self.shared);
     }
 
-    /// Takes a part of a snapshot; of the last one this says whether the replica has it now.
+    /// Stages a snapshot part. For the last part, returns the result of installation.
     pub(crate) async fn take_part(&self, part: SnapshotPart) -> Result<(), Refusal> {
         let (answer, taken) = oneshot::channel();
         let refuse = |message: String| Refusal {
@@ -154,7 +153,7 @@ impl StoreHandle {
             ..Refusal::default()
         };
         if self.shared.room() == Room::Out {
-            // By O3 of `store::room`.
+            // A full disk accepts no snapshots (O3 of `store::room`).
             return Err(refuse("the disk is full".into()));
         }
         if self.parts.try_send(Stage { part, answer }).is_err() {
@@ -164,12 +163,12 @@ impl StoreHandle {
         taken.await.unwrap_or_else(ended).map_err(refuse)
     }
 
-    /// How many snapshots took the place of what replicas had here, since the store was opened.
+    /// Counts the snapshots installed since the store was opened.
     pub fn snapshots_installed(&self) -> u64 {
         self.shared.installed.load(Ordering::Relaxed)
     }
 
-    /// What waits in the store's queues.
+    /// Returns the sizes of the store's queues.
     pub fn queued_bytes(&self) -> QueuedBytes {
         QueuedBytes {
             proposed: self.shared.credits.proposed.used(),
@@ -178,7 +177,7 @@ impl StoreHandle {
         }
     }
 
-    /// Another node has asked for a range: its lease may follow.
+    /// Records a remote request for follow-the-workload.
     pub(crate) fn asked(&self, range: RangeId, from: NodeId) {
         if from != self.env.node_id {
             self.shared.asked(range, from);
@@ -223,7 +222,7 @@ impl StoreHandle {
         })
     }
 
-    /// True iff none of the ranges here has a leader that this store knows of: nothing can be read or written here.
+    /// Returns true if no local range has a known leader, so nothing can be read or written.
     fn is_cut_off(&self) -> bool {
         let table = self.shared.table();
         let mut leaders = table.iter().map(|(_, published)| published.leader).peekable();
@@ -235,15 +234,15 @@ impl StoreHandle {
         self.all_held().iter().map(|published| (*published.descriptor).clone()).collect()
     }
 
-    /// The same, as they are shown. There may be very many: the clock is asked once.
+    /// Returns the state of all ranges with a usable lease, reading the clock only once.
     pub(super) fn all_held(&self) -> Vec<Arc<Published>> {
         let reading = self.reading();
         let is_held = |shown: &&Arc<Published>| self.lease_at(shown, reading.0, reading).is_some();
         self.shared.table().iter().map(|(_, shown)| shown).filter(is_held).cloned().collect()
     }
 
-    /// Those of these ranges whose leases this node holds and may use now, if their size was not counted or is beyond what their terms
-    /// allow: with that size and that bound. Not the meta range, which has no keys.
+    /// Returns the size and limit of each locally leased range in `among` that is uncounted or too
+    /// large. Skips the meta range, which has no keys.
     pub(crate) fn large_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, u64, u64)> {
         let (rules, base) = (self.shared.rules(), self.shared.terms());
         let large = |shown: &Published| {
@@ -255,7 +254,8 @@ impl StoreHandle {
         self.held_with_keys(among).filter_map(large).collect()
     }
 
-    /// Those of these ranges that this node holds and in the midst of which other terms begin: with the first key where they do.
+    /// Returns the locally leased ranges in `among` that cross a zone boundary, with the first such
+    /// key.
     pub(crate) fn bordered_ranges(&self, among: &[Arc<Published>]) -> Vec<(RangeId, Bytes)> {
         let Some(rules) = self.shared.rules().filter(|rules| rules.has_borders()) else {
             return Vec::new();
@@ -266,7 +266,7 @@ impl StoreHandle {
         self.held_with_keys(among).filter_map(border).collect()
     }
 
-    /// Those of these ranges that this node holds, but for the meta range.
+    /// Filters `among` to locally leased ranges other than the meta range.
     pub(super) fn held_with_keys<'r>(
         &self,
         among: &'r [Arc<Published>],
@@ -278,13 +278,13 @@ impl StoreHandle {
         })
     }
 
-    /// Says on which terms ranges are of which no rule says anything else. Before anybody is served.
+    /// Sets the default zone configuration. Call this before serving.
     pub fn set_terms(&self, terms: Terms) {
         self.shared.set_terms(terms);
     }
 
-    /// How ranges are that this node serves: bytes, requests and those of them that other nodes have asked, since the store
-    /// was opened. Looks at so many ranges from one on, and says which comes next; none: it was at the last one.
+    /// Visits up to `most` ranges starting at `from`. Returns statistics for those leased here, and
+    /// the range to resume at, if any.
     pub(crate) fn served(&self, from: RangeId, most: usize) -> (Vec<Counts>, Option<RangeId>) {
         let reading = self.reading();
         let table = self.shared.table();
@@ -301,14 +301,14 @@ impl StoreHandle {
         (served.collect(), rest.next().map(|(range, _)| range))
     }
 
-    /// Of the ranges that this node holds, those that were asked for more than `requests_max` things since this was called
-    /// last: with a sample of what was asked for.
+    /// Returns ranges with more than `requests_max` requests since the last call, with sampled
+    /// spans.
     pub(crate) fn busy_ranges(&self, requests_max: u64) -> Vec<(RangeId, Vec<(Bytes, Bytes)>)> {
         let table = self.shared.table();
         let shown: Vec<_> =
             table.iter().map(|(range, shown)| (range, shown.load.clone())).collect();
         drop(table);
-        // Whoever is asked holds the lease.
+        // Only the leaseholder counts requests, so no lease check is needed.
         let busy = shown.into_iter().filter_map(|(range, load)| {
             let (requests, sample) = load.take();
             (requests > requests_max && range != META_RANGE).then_some((range, sample))
@@ -329,14 +329,14 @@ impl StoreHandle {
         Some((*published.descriptor).clone())
     }
 
-    /// The range, if this node is its last lease holder: nobody else speaks for it, even while this one may not serve.
+    /// Returns the descriptor if the latest lease is this node's, even if currently unusable.
     pub(crate) fn own_range(&self, range: RangeId) -> Option<RangeDescriptor> {
         let published = self.shared.published(range)?;
         self.own_lease(&published)?;
         Some((*published.descriptor).clone())
     }
 
-    /// How a range is that this node holds.
+    /// Returns the status of a range leased to this node.
     pub(crate) fn status(&self, range: RangeId) -> Result<RangeStatus, Refusal> {
         let published = self.shared.published(range);
         let now = self.env.clock.now();
@@ -349,17 +349,18 @@ impl StoreHandle {
         })
     }
 
-    /// True iff the local copy of the directory says the same of a range.
+    /// Returns true if the local directory contains exactly this descriptor.
     pub(crate) fn directory_has(&self, descriptor: &RangeDescriptor) -> bool {
         self.shared.directory().of(descriptor.id()) == Some(descriptor)
     }
 
-    /// What the local copy of the directory has at and after `key`. Possibly stale, which is legal.
+    /// Returns possibly stale local directory entries from `key` onwards.
     pub fn directory_from(&self, key: &[u8], limit: usize) -> Vec<RangeDescriptor> {
         self.shared.directory().from(key).take(limit).cloned().collect()
     }
 
-    /// Somebody who has the lease of a range says what it is now: if the replica here is no member, it ends.
+    /// Accepts a leaseholder's descriptor, and removes the local replica if it is no longer a
+    /// member.
     pub(crate) fn learn_members(&self, now: RangeDescriptor) {
         self.shared.notify(|notices| notices.members.push(now));
     }
@@ -381,12 +382,12 @@ impl StoreHandle {
         }
     }
 
-    /// Somebody has told what has changed of nodes.
+    /// Records updated node descriptors.
     pub(crate) fn learn_nodes(&self, changed: Vec<NodeDescriptor>) {
         self.shared.learn_nodes(changed);
     }
 
-    /// What this node says of itself, beside what never changes.
+    /// Builds this node's report, taking the static fields from `own`.
     pub(crate) fn report(&self, own: &NodeReport) -> NodeReport {
         let table = self.shared.table();
         let (replicas, bytes) = (table.len() as u64, table.bytes());
@@ -403,12 +404,12 @@ impl StoreHandle {
         }
     }
 
-    /// The node gives its leases away, and takes none.
+    /// Returns true if the node is shedding leases and accepting none.
     pub(crate) fn is_draining(&self) -> bool {
         self.shared.draining.load(Ordering::SeqCst)
     }
 
-    /// The own node.
+    /// Returns this node's ID.
     pub(crate) fn node(&self) -> NodeId {
         self.env.node_id
     }
@@ -418,19 +419,20 @@ impl StoreHandle {
         &self.env.clock
     }
 
-    /// Completes when the disk has given no answer for [`crate::store::SUSPECTED_AFTER`]; at once while that goes on.
+    /// Completes once the disk has stalled for [`crate::store::SUSPECTED_AFTER`], or if it still
+    /// is.
     pub async fn stalled(&self) {
         self.shared.disk.suspected().await;
     }
 
-    /// The lease under which this node may serve at `ts`: the one place that says so, by the rules of
-    /// [`crate::range::lease`].
+    /// Returns the lease if this node may serve `ts`. The single check of [`crate::range::lease`]'s
+    /// rules.
     pub(super) fn usable_lease(&self, published: &Published, ts: Timestamp) -> Option<Lease> {
         self.own_lease(published)?;
         self.lease_at(published, ts, self.reading())
     }
 
-    /// The range's lease, if it is this node's. It may be over.
+    /// Returns the lease if it is this node's, even if expired.
     fn own_lease<'r>(&self, published: &'r Published) -> Option<&'r Lease> {
         let lease = published.lease.as_ref()?;
         let is_former = lease.node_id == self.holder.node.0;
@@ -439,7 +441,7 @@ impl StoreHandle {
         is_own.then_some(lease)
     }
 
-    /// What the clock shows, and whether it is to be trusted.
+    /// Returns the current time, and whether the clock is trusted.
     fn reading(&self) -> Reading {
         (self.env.clock.now(), self.trusts_clock())
     }
@@ -463,8 +465,8 @@ impl StoreHandle {
         (valid || self.env.mutation(Mutant::StaleLeaseRead)).then_some(lease)
     }
 
-    /// Leases are judged by the clock: one that may be wrong is no judge. The consensus loop stops the store for it, at
-    /// its next turn; nobody is served before that.
+    /// Returns false if the clock is suspect. This blocks serving even before the consensus loop
+    /// stops the store.
     pub(super) fn trusts_clock(&self) -> bool {
         let clock = &self.env.clock;
         self.env.mutation(Mutant::TrustWrongClock) || clock.is_trusted()
@@ -486,8 +488,8 @@ impl StoreHandle {
         }
     }
 
-    /// The refusal of what only the lease holder of a range does. It tells a range that is not here from one that another replica serves:
-    /// only then does a router ask the directory again.
+    /// Builds the refusal for a non-leaseholder. Distinguishes a missing range, the only case in
+    /// which a router reloads the directory.
     pub(crate) fn not_holder(&self, range: RangeId) -> Refusal {
         let published = self.shared.published(range);
         let is_here =
@@ -498,7 +500,7 @@ impl StoreHandle {
         }
     }
 
-    /// The refusal of a span that is not the range's, with the ranges here that have its keys.
+    /// Builds a `WrongRange` refusal that lists the local ranges overlapping the span.
     fn refuse_span(
         &self,
         range: RangeId,
@@ -510,8 +512,8 @@ impl StoreHandle {
         Refusal { descriptors, ..refusal }
     }
 
-    /// Replicates a command under the current lease. With the meta range's commands this is how the directory
-    /// changes. Resolves when applied; the number is the first id of an allocation.
+    /// Replicates a command under the current lease, including directory changes on the meta range.
+    /// Resolves once applied, with the first ID if the command allocates IDs.
     pub async fn propose_command(
         &self,
         range: RangeId,
@@ -541,14 +543,14 @@ impl StoreHandle {
     ) -> Result<u64, ProposeError> {
         let bytes = command.encoded_len();
         if bytes > MAX_COMMAND_BYTES {
-            // Whoever evaluates stops before it gets so far. In the log it would be the range's end.
+            // Evaluation should prevent this. An oversized entry would block the log forever.
             tracing::error!(%range, bytes, "a command of too many bytes");
             let published = self.shared.published(range);
             let mut refusal = self.refuse(range, published.as_deref(), RefusalReason::Invalid);
             refusal.message = format!("a command of {bytes} bytes for {range}");
             return Err(ProposeError::Rejected(refusal));
         }
-        // Whoever raced a split looks up what of their keys is where now.
+        // Keep the span to report its new ranges if the command races with a split.
         let span = command.kind.as_ref().and_then(CommandKind::span);
         let rejected = |reason| {
             let published = self.shared.published(range);
@@ -566,7 +568,7 @@ impl StoreHandle {
         place.send(Input::Propose(Box::new(proposal)));
         let proposers = self.proposers.clone();
         if Arc::strong_count(&proposers) > CROWD + 1 {
-            // By D6 of `store::driver`.
+            // Yield so that other proposals can share the turn (D6 of `store::driver`).
             let _turn = OwedTurn(self);
             self.env.tasks.give_way().await;
         } else {
@@ -582,7 +584,8 @@ impl StoreHandle {
             }
             Ok(ProposalResult::Rejected(Rejection::Floor)) => Err(rejected(RefusalReason::Invalid)),
             Ok(ProposalResult::Rejected(Rejection::Closed)) => {
-                // By I6 of `range::machine`. What this store has promised to others is not to be relied on.
+                // This store violated its closed timestamp and cannot be trusted
+                // (I6 of `range::machine`).
                 let what = format!("a write to {range} at a timestamp that was closed");
                 self.shared.fail(Failure::new(FailureKind::Bug, what));
                 Err(rejected(RefusalReason::Unavailable))
@@ -602,7 +605,7 @@ impl StoreHandle {
         }
     }
 
-    /// The first half of [`Ranges::begin`]: the look at the lease.
+    /// Checks the lease: the first half of [`Ranges::begin`].
     fn admit(&self, range: RangeId, access: &Access<'_>) -> Result<Admitted, Refusal> {
         let hidden = self.shared.hidden();
         match self.shared.published(range) {
@@ -623,7 +626,7 @@ impl StoreHandle {
         }
         let not_holder = || self.refuse(range, Some(&published), RefusalReason::NotLeaseHolder);
         let lease = self.usable_lease(&published, access.ts).ok_or_else(not_holder)?;
-        // Before the snapshot: whoever revokes the lease waits for the slot.
+        // Take the slot before the snapshot, because lease revocation waits for slots.
         let slot = published.tracker.enter(lease.sequence, access.min_write_ts);
         let slot = slot.ok_or_else(not_holder)?;
         if !published.descriptor.contains_span(start, end)
@@ -652,14 +655,14 @@ impl StoreHandle {
         let Admitted { published, hidden, lease, slot } = admitted;
         let (range, (start, end)) = (published.descriptor.id(), access.span);
         let (start, end) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
-        // Of before the snapshot is enough: whoever says something of a span has it latched until that is published.
+        // The earlier span entries suffice: their writers hold latches until publication.
         let snapshot = RangeSnapshot::new(self.engine.snapshot(), start, end)
             .with_spans(published.spans.clone());
         if self.shared.hidden() != hidden {
-            // The view may be of a replica that is no more: S7 of `store::snapshot`.
+            // The snapshot may show a replaced replica (S7 of `store::snapshot`).
             return Err(self.refuse(range, Some(&published), RefusalReason::Unavailable));
         }
-        // After the snapshot, which may lack what was collected beneath a floor that was raised just now.
+        // Read the GC threshold after the snapshot, which may already reflect a recent collection.
         let floor = published.tracker.floor();
         if access.oldest_read.is_some_and(|ts| ts <= floor) {
             return Err(self.refuse(range, Some(&published), RefusalReason::BelowFloor));
@@ -667,7 +670,7 @@ impl StoreHandle {
         Ok(Eval { lease, descriptor: published.descriptor.clone(), snapshot, slot, floor })
     }
 
-    /// Splits the range that this node holds so that `key` begins the new one, which is kept apart until then.
+    /// Splits a locally leased range at `key`, preventing automatic merges until `kept_until_ms`.
     pub(crate) async fn split(
         &self,
         range: RangeId,
@@ -696,7 +699,7 @@ impl StoreHandle {
     }
 }
 
-/// Something was given to the core: the consensus loop is woken when this goes, unless it has taken everything since.
+/// Wakes the consensus loop on drop if inputs remain queued.
 struct OwedTurn<'h>(&'h StoreHandle);
 
 impl Drop for OwedTurn<'_> {
@@ -707,10 +710,10 @@ impl Drop for OwedTurn<'_> {
     }
 }
 
-/// Who may be served, and has no snapshot yet.
+/// An admitted request that has no snapshot yet.
 struct Admitted {
     published: Arc<Published>,
-    /// As it was before anybody looked at the table.
+    /// The count of unpublished replicas, read before the range table.
     hidden: u64,
     lease: Lease,
     slot: Slot,
@@ -776,7 +779,7 @@ impl Ranges for StoreHandle {
     ) -> BoxFuture<'static, Result<Timestamp, ProposeError>> {
         let handle = self.clone();
         Box::pin(async move {
-            // What is not closed may yet be written.
+            // Timestamps above the closed timestamp may still be written.
             let published = handle.shared.published(range);
             let closed = published.map_or(Timestamp::ZERO, |p| p.tracker.close(floor));
             let floor = floor.min(closed);

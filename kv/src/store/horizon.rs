@@ -3,13 +3,13 @@
 //! A reader at the horizon needs no uncertainty interval. It could reach the same state by waiting
 //! for the maximum clock offset; polling the nodes takes one round trip instead.
 //!
-//! - H1. A node reports the highest timestamp at which it has proposed a write. Its clock would
-//!   not do, because a commit can be ahead of every clock. A restarted node has forgotten its
-//!   writes, so it does not report before they are more than the maximum offset old.
+//! - H1. A node reports the highest timestamp at which it has proposed a write. Its clock would not
+//!   do, because a commit can be ahead of every clock. A restarted node has forgotten its writes,
+//!   so it does not report before they are more than the maximum offset old.
 //! - H2. The poll includes every node that a report names.
 //! - H3. Nodes may fail to report only if no reporting node has heard from them recently and they
-//!   are too few to be a majority of any range. They cannot have committed anything since then,
-//!   and every report covers what is that old.
+//!   are too few to be a majority of any range. They cannot have committed anything since then, and
+//!   every report covers older commits.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -85,7 +85,7 @@ async fn ask(env: &Env, node: NodeId) -> Option<HorizonReport> {
     }
 }
 
-/// Applies H3.
+/// Returns the highest reported timestamp if only a silent minority is missing (H3).
 fn combine(reports: &[HorizonReport], missing: &[u64]) -> Option<Timestamp> {
     let tolerated = reports.iter().filter_map(|report| report.tolerated).min().unwrap_or(0);
     let was_heard = |node| reports.iter().any(|report| report.heard.contains(node));

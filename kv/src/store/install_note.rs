@@ -1,5 +1,4 @@
-//! What a store keeps of snapshots that it takes: where their parts are staged, and the note that one is being installed (S2 to S4 of
-//! `store::snapshot`).
+//! Storage for staged snapshot parts and installation markers (S2 to S4 of `store::snapshot`).
 
 use std::ops::Range;
 
@@ -12,36 +11,36 @@ use crate::keys;
 use crate::range::descriptor::RangeDescriptor;
 
 const VERSION: u8 = 1;
-/// Parts, by range and number.
+/// Key prefix of staged parts, followed by range ID and part number.
 pub(super) const PART: &[u8] = b"p";
-/// Notes, by range.
+/// Key prefix of installation markers, followed by range ID.
 const NOTE: &[u8] = b"n";
 
-/// That a snapshot is being installed, or is and the log does not know.
+/// Marks a snapshot installation from its start until the log has been reset.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct InstallNote {
-    /// The range as it comes.
+    /// The snapshot's descriptor.
     #[prost(message, required, tag = "1")]
     pub(crate) descriptor: RangeDescriptor,
-    /// Its applied index.
+    /// The snapshot's applied index.
     #[prost(uint64, tag = "2")]
     pub(crate) index: u64,
-    /// The term of the entry there.
+    /// The term at that index.
     #[prost(uint64, tag = "3")]
     pub(crate) term: u64,
     /// How many parts are staged.
     #[prost(uint32, tag = "4")]
     pub(crate) parts: u32,
-    /// The half-open span that the replica had before, if it had one.
+    /// Start key of the replica's previous span, if any.
     #[prost(bytes = "bytes", tag = "5")]
     pub(crate) old_start: Bytes,
-    /// Its end.
+    /// Exclusive end key of the previous span.
     #[prost(bytes = "bytes", tag = "6")]
     pub(crate) old_end: Bytes,
-    /// All of it is in its place.
+    /// All data has been installed.
     #[prost(bool, tag = "7")]
     pub(crate) is_done: bool,
-    /// Ranges that are no more, in whose place it comes.
+    /// Merged-away ranges that the snapshot replaces.
     #[prost(message, repeated, tag = "8")]
     pub(crate) superseded: Vec<RangeDescriptor>,
 }
@@ -54,7 +53,7 @@ impl InstallNote {
         batch.put(note_key(self.descriptor.id()), value.freeze());
     }
 
-    /// The notes that there are.
+    /// Loads all installation markers.
     pub(crate) fn load_all(view: &dyn EngineSnapshot) -> Result<Vec<InstallNote>, EngineError> {
         let span = keys::store_key(NOTE)..keys::store_key(&[NOTE[0] + 1]);
         view.scan(span)

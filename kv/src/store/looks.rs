@@ -1,4 +1,4 @@
-//! Looking after ranges without going through all of them: a store may have a hundred thousand, of which few change.
+//! Incremental range scans for maintenance: a store may have 100,000 ranges, of which few change.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,21 +6,21 @@ use std::sync::Arc;
 use crate::ids::RangeId;
 use crate::store::shared::{Published, Shared};
 
-/// One look in so many is at all ranges: whether a lease may be used changes by time alone.
+/// Scans between full scans, which are needed because lease validity changes with time alone.
 const LOOKS_BETWEEN_ALL: u32 = 60;
 
-/// What somebody has seen who looks after the ranges of a store again and again.
+/// A maintenance loop's cursor over range changes.
 #[derive(Default)]
 pub(crate) struct Looks {
-    /// The table's last change then.
+    /// The table's change number at the last scan.
     seen: u64,
-    /// Since the last look at all.
+    /// Scans since the last full scan.
     count: u32,
     again: BTreeSet<RangeId>,
 }
 
 impl Looks {
-    /// The ranges that are to be looked at now: those that are otherwise than the last time, and those that were left.
+    /// Returns the ranges that changed or were requeued since the last call.
     pub(crate) fn take(&mut self, shared: &Shared) -> Vec<Arc<Published>> {
         self.count = (self.count + 1) % LOOKS_BETWEEN_ALL;
         let since = if self.count == 0 { 0 } else { self.seen };
@@ -31,7 +31,7 @@ impl Looks {
         ranges.into_iter().filter_map(|range| table.get(range).cloned()).collect()
     }
 
-    /// There may be something left to do for these ranges: the next look has them in any case.
+    /// Requeues ranges for the next scan.
     pub(crate) fn look_again(&mut self, ranges: impl IntoIterator<Item = RangeId>) {
         self.again.extend(ranges);
     }

@@ -1,18 +1,20 @@
-//! Makes one range of two neighbours, on the node that holds the leases of both. The rules are those of `range::merge`.
+//! Drives a merge on the node that holds both leases. See `range::merge` for the rules.
 //!
 //! ```text
-//!  all have all ── prepared ── right side: revoked, drained, latched ── frozen ── committed
-//!                     └─────────── whoever finds a range here that was left behind goes on from what is a fact by now
+//!  replicas caught up ── prepare ── right: revoke, drain, latch ── freeze ── commit
+//!                           └────── any later leaseholder resumes from the applied state
 //! ```
 //!
-//! - J1. What comes next follows from both ranges as they are applied here, and from nothing that this process remembers. So whoever has the
-//!   left side's lease can go on, or begin anew.
-//! - J2. While the left side has a merge under way and the right side's lease is good here and not revoked, no freeze is on its way: one of
-//!   unknown outcome leaves the lease revoked, and that ends.
-//! - J3. The right side's keys stay latched until the left side has them: whoever waits for them is sent there.
+//! - J1. The next step depends only on both ranges' applied state, so any leaseholder of the left
+//!   range can resume or restart the merge.
+//! - J2. If a merge is prepared and this node has a valid, unrevoked lease on the right range, no
+//!   freeze is in flight. A freeze with an unknown outcome leaves the lease revoked until it
+//!   expires.
+//! - J3. The right range stays latched until the merge applies. Waiters are then redirected to the
+//!   left range.
 //!
-//! HAZARD: a range that sleeps has a lease that reaches beyond what its log says. It is woken before it is frozen, for nothing could be
-//! done about that afterwards.
+//! HAZARD: a quiesced range's lease outlasts its logged expiration. The range must wake before
+//! freezing, because the log cannot be updated afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,38 +38,38 @@ use crate::store::handle::StoreHandle;
 use crate::store::proposal::{Proposal, ProposalResult, Waiter};
 use crate::store::shared::{Published, Shared, SharedRef};
 
-/// How long one call goes on. What it leaves behind is found by the next one.
+/// Time limit per call. The next call resumes unfinished work.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long the members have to get what they lack.
+/// Time allowed for replicas to catch up.
 const CATCHING_UP: Duration = Duration::from_secs(1);
-/// The ranges of a cluster's first day never become a part of what is before them: keys of meta, system and data stay apart.
+/// The initial ranges never merge leftwards, which keeps meta, system and data keys separate.
 const FOUNDERS: [RangeId; 3] = [META_RANGE, SYSTEM_RANGE, FIRST_DATA_RANGE];
-/// Two ranges are small that have this part of what one may have.
+/// Ranges merge if their combined size is at most the size limit divided by this.
 const SMALL: u64 = 4;
-/// Between two looks.
+/// Polling interval.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Why two ranges are two still.
+/// Why a merge did not complete.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Apart {
-    /// Ask whoever holds the range.
+    /// This node is not the leaseholder.
     #[error("the range is not served here")]
     NotHere,
-    /// The neighbour is served by another node: its lease has to come here first.
+    /// The right range's lease must be transferred here first.
     #[error("its neighbour {} is served elsewhere", .0.id())]
     Served(RangeDescriptor),
     /// The neighbour's replicas have to come to the range's stores first.
     #[error("its neighbour has its replicas elsewhere")]
     Placed,
-    /// There is none, or none that could be taken.
+    /// There is no eligible right neighbour.
     #[error("it has no right neighbour that could become a part of it")]
     Never,
-    /// Something is in the way, and may not be for long.
+    /// A possibly temporary obstacle.
     #[error("{0}")]
     Later(&'static str),
 }
 
-/// This node is making one range of two. Over when it is dropped.
+/// Marks a merge as running on this node until dropped.
 struct Turn {
     shared: SharedRef,
     range: RangeId,
@@ -87,15 +89,15 @@ impl Shared {
 
 /// Why the right side is not frozen.
 enum Thawed {
-    /// Nor will it be by what was tried.
+    /// The attempt definitely failed.
     Never(&'static str),
-    /// Time will tell.
+    /// The outcome is not yet known.
     Unknown,
 }
 
 impl StoreHandle {
-    /// The range that this node holds takes its right neighbour, which this node holds, too. Says what it is then. What somebody has left
-    /// behind is brought to its end first.
+    /// Merges `range` with its right neighbour, or resumes an unfinished merge. Requires both
+    /// leases. Returns the resulting descriptor.
     pub(crate) async fn merge(&self, range: RangeId) -> Result<RangeDescriptor, Apart> {
         if !self.shared.merges().insert(range) {
             return Err(Apart::Later("it is being merged already"));
@@ -109,7 +111,7 @@ impl StoreHandle {
         self.carry_on(range, known).await
     }
 
-    /// Those of these ranges that this node holds and that are to take their neighbours, whoever began that.
+    /// Returns the locally leased ranges in `among` that have a prepared merge.
     pub(crate) fn unfinished_merges(&self, among: &[Arc<Published>]) -> Vec<RangeId> {
         let is_open = |shown: &&Published| matches!(shown.merging, Some(Merging::Takes(_)));
         self.held_with_keys(among).filter(is_open).map(|shown| shown.descriptor.id()).collect()
@@ -121,8 +123,8 @@ impl StoreHandle {
         Some(shown)
     }
 
-    /// From here on the left side is as it has to be. Says through which lease index all replicas have the right side. By M1 and
-    /// M2 of `range::merge`.
+    /// Prepares the left range. Returns the lease index that all right replicas have applied (M1
+    /// and M2 of `range::merge`).
     async fn prepare(&self, left: &Published) -> Result<u64, Apart> {
         let right = self.shared.table().beginning_at(&left.descriptor.end).cloned();
         let right = right.ok_or(Apart::Placed)?;
@@ -154,7 +156,7 @@ impl StoreHandle {
         Ok(right.lease_index)
     }
 
-    /// The range when its lease is one that lies in its log: a command that does nothing sees to that.
+    /// Proposes a no-op if needed, to record the lease's full expiration in the log.
     async fn made_plain(&self, right: Arc<Published>) -> Result<Arc<Published>, Apart> {
         if right.is_plain() {
             return Ok(right);
@@ -166,7 +168,7 @@ impl StoreHandle {
         if right.is_plain() { Ok(right) } else { Err(Apart::Later(later)) }
     }
 
-    /// True iff all members of a range have applied its log up to an index, durably. They get some time for it.
+    /// Waits briefly for all members to apply `index` durably. Returns whether they did.
     async fn all_have(&self, range: &RangeDescriptor, index: u64) -> bool {
         if self.env.mutation(Mutant::MergeWithoutAll) {
             return true;
@@ -207,7 +209,7 @@ impl StoreHandle {
         }
     }
 
-    /// Makes durable what is applied of a range here, and says how much that is.
+    /// Syncs the engine and returns the range's durable applied index.
     pub(crate) async fn make_durable(&self, range: RangeId) -> Result<u64, Refusal> {
         let Some(shown) = self.shared.published(range) else { return Err(self.not_holder(range)) };
         self.shared.synced().await;
@@ -217,10 +219,10 @@ impl StoreHandle {
         }
     }
 
-    /// Goes on with a merge that is under way. `known`: all replicas have the right side through this lease index.
+    /// Continues a prepared merge. All right replicas have applied lease index `known`.
     async fn carry_on(&self, range: RangeId, known: Option<u64>) -> Result<RangeDescriptor, Apart> {
         let deadline = self.env.clock.monotonic() + PATIENCE;
-        // By J3.
+        // Keep the right range latched until the merge applies (J3).
         let mut _latched = None;
         loop {
             let left = self.held_now(range).ok_or(Apart::NotHere)?;
@@ -243,7 +245,8 @@ impl StoreHandle {
                     return Err(Apart::Later("its neighbour has changed"));
                 }
                 Some((right, _)) if self.is_elsewhere(right) => {
-                    // Once it is here it is another lease: by M4 of `range::merge` this one is over then.
+                    // Transferring the lease here changes its sequence and voids this merge
+                    // (M4 of `range::merge`).
                     return Err(Apart::Served((*right.descriptor).clone()));
                 }
                 Some((right, _)) => match self.freeze(range, takes, right, known).await {
@@ -254,7 +257,7 @@ impl StoreHandle {
                     }
                     Err(Thawed::Unknown) => self.env.clock.sleep(PAUSE).await,
                 },
-                // Only here: on this store its replica is about to be shown.
+                // The local right replica is about to be published.
                 None => self.env.clock.sleep(PAUSE).await,
             }
             if self.env.clock.monotonic() >= deadline {
@@ -263,7 +266,8 @@ impl StoreHandle {
         }
     }
 
-    /// True iff another node has the range's lease. Whether that is over only it knows, if the range sleeps.
+    /// Returns true if the lease has another holder. On a quiesced range, only the holder knows its
+    /// end.
     fn is_elsewhere(&self, shown: &Published) -> bool {
         shown.lease.as_ref().is_some_and(|lease| !lease.is_held_by(self.holder))
     }
@@ -271,12 +275,12 @@ impl StoreHandle {
     async fn roll_back(&self, range: RangeId, takes: &Takes) {
         let right_id = takes.right.range_id;
         let kind = CommandKind::RollbackMerge(RollbackMerge { right_id });
-        // Whoever finds it unfinished does it again.
+        // A later attempt retries on failure.
         let _ = self.propose_command(range, kind).await;
     }
 
-    /// Nobody is served on the right side any more, and nothing is applied. Gives what keeps its keys latched. By J2, and by M2 and
-    /// M3 of `range::merge`.
+    /// Stops serving the right range, freezes it and returns its latch guard (J2; M2 and
+    /// M3 of `range::merge`).
     async fn freeze(
         &self,
         into: RangeId,
@@ -330,7 +334,7 @@ impl StoreHandle {
         }
     }
 
-    /// The right side is frozen: its keys are the left side's. By M5 of `range::merge`.
+    /// Commits the merge, preserving the frozen range's read guarantees (M5 of `range::merge`).
     async fn commit(
         &self,
         left: &Published,
@@ -340,13 +344,13 @@ impl StoreHandle {
         let clock = &self.env.clock;
         let lease = right.lease.clone().unwrap_or_default();
         if !lease.is_held_by(self.holder) {
-            // Others may have served it until then, by their clocks.
+            // Another leaseholder may have served until the lease's end.
             let end = right.lease_end();
             while clock.now() < end {
                 clock.sleep(PAUSE).await;
             }
         }
-        // What is being written to the left side may lie below.
+        // In-flight writes to the left range may be below the right's closed timestamp.
         while left.tracker.close(right.closed_ts) < right.closed_ts {
             clock.sleep(PAUSE).await;
             self.held_now(left.descriptor.id()).ok_or(Apart::NotHere)?;
@@ -362,7 +366,7 @@ impl StoreHandle {
             (commit.lease_start, commit.lease_end) = (0, 0);
         }
         let kind = CommandKind::CommitMerge(commit);
-        // Whatever came of it, the next look finds out.
+        // The next iteration observes the outcome.
         if self.propose_command(left.descriptor.id(), kind).await.is_err() {
             clock.sleep(PAUSE).await;
         }
@@ -372,17 +376,17 @@ impl StoreHandle {
 
 /// Two neighbours that could be one range.
 pub(crate) struct Pair {
-    /// The left one.
+    /// The left range.
     pub(crate) left: RangeId,
-    /// How often each of the two was asked for something here, since the store was opened.
+    /// Local request counts of both ranges since the store was opened.
     pub(crate) asked: [(RangeId, u64); 2],
-    /// The right one, if others are asked for it.
+    /// The right range, if this node does not hold its lease.
     pub(crate) elsewhere: Option<Arc<RangeDescriptor>>,
 }
 
 impl StoreHandle {
-    /// The ranges that this node holds and that are small even with their right neighbours, on the same terms, where nobody has cut them
-    /// apart for longer than until now.
+    /// Returns merge candidates whose left range is leased here: small neighbours with the same
+    /// zone configuration and no unexpired manual split.
     pub(crate) fn small_pairs(&self, now_ms: u64) -> Vec<Pair> {
         let Some(rules) = self.shared.rules() else { return Vec::new() };
         let is_small = |left: &Published, right: &Published| {

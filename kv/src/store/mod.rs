@@ -1,41 +1,44 @@
-//! One node's store: all its replicas, and how requests reach them.
+//! A node's store: its replicas and the loops that run them.
 //!
 //! ```text
-//!  messages, proposals, ticks          committed entries             results, events
-//!  ───────────────▶ consensus loop ───────────────────▶ apply loop ───────────────────▶ waiters, observer
-//!                    │  ▲ what is written                 │  one engine batch           (shared: who leads,
-//!                    ▼  │                                 ▼  a task                      leases, bounds)
-//!                   writer ─▶ raft log: one fsync        engine ◀── sync loop: durable applied indexes
-//!                             for all that has come
+//!  messages, proposals, ticks       committed entries        results, events
+//!  ───────────────▶ consensus loop ──────────────▶ apply loop ──────────▶ waiters, observer
+//!                    │  ▲ completed writes           │ one engine batch   (shared: leaders,
+//!                    ▼  │                            ▼ per task            leases, bounds)
+//!                   writer ─▶ Raft log:            engine ◀── sync loop: durable indexes
+//!                             group fsync
 //! ```
 //!
-//! - The *core* ([`core`]) is sans-I/O: inputs and the time go in, effects come out.
-//! - The *consensus loop* ([`driver`]) carries the effects out, or whoever has just brought something does, where little happens. It never waits for the engine: what that has no room for
-//!   stays in the log ([`credit`]), and leaders go on leading. Nor does a leader wait for its own log: [`writer`].
-//!   What no commit waits for is sent together: [`thrift`].
-//! - The *apply loop* ([`apply`]) owns the ranges' states and the engine.
-//! - The *sync loop* ([`sync`]) makes the engine durable now and then, and tells the log how far.
-//! - Leases change hands while they are good, as when a node is to end ([`hand_over`]), or when another one asks for what the
-//!   range has ([`follow`]).
-//! - What lies far enough back any replica shows, and hears of it from the lease holder: [`closing`].
-//! - Whether the replicas hold the same is looked at now and then: [`check`].
-//! - A lease lasts as long as others hear of its node, and a range on which nothing happens sleeps: [`support`].
+//! - The [`core`] is sans-I/O: it turns inputs and time into effects.
+//! - The *consensus loop* ([`driver`]) executes effects; under light load, callers do so inline. It
+//!   never waits for the engine: excess entries stay in the log ([`credit`]). A leader does not
+//!   wait for its own log either ([`writer`]). Appends that the quorum does not need are batched
+//!   ([`thrift`]).
+//! - The *apply loop* ([`apply`]) owns the range states and the engine.
+//! - The *sync loop* ([`sync`]) syncs the engine periodically and reports durable indexes to the
+//!   log.
+//! - Leases are transferred when draining ([`hand_over`]) or to follow the workload ([`follow`]).
+//! - Closed timestamps let any replica serve historical reads ([`closing`]).
+//! - Consistency checks compare replicas periodically ([`check`]).
+//! - Store liveness sustains leases and lets idle ranges quiesce ([`support`]).
 //! - A durable [`clock_bound`] protects against clocks that are behind after a restart.
 //! - Readers ask all nodes for the commit [`horizon`] to end their uncertainty.
-//! - A replica whose leader has cut off what it lacks gets a [`snapshot`].
-//! - Two neighbours become one range: [`merges`], with what is left of the other in [`gone`].
-//! - A replica that was removed from its range ends: [`removal`]. What was removed leaves the disk: [`reclaim`].
+//! - A replica that needs truncated entries receives a [`snapshot`].
+//! - [`merges`] combines adjacent ranges, leaving merge tombstones ([`gone`]).
+//! - [`removal`] destroys removed replicas, and [`reclaim`] frees disk space.
 //! - Old log files are deleted by [`purge`]; a damaged log is restarted by [`log_reset`].
 //! - Peers refuse an outdated copy of a store by its [`stamps`].
-//! - A disk that is nearly full takes no more rows: [`room`].
-//! - [`StoreHandle`] is what everybody else holds: [`crate::seam::Ranges`] for the transaction server, and
-//!   administration for the node.
+//! - A nearly full disk rejects row writes ([`room`]).
+//! - [`StoreHandle`] provides [`crate::seam::Ranges`] to the transaction server, and administration
+//!   to the node.
 //!
-//! - I1. Nobody is answered before the command is committed, and before it is applied here only where that cannot fail any
-//!   more (I5 of [`core`]); it is applied only once committed.
-//! - I2. An event reaches the observer before the range serves under it (the shared state changes after).
-//! - I3. Any failure of log or engine stops the store, be it in a write or in a read of whoever ([`watched`]): the loops
-//!   end, nobody is served any more, [`StoreHandle::failure`] says why. So does a disk that does not answer ([`stall`]).
+//! Invariants:
+//!
+//! - I1. A command is applied and acknowledged only after commit. It is acknowledged before local
+//!   application only if that cannot fail (I5 of [`core`]).
+//! - I2. The observer receives an event before the resulting state is published and served.
+//! - I3. Any failed log or engine operation ([`watched`]) or disk stall ([`stall`]) stops the
+//!   store's loops and all serving. [`StoreHandle::failure`] reports the cause.
 
 pub(crate) mod apply;
 mod check;
@@ -92,55 +95,55 @@ pub use stall::{ENDED_AFTER, SUSPECTED_AFTER};
 /// Settings of a store, the same on every node.
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
-    /// Raft's unit of time. Elections take 10 to 20 of it, heartbeats 2.
+    /// The Raft tick. The election timeout is 10 to 20 ticks, and the heartbeat interval is 2.
     pub tick: Duration,
-    /// How long a lease lasts from its last extension. Its last maximum offset serves nobody.
+    /// Lease duration from the last extension. The final maximum clock offset is not served.
     pub lease_duration: Duration,
-    /// A lease is extended when so much is left of it: what the extension may take, and the maximum offset.
+    /// Remaining time at which a lease is extended. Covers the extension's latency and the maximum
+    /// offset.
     pub lease_renewal: Duration,
-    /// For how long a node asks the others for their support, twice a second: so long its leases last when it is gone. Less than
-    /// a lease in the log.
+    /// Duration of store liveness support, requested twice a second. A dead node's leases last this
+    /// long. Shorter than `lease_duration`.
     pub support_duration: Duration,
-    /// A lease rests on support when its range has had nothing but batches for so long, and the range sleeps when it has had nothing at all.
+    /// A leader fortifies after this long with only batches, and quiesces after this long idle.
     pub sleep_after: Duration,
-    /// How far behind the present a lease holder closes timestamps. What is written later than that after its transaction
-    /// began moves up in time.
+    /// Lag of the closed timestamp. Writes of older transactions are pushed to a later timestamp.
     pub closed_lag: Duration,
-    /// For so long a busy leader gathers appends to a replica that its commits do without. Zero: not at all.
+    /// How long a busy leader batches appends to followers that the quorum does not need. Zero
+    /// disables it.
     pub thrift_period: Duration,
     /// Pause between two engine syncs.
     pub sync_interval: Duration,
-    /// Entries in a group's log beyond which the leader keeps nothing for replicas that are gone.
+    /// Log length above which the leader retains no entries for unresponsive replicas.
     pub log_entries_max: u64,
-    /// The same in bytes.
+    /// Like `log_entries_max`, in bytes.
     pub log_bytes_max: u64,
-    /// Bytes of a snapshot's part, about.
+    /// Approximate size of a snapshot part.
     pub snapshot_part_bytes: usize,
     /// How fast a snapshot is sent.
     pub snapshot_bytes_per_second: u64,
-    /// How often it is looked at who asks for the ranges held.
+    /// Interval between follow-the-workload checks.
     pub follow_interval: Duration,
     /// Bytes of versions that a range has at most; a larger one is split.
     pub range_bytes_max: u64,
-    /// Requests a second that a range has at most; one that has more for a while is split, if they are for several keys. Zero:
-    /// however many. That is the default for as long as nobody moves leases for balance: until then both sides stay on one node, and
-    /// transactions over both take two phases for nothing.
+    /// Sustained requests per second above which a range splits, if they span several keys. Zero,
+    /// the default, disables this: unless a lease then moves, a split only adds two-phase commits.
     pub range_requests_max: u64,
-    /// Pause between a lease holder's looks at how large its ranges are, and how busy.
+    /// Interval between checks for size- and load-based splits.
     pub split_interval: Duration,
-    /// How often it is looked for neighbours that are small enough to be one range. Zero: never.
+    /// Interval between checks for merges. Zero disables them.
     pub merge_interval: Duration,
-    /// Requests a second that two neighbours have at most when they become one by themselves.
+    /// Maximum requests per second on two ranges for an automatic merge.
     pub merge_requests_max: u64,
     /// How often the replicas of each range are compared. Zero: never.
     pub check_interval: Duration,
-    /// How often lease holders tell the directory what they hold.
+    /// Interval at which leaseholders report descriptors to the directory.
     pub report_interval: Duration,
 }
 
 impl StoreConfig {
-    /// The defaults, with their reasons: elections end well within a second or two; a lease outlives an election, so that a leader
-    /// that is back in time goes on serving, and not much more, since that is how long others wait for one that is not.
+    /// Returns the defaults. Elections take a second or two. A lease outlasts an election so that a
+    /// returning leader keeps serving, but only slightly, because failover waits for it.
     pub fn recommended() -> Self {
         StoreConfig {
             tick: Duration::from_millis(100),

@@ -1,7 +1,7 @@
-//! Moves the replicas of a range to where they are to be: what its lease holder does when somebody asks.
+//! Relocates a range's replicas on request, at its leaseholder.
 //!
-//! The steps follow from the members as they are (`range::members`), so nothing has to be remembered: whoever wants the range
-//! elsewhere asks again until it is there, and goes where the lease goes.
+//! Each step follows from the current members (`range::members`), so no other state is kept. The
+//! caller retries at the current leaseholder until the move completes.
 
 use std::time::Duration;
 
@@ -12,18 +12,17 @@ use crate::range::members::{Next, Place};
 use crate::rpc::{Refusal, RefusalReason};
 use crate::store::handle::StoreHandle;
 
-/// How long one request is worked on. A replica that comes may take longer to get what it needs.
+/// Time limit per request. A new replica may need longer to catch up.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Between two attempts: a joint configuration is being left, or a replica learns.
+/// Retry delay while leaving a joint configuration or catching up a learner.
 const PAUSE: Duration = Duration::from_millis(50);
 
 impl StoreHandle {
-    /// Sees to it that the range has one replica at each of these places and no others, if this node has its lease; gives the
-    /// range as it is then.
+    /// Moves a locally leased range's replicas to exactly `places` and returns the new descriptor.
     ///
     /// # Errors
-    /// A refusal when that takes longer than a few seconds, or when the lease is another's, as it has to be if this node is to lose
-    /// its replica. What was done stays.
+    /// Refuses after a few seconds, or if the lease is elsewhere, as it must be to remove this
+    /// node's replica. Completed steps remain.
     pub(crate) async fn move_replicas(
         &self,
         range: RangeId,
@@ -39,7 +38,7 @@ impl StoreHandle {
             let descriptor = &state.descriptor;
             match descriptor.towards(places, ReplicaId(lease.replica_id)) {
                 Next::Nothing => return Ok((**descriptor).clone()),
-                // The core leaves it.
+                // The core leaves joint configurations automatically.
                 Next::Step(_) if descriptor.is_joint() => {}
                 Next::Step(next) => {
                     let change = CommandKind::ChangeReplicas(next);

@@ -1,4 +1,4 @@
-//! Opening a store: what is on disk is checked against itself before anything is served.
+//! Opens a store, checking its on-disk consistency before serving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -53,7 +53,7 @@ pub enum OpenError {
     /// The log failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The store is another build's, or the engine failed.
+    /// The store format is unsupported, or the engine failed.
     #[error(transparent)]
     Ident(#[from] IdentError),
     /// The clock went far back while the node was down.
@@ -68,7 +68,7 @@ pub enum OpenError {
         /// The node that it belongs to.
         found: u64,
     },
-    /// The engine has lost what it had made durable.
+    /// The engine lost synced data.
     #[error("the store is damaged: {0}")]
     Damaged(String),
 }
@@ -110,7 +110,7 @@ impl Store {
         let lineage = Lineage::load(&*engine.snapshot())?;
         *shared.lineage() = lineage.start(holder.incarnation, env.clock.now_us() / 1_000);
         let mut states = BTreeMap::new();
-        // What a crash has interrupted comes first: S3 of `store::snapshot`.
+        // First finish interrupted snapshot installations (S3 of `store::snapshot`).
         let mut installed = Vec::new();
         for note in InstallNote::load_all(&*engine.snapshot())? {
             let mut install = Install::resume(note);
@@ -118,7 +118,7 @@ impl Store {
             installed.push(install.note);
         }
         install::forget_staged(&*engine)?;
-        // And what was merged away: M6 of `range::merge`.
+        // Resume cleanup of subsumed ranges (M6 of `range::merge`).
         let gone = gone::load_all(&*engine.snapshot())?;
         let mut remains = Remains::default();
         for state in RangeState::load_all(&*engine.snapshot())? {
@@ -138,8 +138,8 @@ impl Store {
             shared.publish(&state, |_, _| {});
             states.insert(range, state);
         }
-        // A group that the engine does not know lost an un-synced split, which its left side replays. Had the engine
-        // ever been durable with it, more than that is gone.
+        // A log without engine state is normally an unsynced split, which the left range replays.
+        // If the range was ever durable, data has been lost.
         for range in log.groups() {
             let durable = log.state(range)?.map_or(0, |state| state.durable_applied);
             let is_gone = gone.iter().any(|(gone, _)| *gone == range);
@@ -150,14 +150,15 @@ impl Store {
             }
         }
         bootstrap::renew_ident(&*engine, &ident)?;
-        // From here on whatever fails stops the store.
+        // From here on, any I/O error stops the store.
         let engine: Arc<dyn Engine> = Arc::new(WatchedEngine { engine, shared: shared.clone() });
         let log: Arc<dyn RaftLog> = Arc::new(WatchedLog { log, shared: shared.clone() });
         let (own, told) = (ident.store(), shared.clone());
         let mut core = Core::new(env.clone(), config.clone(), log.clone(), told, holder, own);
         let mut resets = BTreeSet::new();
         for InstallNote { descriptor, index, .. } in installed {
-            // S4 of `store::snapshot`. A log that begins behind it was reset, and may have gone on.
+            // A log that starts after the snapshot was already reset and may have grown
+            // (S4 of `store::snapshot`).
             let begins = log.state(descriptor.id())?.map_or(0, |state| state.truncated.0);
             match begins < index {
                 true => drop(resets.insert(descriptor.id())),
@@ -200,12 +201,12 @@ impl Store {
         })
     }
 
-    /// What everybody else holds.
+    /// Returns a handle to the store.
     pub fn handle(&self) -> StoreHandle {
         self.handle.clone()
     }
 
-    /// What decides and what applies, without the loops around them.
+    /// Returns the core and applier without starting their loops.
     #[cfg(test)]
     pub(super) fn into_parts(
         self,
@@ -291,7 +292,7 @@ impl Store {
         self.env.tasks.spawn_blocking_loop("reclaim", Box::pin(reclaim));
         self.env.tasks.spawn_blocking_loop("purge", Box::pin(purge));
         self.env.tasks.spawn_blocking_loop("room", Box::pin(room));
-        // Of its own, too: what reads from a disk that does not answer keeps the threads of others.
+        // The watchdog needs its own thread, because stalled reads can block all others.
         self.env.tasks.spawn_blocking_loop("disk-watch", Box::pin(watch));
     }
 }

@@ -1,4 +1,4 @@
-//! Commands on their way: who asked, and what became of it.
+//! In-flight proposals, their waiters and their outcomes.
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -10,7 +10,7 @@ use crate::range::tracker::Slot;
 use crate::seam::{Consequences, Settled};
 use crate::store::credit::Taken;
 
-/// What became of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ProposalResult {
     /// Applied. For an allocation, the first id.
@@ -19,20 +19,20 @@ pub(crate) enum ProposalResult {
     Rejected(Rejection),
     /// It was not appended, or will never be committed.
     Superseded,
-    /// It was not appended, because too much is under way.
+    /// Backpressure prevented the append.
     Overloaded,
 }
 
-/// Who waits for a proposal, and what hangs on it. Dropped without a word: nobody knows what became of it.
+/// A proposal's response channel and callbacks. Dropping it reports an unknown outcome.
 pub(crate) struct Waiter {
     answer: Option<oneshot::Sender<ProposalResult>>,
     consequences: Option<Box<dyn Consequences>>,
-    /// Nothing that comes before it in the log can make it fail: committed, it is as good as applied.
+    /// No earlier entry can make the proposal fail, so commit implies success.
     pub(crate) is_certain: bool,
 }
 
 impl Waiter {
-    /// For a proposal on which these hang, if any do.
+    /// Creates a waiter with optional callbacks.
     pub(crate) fn new(
         consequences: Option<Box<dyn Consequences>>,
     ) -> (Waiter, oneshot::Receiver<ProposalResult>) {
@@ -40,7 +40,7 @@ impl Waiter {
         (Waiter { answer: Some(answer), consequences, is_certain: false }, result)
     }
 
-    /// The proposal is committed. If that makes it certain, whoever waits hears of it now and not when it is applied.
+    /// Acknowledges the proposal at commit if it is certain to apply.
     pub(crate) fn committed(&mut self) {
         if self.is_certain
             && let Some(answer) = self.answer.take()
@@ -48,17 +48,17 @@ impl Waiter {
             if let Some(consequences) = &mut self.consequences {
                 consequences.certain();
             }
-            // Nobody waiting any more is no reason to stop.
+            // The proposer may have stopped waiting.
             let _ = answer.send(ProposalResult::Applied(0));
         }
     }
 
-    /// True iff somebody was told that the proposal has taken effect.
+    /// Returns true if success was already acknowledged.
     pub(crate) fn was_told(&self) -> bool {
         self.answer.is_none()
     }
 
-    /// The proposal has come to its end.
+    /// Delivers the final outcome.
     pub(crate) fn settle(mut self, result: ProposalResult) {
         if let Some(consequences) = self.consequences.take() {
             consequences.settled(match result {
@@ -89,14 +89,14 @@ pub(crate) struct Proposal {
     /// The lowest and the highest of the user keys that it is about, if it is about keys.
     pub(crate) span: Option<(Bytes, Bytes)>,
     pub(crate) waiter: Waiter,
-    /// The evaluation that it comes from: over when the command has its place in the log.
+    /// The evaluation's slot, released once the command has a log position.
     pub(crate) slot: Option<Slot>,
-    /// Its bytes in the queue to the core, if it comes from there: given back when the core has taken it.
+    /// Input queue reservation, released when the core receives the proposal.
     pub(crate) queued: Option<Taken>,
 }
 
 impl Proposal {
-    /// One that the store makes for itself.
+    /// Creates a store-internal proposal.
     pub(crate) fn of_store(range: RangeId, command: Command, waiter: Waiter) -> Self {
         Proposal { range, command, span: None, waiter, slot: None, queued: None }
     }

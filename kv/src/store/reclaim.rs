@@ -1,11 +1,12 @@
-//! Space that comes back: when the engine is asked to give back to the disk what was removed.
+//! Schedules compactions to reclaim disk space.
 //!
-//! Garbage that was collected, tables that were dropped and replicas that have gone are removed from the engine, which keeps them on the
-//! disk until it compacts for reasons of its own. So it is counted how much is removed, and when that is worth it, the engine is
-//! asked to compact for the sake of space.
+//! Collected garbage, dropped tables and removed replicas occupy disk until a compaction. The store
+//! counts deleted bytes and requests one when it is worthwhile.
 //!
-//! - C1. It costs in proportion to what is removed: an eighth of what the store holds must have gone, and [`REMOVED_MIN`] at least.
-//! - C2. It takes half of a thread, and no more: between two steps it rests for as long as the last one took.
+//! - C1. Cost is proportional to deletions: they must reach an eighth of the store's size and at
+//!   least [`REMOVED_MIN`].
+//! - C2. Reclamation uses at most half a thread: it pauses after each step for that step's
+//!   duration.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,16 +16,16 @@ use crate::engine::Engine;
 use crate::env::Env;
 use crate::store::shared::SharedRef;
 
-/// Bytes that are not worth a compaction.
+/// Minimum deleted bytes that justify a compaction.
 const REMOVED_MIN: u64 = 32 << 20;
-/// Pause between two looks.
+/// Interval between checks.
 const LOOK: Duration = Duration::from_secs(10);
-/// Between two steps, at least: what is waited for may be a flush.
+/// Minimum pause between steps, which may be waiting for a flush.
 const REST_MIN: Duration = Duration::from_millis(20);
-/// More than any compaction takes: what is written meanwhile must not keep one going for ever.
+/// A generous step limit, so that concurrent writes cannot prolong a run forever.
 const STEPS_MAX: usize = 100_000;
 
-/// Asks for space, for as long as the store runs.
+/// Reclaims space until the store stops.
 pub(crate) async fn reclaim_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
     while shared.failure.get().is_none() {
         env.clock.pace(LOOK).await;

@@ -1,23 +1,24 @@
-//! How a replica ends that was removed from its range.
+//! Destroys replicas that were removed from their range.
 //!
 //! ```text
-//!  hears of no leader, or has ─▶ asks whoever ─▶ "not a member" ─▶ log: forgotten, ─▶ keys go, in ─▶ the range's
-//!  applied that it is no member   has the lease                     but for the next     portions        state goes
-//!                                     └ no answer: it stays         id that may come
+//!  no leader, or  ─▶ ask the ─▶ not a member ─▶ delete log, keep ─▶ delete ─▶ delete
+//!  removal applied   leaseholder                the ID floor        keys      range state
+//!                      └ no response: keep the replica
 //! ```
 //!
-//! - R1. A replica ends on proof alone: whoever has a good lease on its range has applied a descriptor that is no older than the
-//!   replica's own, and in which its store has no replica, or another one. That nobody answers proves nothing: it may be one of the
-//!   last that has what was acknowledged.
-//! - R2. The log forgets the replica first, and keeps the lowest id that may live here (U2 of `core::uninitialised`), which is
-//!   above the replica's: that is what says, after a crash too, that what is left of it in the engine goes.
-//! - R3. The keys go in portions, and the range's descriptor goes last: until then it says which keys they are.
-//! - R4. Until all is gone no snapshot takes the place: S6 of `store::snapshot` counts what is left as a replica.
-//! - R5. The log keeps a replica until the engine is durable with its splits. After a crash their right sides would else have logs, no
-//!   states, and nobody to make these: they would be silent for ever (U6 of `core::uninitialised`).
+//! - R1. Removal requires proof: a valid leaseholder has applied a descriptor, at least as new as
+//!   the replica's, that omits the replica. Silence proves nothing, since the replica may hold one
+//!   of the last copies of acknowledged writes.
+//! - R2. The log is deleted first, leaving a replica ID floor above the replica's ID
+//!   (U2 of `core::uninitialised`). This marks the engine data for deletion, even after a crash.
+//! - R3. Keys are deleted in batches. The descriptor identifies them, so it is deleted last.
+//! - R4. Remaining data blocks overlapping snapshots (S6 of `store::snapshot`).
+//! - R5. The log stays until the replica's splits are durable in the engine. Otherwise a crash
+//!   could leave right ranges with logs but no state and no split to replay, stuck forever
+//!   (U6 of `core::uninitialised`).
 //!
-//! What a split has made that was applied late, when its replica had been removed (U3 of `core::uninitialised`), is below what the
-//! log keeps: it goes without a question.
+//! An already removed replica created by a late split (U3 of `core::uninitialised`) is below the
+//! floor, and is deleted without asking the leaseholder.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,10 +33,10 @@ use crate::range::snapshot::keyed_spans;
 use crate::range::state::RangeState;
 use crate::store::snapshot::install::wipe;
 
-/// Names under a range's id from here on can go before the others: those say what the range is.
+/// Range-ID keys from this suffix on are deleted first. Earlier ones describe the range.
 const BEHIND_DESCRIPTOR: &[u8] = b"e";
 
-/// What is left of replicas that were removed.
+/// Removed replicas whose data awaits deletion.
 #[derive(Default)]
 pub(crate) struct Remains {
     by_range: BTreeMap<RangeId, Remainder>,
@@ -43,17 +44,17 @@ pub(crate) struct Remains {
 
 struct Remainder {
     state: RangeState,
-    /// What is to be wiped, the next last.
+    /// Stack of spans to delete.
     wipes: Vec<Range<Bytes>>,
 }
 
-/// True iff what the engine has of a range belongs to a replica that was removed, by the lowest id that may live here. By R2.
+/// Returns true if the replica ID floor marks this descriptor's local replica as removed (R2).
 pub(crate) fn is_removed(descriptor: &RangeDescriptor, store: StoreId, floor: u64) -> bool {
     descriptor.heir_on(store).0 <= floor
 }
 
 impl Remains {
-    /// The replica with this state is no more.
+    /// Queues a replica's data for deletion.
     pub(crate) fn add(&mut self, state: RangeState) {
         let range = state.descriptor.id();
         let all = keys::range_id_span(range);
@@ -63,7 +64,7 @@ impl Remains {
         self.by_range.insert(range, Remainder { state, wipes });
     }
 
-    /// What was there, for whoever wants the place.
+    /// Returns the states awaiting deletion, for overlap checks.
     pub(crate) fn states(&self) -> impl Iterator<Item = &RangeState> {
         self.by_range.values().map(|remainder| &remainder.state)
     }
@@ -72,7 +73,7 @@ impl Remains {
         self.by_range.is_empty()
     }
 
-    /// Removes a portion.
+    /// Deletes one batch of keys.
     pub(crate) fn portion(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
         let Some(mut first) = self.by_range.first_entry() else { return Ok(()) };
         if let Some(span) = first.get_mut().wipes.last_mut() {

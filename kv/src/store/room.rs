@@ -1,24 +1,23 @@
-//! Room on the disk: writes of rows end before it is full, so that there is room left to make room with.
+//! The disk reserve: rejects row writes early enough to leave space for cleanup.
 //!
 //! ```text
-//!  free ─────────────── the reserve ─────────────── a quarter of it ─────────────── nothing
-//!         all goes on       │  rows are only deleted      │  no row is written        │ the store stops
+//!  free ──────── reserve ──────────── quarter of reserve ──────── zero
+//!     all writes    │  row deletes only     │  no row changes      │ the store stops
 //! ```
 //!
-//! Each store looks at its own disk and says what it finds in its node's report; the meta range has it written down for all
-//! ([`crate::range::nodes`]). Whoever evaluates a write asks [`crate::seam::Ranges::shortage`]. (etcd's alarm NOSPACE and Elasticsearch's flood stage do
-//! likewise.)
+//! Each node reports its disk status to the meta range ([`crate::range::nodes`]), and write
+//! evaluation checks [`crate::seam::Ranges::shortage`]. etcd's NOSPACE alarm and Elasticsearch's
+//! flood stage are similar.
 //!
-//! - O1. A range takes no more while one of its replicas is on a node that is short of room. A node that is silent does not count: nothing is
-//!   written there.
-//! - O2. Leases, logs' truncations, the catalog, and the resolution and collection of what was written are never refused. So reads go on,
-//!   and tables can be dropped.
-//! - O3. A node that is short of room is given no replica, and one that is out of it takes no snapshot.
-//! - O4. A store has more room than before once it is an eighth of the reserve beyond the bound: a disk that is just at one does not change its
-//!   node's entry with every look.
+//! - O1. A range rejects writes while any replica's node is low on space. Unresponsive nodes
+//!   receive no writes and do not count.
+//! - O2. Leases, log truncation, catalog writes, intent resolution and GC are always allowed, so
+//!   reads work and tables can be dropped.
+//! - O3. A node low on space gets no new replicas. A node out of space accepts no snapshots.
+//! - O4. To avoid flapping, the status improves only at an eighth of the reserve above a threshold.
 //!
-//! HAZARD: other nodes hear of it within two seconds. What they write until then, and what other programs write, comes out of the reserve; and
-//! when that is gone the store stops, as for any write that fails.
+//! HAZARD: other nodes learn the status within two seconds. Their writes until then, and those of
+//! other programs, consume the reserve. If it runs out, a write fails and the store stops.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,16 +32,16 @@ use crate::seam::Shortage;
 use crate::store::handle::StoreHandle;
 use crate::store::shared::{Shared, SharedRef};
 
-/// Pause between two looks at the disk.
+/// Interval between disk space checks.
 const LOOK: Duration = Duration::from_millis(250);
-/// The reserve is so small a part of the disk,
+/// The reserve is the disk size divided by this.
 const RESERVE_PART: u64 = 10;
-/// but enough for a new file of the log, a flush and a compaction,
+/// Minimum reserve: enough for a new log file, a flush and a compaction.
 const RESERVE_MIN: u64 = 256 << 20;
-/// and no more than some seconds of writes take.
+/// Maximum reserve: a few seconds of writes.
 const RESERVE_MAX: u64 = 1 << 30;
 
-/// How much room there is on a disk of which `before` was said last.
+/// Classifies free space, given the previous status.
 fn room_on(space: DiskSpace, before: Room) -> Room {
     let reserve = (space.total / RESERVE_PART).clamp(RESERVE_MIN, RESERVE_MAX);
     let by = |free| match free {
@@ -50,11 +49,11 @@ fn room_on(space: DiskSpace, before: Room) -> Room {
         _ if free < reserve => Room::Short,
         _ => Room::Enough,
     };
-    // By O4.
+    // Apply hysteresis (O4).
     by(space.free).max(before.min(by(space.free.saturating_sub(reserve / 8))))
 }
 
-/// Looks at the disk, for as long as the store runs.
+/// Monitors free space until the store stops.
 pub(crate) async fn room_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedRef) {
     while shared.failure.get().is_none() {
         let before = shared.room();
@@ -77,14 +76,14 @@ pub(crate) async fn room_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedR
 }
 
 impl Shared {
-    /// What the last look at the own disk has found.
+    /// Returns the latest local disk status.
     pub(crate) fn room(&self) -> Room {
         Room::try_from(self.room.load(Ordering::Relaxed)).unwrap_or_default()
     }
 }
 
 impl StoreHandle {
-    /// The node that has the least room of those with a replica of a range, unless all have enough. By O1.
+    /// Returns the worst disk shortage among the range's replicas, if any (O1).
     pub(super) fn least_room(&self, range: &RangeDescriptor) -> Option<Shortage> {
         let nodes = self.shared.nodes();
         let room_of = |node: NodeId| match nodes.get(node) {

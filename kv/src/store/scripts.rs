@@ -1,8 +1,8 @@
-//! Scripts over three nodes' stores, in a world of ticks: elections, leases, what a command meets on its way, splits.
-//! `kv/testdata/store`; `UPDATE_GOLDENFILES=1` writes what they show.
+//! Scripted three-node tests of elections, leases, proposals and splits, in `kv/testdata/store`.
+//! `UPDATE_GOLDENFILES=1` updates their output.
 //!
-//! The stores are real, with their logs and engines; the loops around them are here, because a script says what happens
-//! when. Messages arrive in the tick in which they were sent, unless a node is cut off.
+//! The stores are real, but this module replaces their loops so that scripts control timing.
+//! Messages arrive within the same tick unless a node is partitioned.
 
 mod check;
 mod members;
@@ -65,7 +65,7 @@ const BEGIN_MS: u64 = 1_800_000_000_000;
 struct Time(Arc<AtomicU64>, AtomicBool);
 
 impl Time {
-    /// Whoever sleeps wakes from now on when the time has come; before, nobody does.
+    /// Enables timers. Sleeps started before this call never complete.
     fn pass(&self) {
         self.1.store(true, Ordering::Relaxed);
     }
@@ -93,8 +93,7 @@ impl TimeSource for Time {
 /// The nodes that run and are not cut off.
 type Running = Arc<Mutex<BTreeMap<NodeId, StoreHandle>>>;
 
-/// A node's way to the others. Nobody sends but the script; but whoever is asked whether it would take a lease, or told what is
-/// closed, answers at once.
+/// A test transport. The script delivers Raft messages, and RPCs are answered directly.
 struct Reachable(NodeId, Running);
 
 impl Transport for Reachable {
@@ -147,7 +146,7 @@ impl TaskScope for Nothing {
     fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) {}
 }
 
-/// What happens, in order.
+/// The event log.
 #[derive(Clone, Default)]
 struct Told(Arc<Mutex<Vec<String>>>);
 
@@ -157,7 +156,7 @@ impl Told {
     }
 }
 
-/// Writes down what a node's observer hears.
+/// Records a node's range events.
 struct Watcher {
     node: NodeId,
     time: Arc<Time>,
@@ -179,7 +178,7 @@ impl RangeObserver for Watcher {
                 let with = summary.as_ref().map(|summary| summary.0.escape_ascii().to_string());
                 let with = with.map_or_else(String::new, |with| format!(", with {with}"));
                 let (range, number) = (descriptor.id(), lease.sequence);
-                // By I2 of `kv::store` it is not.
+                // The lease must not be published yet (I2 of `kv::store`).
                 let handle = self.running.lock().unwrap().get(&self.node).cloned();
                 let shown = handle.and_then(|handle| handle.shared().published(range));
                 let is_shown = shown.is_some_and(|shown| shown.lease.as_ref() == Some(lease));
@@ -210,23 +209,23 @@ struct Node {
     applier: Applier,
     handle: StoreHandle,
     inputs: mpsc::Receiver<Input>,
-    /// What it does not apply yet, while it is held.
+    /// Apply work deferred by `hold`.
     held: Option<Vec<Work>>,
-    /// It installs snapshots by the script's portions alone.
+    /// Snapshot installation advances only on `portion` commands.
     is_slow: bool,
-    /// What its log has not written yet, while its disk gives no answer.
+    /// Log writes pending during a stall.
     writing: Option<Vec<Write>>,
-    /// What it has written since.
+    /// Log writes completed since the stall.
     written: Vec<Write>,
-    /// Who tells the others what is closed on quiet ranges.
+    /// The closed timestamp sender.
     teller: Teller,
-    /// The consensus loop would go on: something has come.
+    /// An input would have woken the consensus loop.
     is_woken: bool,
-    /// Proposals without an answer, by what they write.
+    /// Pending proposals with their descriptions.
     waiting: Vec<(String, oneshot::Receiver<ProposalResult>)>,
 }
 
-/// What becomes of a snapshot whose last part was taken.
+/// The result of a fully staged snapshot.
 type Arrival = oneshot::Receiver<Result<(), String>>;
 
 /// Three nodes.
@@ -236,15 +235,15 @@ pub(super) struct World {
     disks: BTreeMap<NodeId, Arc<SimDisk>>,
     nodes: BTreeMap<NodeId, Node>,
     cut: BTreeSet<NodeId>,
-    /// No message of a replica reaches it, nor does an answer when it asks for support.
+    /// A node that receives no Raft messages or support responses.
     deaf: Option<NodeId>,
     reachable: Running,
-    /// What nodes are about, such as to give a lease away, and what will have come of it.
+    /// Running operations, such as lease transfers, with their descriptions.
     busy: Vec<(String, BoxFuture<'static, String>)>,
     /// Evaluations under way, by name.
     evals: BTreeMap<String, Eval>,
     starts: u64,
-    /// Snapshots whose last part has arrived, and who waits for what becomes of them.
+    /// Fully sent snapshots awaiting a result.
     sending: Vec<(NodeId, Order, Arrival)>,
     config: StoreConfig,
     /// The deliberate bug of nodes that start.
@@ -253,7 +252,7 @@ pub(super) struct World {
     has_supports: bool,
     /// Messages between replicas.
     sent: usize,
-    /// So many units of time they are under way, and those that are.
+    /// Message delay in ticks. `post` holds the messages in flight.
     late: u64,
     post: VecDeque<(u64, Mail)>,
 }
@@ -363,7 +362,7 @@ impl World {
         })
     }
 
-    /// Everybody does what there is to do, until there is nothing more.
+    /// Runs all nodes until they are idle.
     fn settle(&mut self) -> Answer<()> {
         let mut mail: VecDeque<Mail> = VecDeque::new();
         let (mut idle, now) = (false, self.time.0.load(Ordering::Relaxed));
@@ -384,7 +383,7 @@ impl World {
                     mail.extend(after_sync.into_iter().map(|(to, mail)| (from, to, mail)));
                     node.is_woken = true;
                 }
-                // Of what was applied the core hears when it has something to do, as it does beside its loop.
+                // As in the real loop, the core reads notices only when woken.
                 let notice = node.handle.shared().wake.notified().now_or_never();
                 if std::mem::take(&mut node.is_woken) || notice.is_some() {
                     node.core.notices()?;
@@ -434,7 +433,7 @@ impl World {
                     idle = false;
                     continue;
                 }
-                // Of what was just done somebody may have been waiting for.
+                // Poll once more, since the last pass may have unblocked an operation.
                 if self.busy.is_empty() || std::mem::replace(&mut idle, true) {
                     return Ok(());
                 }
@@ -451,7 +450,7 @@ impl World {
         }
     }
 
-    /// Snapshots that were ordered are sent, and what became of the others is told. False: there was nothing to do.
+    /// Sends scheduled snapshots and reports finished ones. Returns false if there were none.
     fn snapshots(&mut self) -> Answer<bool> {
         let mut has_news = false;
         for (from, order, mut result) in std::mem::take(&mut self.sending) {
@@ -501,7 +500,7 @@ impl World {
             }
             let mut taken = result.try_recv().unwrap_or(Err("no answer".into()));
             if taken.is_ok() && number > 0 {
-                // Its answer is lost, and it comes again.
+                // Resend the part as if its response was lost.
                 let (answer, mut result) = oneshot::channel();
                 node.applier.stage(Stage { part, answer })?;
                 taken = result.try_recv().unwrap_or(Err("no answer".into()));
@@ -532,7 +531,7 @@ impl World {
         self.settle()
     }
 
-    /// A node's engine is durable with all that it has, and the node knows.
+    /// Syncs a node's engine and notifies its core.
     fn sync(&mut self, id: NodeId) -> Answer<()> {
         let node = self.node_mut(id)?;
         let unsynced = node.handle.shared().take_unsynced();
@@ -574,7 +573,7 @@ impl World {
         Ok(())
     }
 
-    /// An evaluation that writes at or above so many milliseconds begins, if it may.
+    /// Tries to begin an evaluation that writes at or above `ms`.
     fn begin(&mut self, id: NodeId, range: RangeId, name: String, ms: u64) -> Answer<String> {
         let handle = &self.nodes[&id].handle;
         let state = handle.shared().published(range).ok_or("no such range")?;
@@ -589,7 +588,7 @@ impl World {
         Ok(format!("writes from {after}{}\n", min.wall_ms() - BEGIN_MS))
     }
 
-    /// Proposes what an evaluation under way has come to.
+    /// Proposes a write for an open evaluation.
     fn write(&mut self, id: NodeId, name: &str, key: &str) -> Answer<()> {
         let eval = self.evals.remove(name).ok_or("no such evaluation")?;
         let ts = eval.min_write_ts();
@@ -611,7 +610,7 @@ impl World {
         Ok(self.nodes.get_mut(&id).ok_or("no such node")?)
     }
 
-    /// What each node's engine has of a range.
+    /// Lists the range's keys on each node.
     fn keys(&self, range: RangeId) -> Answer<String> {
         let mut out = String::new();
         for (id, node) in &self.nodes {
@@ -628,7 +627,7 @@ impl World {
         Ok(out)
     }
 
-    /// What each node's log knows of a group, and what runs of it.
+    /// Describes the range's replica and log on each node.
     fn replicas(&self, range: RangeId) -> Answer<String> {
         let mut out = String::new();
         for (id, node) in &self.nodes {
@@ -667,7 +666,7 @@ impl World {
 }
 
 impl World {
-    /// A replica hears a heartbeat or append of another's.
+    /// Marks a node as draining.
     fn drain(&mut self, id: NodeId) {
         self.nodes[&id].handle.shared().draining.store(true, Ordering::SeqCst);
     }
@@ -695,7 +694,7 @@ impl World {
     }
 }
 
-/// What a replica says unasked: a leader's heartbeat, or the question for a vote by one that was told to take over.
+/// Builds a heartbeat, an append, or the vote request of a leadership transfer.
 fn said(what: &str, term: u64, log_term: u64) -> RaftMessage {
     match what {
         "heartbeat" => {
@@ -729,7 +728,7 @@ impl goldenscript::Runner for World {
         let range = args.take_key("range").map(str::parse).transpose()?;
         let range = range.map_or(FIRST_DATA_RANGE, RangeId);
         match &line.name[..] {
-            // So many units of time pass.
+            // Advance by the given number of ticks.
             "tick" => {
                 let count: u64 = args.next_pos().map_or(Ok(1), str::parse)?;
                 for _ in 0..count {
@@ -743,20 +742,20 @@ impl goldenscript::Runner for World {
                     self.settle()?;
                 }
             }
-            // Nothing that a node sends arrives, and it hears nothing.
+            // Partition a node in both directions.
             "cut" => {
                 let id = node(args.next_pos())?;
                 self.cut.insert(id);
-                // Of its replicas' messages alone: it is asked, and answers.
+                // With `but=calls`, drop only Raft messages.
                 if args.take_key("but") != Some("calls") {
                     self.reachable.lock().unwrap().remove(&id);
                 }
             }
-            // It is heard, and hears nothing.
+            // Drop only a node's incoming messages.
             "deafen" => self.deaf = Some(node(args.next_pos())?),
             "heal" => self.heal(),
             "late" => self.late = args.next_pos().ok_or("how late?")?.parse()?,
-            // The node gives the lease to whoever would take it, or to one.
+            // Transfer the lease, optionally to a given node.
             "hand-over" => {
                 let id = node(here)?;
                 let handle = self.nodes[&id].handle.clone();
@@ -775,12 +774,12 @@ impl goldenscript::Runner for World {
             // The lease holder compares the replicas.
             "check" => self.check(node(here)?, range)?,
             "failures" => return Ok(self.failures()),
-            // Something other than what was written lies on a node's disk.
+            // Corrupt a value on one node.
             "flip" => self.flip(node(here)?, args.next_pos().unwrap_or_default())?,
-            // The process ends, with what the disk has.
+            // Kill the process, keeping its disk contents.
             "kill" => self.kill(node(args.next_pos())?),
-            // The machine loses its power, and the engine all that was not synced, or by a seed some of it; the log has synced
-            // everything.
+            // Power loss: the engine loses all unsynced data, or a seeded part. The log is fully
+            // synced.
             "lose" => {
                 let id = node(args.next_pos())?;
                 self.kill(id);
@@ -791,7 +790,7 @@ impl goldenscript::Runner for World {
                 let (_, synced) = self.disks[&id].lengths("engine");
                 self.disks[&id].truncate("engine", synced)?;
             }
-            // The engine is durable: of one node, or of all.
+            // Sync one engine, or all.
             "sync" => {
                 let ids = match args.next_pos() {
                     Some(text) => vec![node(Some(text))?],
@@ -801,7 +800,7 @@ impl goldenscript::Runner for World {
                     self.sync(id)?;
                 }
             }
-            // Logs are cut beyond so many entries, from the nodes' next start on; they start anew.
+            // Restart all nodes with this log length limit.
             "logs" => {
                 self.config.log_entries_max = args.next_pos().ok_or("how long?")?.parse()?;
                 let ids: Vec<NodeId> = self.nodes.keys().copied().collect();
@@ -810,7 +809,7 @@ impl goldenscript::Runner for World {
             // All nodes start anew, with a deliberate bug.
             "mutant" => self.mutate(args.next_pos().unwrap_or_default())?,
             "slow" => self.node_mut(node(args.next_pos())?)?.is_slow = true,
-            // A portion of an installation, on a node that is slow.
+            // Advance a snapshot installation on a `slow` node.
             "portion" => {
                 let id = node(args.next_pos())?;
                 let count: u64 = args.next_pos().map_or(Ok(1), str::parse)?;
@@ -820,7 +819,7 @@ impl goldenscript::Runner for World {
                 self.settle()?;
             }
             "start" => self.start(node(args.next_pos())?),
-            // Committed entries wait there, as for an engine that is slow.
+            // Defer application, as with a slow engine.
             "hold" => self.node_mut(node(args.next_pos())?)?.held = Some(Vec::new()),
             "release" => {
                 let node = self.node_mut(node(args.next_pos())?)?;
@@ -831,7 +830,7 @@ impl goldenscript::Runner for World {
             }
             // The node's log is not written, until its disk answers again.
             "stall" | "unstall" => self.stall(node(args.next_pos())?, line.name == "stall")?,
-            // A node hears a heartbeat of another's replica, or is asked for its vote by one that was told to take over.
+            // Inject a heartbeat, an append, or the vote request of a leadership transfer.
             "heartbeat" | "append" | "told-to-lead" => {
                 let from = node(args.take_key("from"))?;
                 let replica: u64 = args.take_key("replica").ok_or("which replica?")?.parse()?;
@@ -842,7 +841,6 @@ impl goldenscript::Runner for World {
                 message.commit = args.take_key("commit").map_or(Ok(0), str::parse)?;
                 self.hears(range, from, (node(here)?, replica), message)?;
             }
-            // The node is about to end, and takes no leases.
             "drain" => self.drain(node(args.next_pos())?),
             "put" | "delete" => {
                 let key = args.next_pos().unwrap_or_default().to_owned();
@@ -869,7 +867,7 @@ impl goldenscript::Runner for World {
                 self.propose(id, range, "split".into(), kind, None);
                 self.settle()?;
             }
-            // An evaluation that writes at or above so many milliseconds, over the keys of a range.
+            // Begin a range-wide evaluation that writes at or above the given millisecond.
             "begin" => {
                 let name = args.next_pos().unwrap_or_default().to_owned();
                 let ms: u64 = args.take_key("at").ok_or("at what time?")?.parse()?;
@@ -884,16 +882,15 @@ impl goldenscript::Runner for World {
                 drop(self.evals.remove(args.next_pos().unwrap_or_default()));
                 self.settle()?;
             }
-            // What is closed, as each node has applied it.
+            // Show each node's applied closed timestamp.
             "closed" => return self.closed(range),
-            // Each node tells the others what is closed on ranges on which nothing happens.
+            // Send closed timestamp updates for idle ranges.
             "tell" => self.tell(),
-            // Who shows a range as it was at so many milliseconds, without asking anybody.
+            // Try a follower read on each node at the given millisecond.
             "past" => return self.past(range, args.next_pos().ok_or("at what time?")?.parse()?),
             "floor" => self.floor(node(here)?, range, args.next_pos().unwrap_or("?").parse()?)?,
-            // A node comes to the cluster.
             "join" => self.join(node(args.next_pos())?)?,
-            // The next step towards a replica on each of these nodes, and on no others; one may only follow.
+            // Take one step towards replicas on exactly these nodes, with an optional non-voter.
             "step" => {
                 let mut places = Vec::new();
                 if let Some(name) = args.take_key("follows") {
@@ -907,7 +904,7 @@ impl goldenscript::Runner for World {
             "ask" => self.ask(node(args.next_pos())?)?,
             // Nodes ask each other for support from now on.
             "support" => self.has_supports = true,
-            // Who sleeps, and what that has cost.
+            // Show quiescence state and message counts.
             "rest" => return self.rest(range),
             "members" => return self.members(range),
             "state" => return self.state(range),

@@ -1,7 +1,7 @@
-//! What the loops of a store publish for those who serve requests.
+//! State that a store's loops share with request handlers.
 //!
-//! The modules here are data: the ranges ([`table`]), what the loops leave for each other ([`notices`]), and what single protocols of the
-//! store remember. Those protocols, with their rules and their loops, stand on [`Shared`]; it knows none of them.
+//! The submodules hold data only: the range [`table`], [`notices`] between loops, and per-protocol
+//! state. Protocols depend on [`Shared`], never the reverse.
 
 mod closings;
 mod demand;
@@ -47,83 +47,83 @@ pub(crate) struct Shared {
     table: Mutex<Table>,
     /// Directory of the meta range's replica, if it is here.
     directory: Mutex<Arc<Directory>>,
-    /// The cluster's nodes, as the meta range's replica has them or others say.
+    /// The node registry, from the local meta replica or from peers.
     nodes: Mutex<Arc<Nodes>>,
     pub(crate) nodes_changed: Notify,
     notices: Mutex<Notices>,
     unsynced: Mutex<Unsynced>,
-    /// How often the engine was asked to be durable, and which of these questions was answered last.
+    /// Numbers of the last started and last completed engine sync.
     syncs: (AtomicU64, AtomicU64),
-    /// Somebody waits for the engine to be durable.
+    /// Requests an immediate engine sync.
     pub(crate) sync_due: Notify,
     synced: Notify,
     /// The snapshot that is to be sent next.
     order: Mutex<Option<Order>>,
     ordered: Notify,
-    /// How often a range was hidden: what was read of the table before may not be so any more.
+    /// Counts unpublished ranges, so that readers can detect a stale table lookup.
     hidden: AtomicU64,
     /// How many snapshots were installed.
     pub(crate) installed: AtomicU64,
-    /// The consensus loop has something to look at.
+    /// Wakes the consensus loop.
     pub(crate) wake: Notify,
-    /// It waits for room on the way to the engine. Otherwise what was applied can wait until it has something to do.
+    /// The core awaits apply budget. Otherwise apply notices need not wake it.
     awaits_room: AtomicBool,
-    /// Who asks for what.
+    /// The dominant remote requester of each range.
     demand: Mutex<Demand>,
-    /// On which terms ranges are without a rule, and on which with what is said of spans, once that is known.
+    /// The default zone configuration, and the per-span ones once loaded.
     rules: Mutex<(Arc<Terms>, Option<Arc<SpanRules>>)>,
-    /// Ranges of which the directory has to hear something.
+    /// Ranges to report to the directory.
     reportable: Mutex<BTreeSet<RangeId>>,
     reports: Notify,
     /// Ranges whose replicas here may have been removed.
     doubted: Mutex<BTreeSet<RangeId>>,
     doubts: Notify,
-    /// What this node and others have promised each other.
+    /// Store liveness support given and received.
     pub(super) supports: Mutex<Supports>,
     /// The others are to be asked for their support.
     pub(crate) support_due: Notify,
     /// Views of the engine by which replicas are compared.
     views: Mutex<Views>,
-    /// Ranges of which this node is making one with their right neighbours.
+    /// Left ranges of the merges running on this node.
     pub(super) merges: Mutex<BTreeSet<RangeId>>,
-    /// A merge that somebody has begun is this node's to finish.
+    /// Signals an inherited, unfinished merge.
     pub(crate) merge_due: Notify,
-    /// What is closed beside commands.
+    /// Closed timestamps from the side channel.
     closings: Mutex<Closings>,
-    /// Something was closed beside commands on ranges held here.
+    /// Signals a new closed timestamp for local idle ranges.
     pub(crate) quiet_closed: Notify,
     pub(crate) credits: Credits,
-    /// Bytes that were removed from the engine since it was last asked to give them back to the disk, about.
+    /// Approximate bytes deleted since the last space reclamation.
     pub(crate) removed: AtomicU64,
     /// Bytes of committed entries that are on their way through the engine.
     pub(crate) applying: AtomicUsize,
     /// How much room the disk has: a [`crate::range::nodes::Room`].
     pub(super) room: AtomicI32,
     pub(crate) failure: OnceLock<Failure>,
-    /// The node is about to end: it takes no leases.
+    /// The node is draining and accepts no leases.
     pub(crate) draining: AtomicBool,
-    /// Once the store runs. It may stand on the store itself.
+    /// Set at startup. Weak because the observer may reference the store.
     pub(crate) observed_by: OnceLock<Weak<dyn RangeObserver>>,
     pub(crate) disk: Disk,
     pub(super) lineage: Mutex<Lineage>,
 }
 
 impl Shared {
-    /// Who hears of what happens to ranges; none before the store runs.
+    /// Returns the range observer, or `None` before startup.
     pub(crate) fn observer(&self) -> Option<Arc<dyn RangeObserver>> {
         self.observed_by.get()?.upgrade()
     }
 
-    /// Leaves something for the core to look at.
+    /// Posts a notice and wakes the core.
     pub(crate) fn notify(&self, write: impl FnOnce(&mut Notices)) {
         write(&mut self.notices.lock().expect("no panic while notices are held"));
         self.wake.notify_one();
     }
 
-    /// The core wants to hear at once of what is applied, or need not.
+    /// Sets whether apply notices must wake the core.
     pub(crate) fn await_room(&self, awaits: bool) {
         self.awaits_room.store(awaits, Ordering::SeqCst);
-        // What was applied between the core's last look and now has woken nobody.
+        // Notices posted before the flag was set did not wake the core.
         if awaits
             && !self.notices.lock().expect("no panic while notices are held").applied.is_empty()
         {
@@ -131,7 +131,7 @@ impl Shared {
         }
     }
 
-    /// To be called after something was noted as applied.
+    /// Wakes the core after an apply notice, if it awaits budget.
     pub(crate) fn wake_for_room(&self) {
         if self.awaits_room.load(Ordering::SeqCst) {
             self.wake.notify_one();
@@ -162,8 +162,8 @@ impl Shared {
         found.map(|published| (*published.descriptor).clone()).collect()
     }
 
-    /// Shows a range as it is on disk, or has just been applied. What the core must know of it is noted before anybody can
-    /// see it: who proposes under what is shown finds a core that knows. The core is not woken.
+    /// Publishes a range's loaded or applied state. Posts the core's notice before the state is
+    /// visible, so the core knows any state that a proposer saw. Does not wake the core.
     pub(crate) fn publish(
         &self,
         state: &RangeState,
@@ -187,7 +187,7 @@ impl Shared {
         });
     }
 
-    /// The meta range's replica here has these nodes.
+    /// Publishes the local meta replica's registry if it is newer.
     fn show_nodes(&self, nodes: &Arc<Nodes>) {
         let mut shown = self.nodes.lock().expect("no panic while nodes are held");
         if nodes.revision() > shown.revision() {
@@ -197,7 +197,7 @@ impl Shared {
         }
     }
 
-    /// Somebody has told what has changed of nodes.
+    /// Records updated node descriptors.
     pub(crate) fn learn_nodes(&self, changed: Vec<NodeDescriptor>) {
         let mut shown = self.nodes.lock().expect("no panic while nodes are held");
         if changed.iter().any(|node| node.revision > shown.revision()) {
@@ -213,7 +213,7 @@ impl Shared {
         self.nodes.lock().expect("no panic while nodes are held").clone()
     }
 
-    /// Shows a range no more. What it holds goes only after this.
+    /// Unpublishes a range. Call this before deleting its data.
     pub(crate) fn hide(&self, range: RangeId) {
         self.table().remove(range);
         if range == META_RANGE {
@@ -222,41 +222,42 @@ impl Shared {
         self.hidden.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// See [`Shared::hide`]: the same number twice, and what was shown between is true of what was read between.
+    /// Counts calls to [`Shared::hide`]. If unchanged across a lookup and an engine read, they are
+    /// consistent.
     pub(crate) fn hidden(&self) -> u64 {
         self.hidden.load(Ordering::SeqCst)
     }
 
-    /// Notes what is worth knowing once the engine is durable.
+    /// Records a notice to deliver after the next engine sync.
     pub(crate) fn unsynced(&self, note: impl FnOnce(&mut Unsynced)) {
         note(&mut self.unsynced.lock().expect("no panic while indexes are held"));
     }
 
-    /// The terms of all ranges; none before anybody has read the rules.
+    /// Returns the zone configurations, or `None` before they are loaded.
     pub(crate) fn rules(&self) -> Option<Arc<SpanRules>> {
         self.rules.lock().expect("no panic while rules are held").1.clone()
     }
 
-    /// On these terms ranges are for which no rule says anything else. Said once, before the store serves anybody.
+    /// Sets the default zone configuration, once, before serving.
     pub(crate) fn set_terms(&self, terms: Terms) {
         self.rules.lock().expect("no panic while rules are held").0 = Arc::new(terms);
     }
 
-    /// The terms of ranges for which there is no rule.
+    /// Returns the default zone configuration.
     pub(crate) fn terms(&self) -> Arc<Terms> {
         self.rules.lock().expect("no panic while rules are held").0.clone()
     }
 
-    /// These are all rules that there are.
+    /// Replaces all zone configurations.
     pub(crate) fn learn_rules(&self, rules: Vec<(Range<Bytes>, Rule)>) {
         let mut shown = self.rules.lock().expect("no panic while rules are held");
         shown.1 = Some(Arc::new(SpanRules::new(shown.0.clone(), rules)));
         drop(shown);
-        // Any range may be on other terms now.
+        // Any range's configuration may have changed.
         self.table().note_all_changed();
     }
 
-    /// How well a node would serve a range, by the range's rule: zero is best.
+    /// Ranks a node by the range's lease preferences. Zero is best.
     pub(crate) fn rank(&self, range: &RangeDescriptor, node: NodeId) -> usize {
         let Some(rules) = self.rules() else { return 0 };
         let terms = rules.of(&range.start);
@@ -268,7 +269,7 @@ impl Shared {
         terms.rank(&locality.unwrap_or_default())
     }
 
-    /// Another node has asked for a range.
+    /// Counts a request from another node.
     pub(crate) fn asked(&self, range: RangeId, node: NodeId) {
         if let Some(published) = self.table().get(range) {
             published.load.note_foreign();
@@ -276,12 +277,12 @@ impl Shared {
         self.demand.lock().expect("no panic while requests are counted").note(range, node);
     }
 
-    /// Who has asked for what since this was last called.
+    /// Returns and resets the remote request counts.
     pub(crate) fn take_demand(&self) -> Demand {
         std::mem::take(&mut *self.demand.lock().expect("no panic while requests are counted"))
     }
 
-    /// A snapshot is to be sent. There is one at a time.
+    /// Schedules an outgoing snapshot. Only one can be pending.
     pub(crate) fn order_snapshot(&self, order: Order) {
         *self.order.lock().expect("no panic while an order is held") = Some(order);
         self.ordered.notify_one();
@@ -302,7 +303,7 @@ impl Shared {
         }
     }
 
-    /// Shows who leads some ranges.
+    /// Publishes Raft leaders.
     pub(crate) fn publish_leaders(
         &self,
         leaders: impl Iterator<Item = (RangeId, Option<ReplicaId>)>,
@@ -323,22 +324,22 @@ impl Shared {
         self.directory.lock().expect("no panic while the directory is held").clone()
     }
 
-    /// What was not told before.
+    /// Numbers a new sync and takes the notices that it will cover.
     pub(crate) fn take_unsynced(&self) -> Unsynced {
         let number = self.syncs.0.fetch_add(1, Ordering::SeqCst) + 1;
         let mut unsynced = self.unsynced.lock().expect("no panic while indexes are held");
         Unsynced { number, ..std::mem::take(&mut *unsynced) }
     }
 
-    /// The engine is durable with all that there was when this was taken.
+    /// Records that sync `number` has completed.
     pub(crate) fn sync_ended(&self, number: u64) {
         self.syncs.1.fetch_max(number, Ordering::SeqCst);
         self.synced.notify_waiters();
     }
 
-    /// Completes when the engine is durable with all that is shown now, or the store has failed.
+    /// Waits until all currently published state is durable, or the store fails.
     pub(crate) async fn synced(&self) {
-        // One that has begun may not have it all.
+        // A sync already in progress may not cover everything.
         let next = self.syncs.0.load(Ordering::SeqCst) + 1;
         self.sync_due.notify_one();
         loop {
@@ -350,13 +351,13 @@ impl Shared {
         }
     }
 
-    /// The directory has to hear of a range.
+    /// Queues a range for a directory update.
     pub(crate) fn report(&self, range: RangeId) {
         self.reportable.lock().expect("no panic while reports are held").insert(range);
         self.reports.notify_one();
     }
 
-    /// Waits for ranges of which the directory has to hear, and takes them.
+    /// Waits for and takes the ranges queued for directory updates.
     pub(crate) async fn reportable(&self) -> BTreeSet<RangeId> {
         loop {
             let news = self.reports.notified();
@@ -372,7 +373,7 @@ impl Shared {
         std::mem::take(&mut *self.reportable.lock().expect("no panic while reports are held"))
     }
 
-    /// The replica of a range here may have been removed: somebody is to ask.
+    /// Queues a membership check for a possibly removed replica.
     pub(crate) fn doubt(&self, range: RangeId) {
         self.doubted.lock().expect("no panic while doubts are held").insert(range);
         self.doubts.notify_one();
@@ -407,8 +408,7 @@ impl Shared {
 /// Shared by everything that belongs to one store.
 pub(crate) type SharedRef = Arc<Shared>;
 
-/// Stops the store when the loop that owns it panics: a broken invariant must not leave a store that is silent
-/// instead of stopped.
+/// Stops the store if its owning loop panics, so that it fails visibly instead of hanging.
 pub(crate) struct StopOnPanic {
     pub(crate) shared: SharedRef,
     pub(crate) what: &'static str,

@@ -1,17 +1,17 @@
-//! A disk that does not answer: no error, no end.
+//! Detects disk operations that hang without an error.
 //!
-//! The rest of such a node is well. It hears and is heard, so its peers do not take it for gone: without this, whoever
-//! waits for it waits for ever. Three works of a store may block: the log's writes, the
-//! engine's writes, the engine's syncs. The last is also the probe of a store that has nothing to do.
+//! Such a node still responds to its peers, so they would wait for it forever. The watchdog tracks
+//! log writes, engine writes and engine syncs. Syncs also probe an idle store.
 //!
-//! - D1. After [`SUSPECTED_AFTER`] the store takes no proposal, and what has waited for it hears that the outcome is unknown.
-//!   The batches themselves go on: when the disk is back, they are applied.
-//! - D2. Meanwhile the node takes over no leadership, be it handed to it or because it holds the lease. What it leads, it
-//!   goes on leading: a backlog of compactions passes.
-//! - D3. After [`ENDED_AFTER`] the store fails, as by an error of the disk. Its peers elect others at once.
+//! - D1. After [`SUSPECTED_AFTER`], the store rejects proposals and gives waiting requests an
+//!   unknown outcome. Their batches still apply if the disk recovers.
+//! - D2. Meanwhile the node takes no leadership, by transfer or as leaseholder. It keeps existing
+//!   ones, since a compaction backlog is temporary.
+//! - D3. After [`ENDED_AFTER`], the store fails with a disk error, and peers elect new leaders
+//!   immediately.
 //!
-//! HAZARD: a process that was stopped (SIGSTOP) finds all its works old. So they are not measured by the clock: the watch
-//! counts its own looks, of which a stopped process makes none.
+//! HAZARD: after SIGSTOP, every operation would appear old by the clock. The watchdog therefore
+//! counts its own checks, which pause with the process.
 
 use std::time::Duration;
 
@@ -19,23 +19,23 @@ use crate::env::Env;
 use crate::failure::{Failure, FailureKind};
 use crate::store::shared::{Disk, SharedRef, Work};
 
-/// Pause between two looks.
+/// Interval between checks.
 const LOOK: Duration = Duration::from_millis(500);
-/// Looks until a store is suspected: longer than any healthy disk needs, under load too.
+/// Checks until a stall is suspected: longer than a healthy disk needs under load.
 const SUSPECTED_LOOKS: u32 = 5;
-/// Looks until the store fails: longer than the stalls that pass.
+/// Checks until the store fails: longer than transient stalls.
 const ENDED_LOOKS: u32 = 30;
-/// How long one work may take before the store is suspected.
+/// How long an operation may block before a stall is suspected.
 pub const SUSPECTED_AFTER: Duration = LOOK.saturating_mul(SUSPECTED_LOOKS);
-/// How long one work may take before the store fails.
+/// How long an operation may block before the store fails.
 pub const ENDED_AFTER: Duration = LOOK.saturating_mul(ENDED_LOOKS);
 
-/// What the watch remembers of each work: its number, and in how many looks it was the same.
+/// Per operation kind, the current busy period and the checks that it has lasted.
 #[derive(Default)]
 struct Looks([(Option<u64>, u32); 3]);
 
 impl Looks {
-    /// Another look. The work that has been under way for most looks, if any was before.
+    /// Returns the longest-running operation and its age in checks.
     fn look(&mut self, disk: &Disk) -> (&'static str, u32) {
         let mut oldest = ("", 0);
         for (work, name) in Work::ALL {
@@ -93,7 +93,7 @@ mod tests {
             assert!(count == 0 || work.contains("write of the storage engine"), "{work}");
         }
         drop(slow);
-        // The next one is another.
+        // A new operation starts at age zero.
         let _next = disk.begin(Work::Apply);
         assert_eq!(looks.look(&disk), ("", 0));
     }

@@ -1,33 +1,40 @@
-//! Leases that rest on support: nodes support each other, by one message a pair, however many ranges they share and whatever happens there.
+//! Store liveness: one heartbeat per pair of nodes sustains the leases of all their ranges.
 //!
-//! A leader that has the lease calls the others to pledge themselves to it (`store::core::pledges`). From then on nobody extends that lease: it
-//! lasts as long as a majority of the range's voters supports the holder's node. Where nothing happens the leader sleeps, too (`store::core::sleep`):
-//! such a range has no ticks, no heartbeats and no entries. (These are CockroachDB's leader leases, with promises that travel with votes
-//! in the place of promises on the disk: `docs/design/0011`.)
+//! A leader that holds the lease asks its followers to fortify it (`store::core::pledges`). The
+//! lease then needs no extensions: it lasts while a majority of voters supports the leaseholder's
+//! node. An idle range also quiesces (`store::core::sleep`), with no ticks, heartbeats or entries.
+//! These are CockroachDB's leader leases, except that promises travel with votes instead of being
+//! persisted (`docs/internals/leases.md`).
 //!
 //! ```text
-//!  n1, twice a second, for all of its ranges      "support me until 70" ──▶ n2     "until 70, without a break since number 5"
-//!  n1, with whatever it says in a range           "this is my call 3" ──▶ replica on n2     "pledged, by call 3, on support number 5"
+//!  per node, twice a second  n1 ─▶ n2  request support until 70
+//!                            n2 ─▶ n1  granted until 70, support epoch 5
+//!  per range, piggybacked    n1 ─▶ n2  fortification round 3
+//!                            n2 ─▶ n1  fortified in round 3 under epoch 5
 //!
-//!  n2 hears nothing of n1 until its clock shows 70: number 5 is over, and whoever was pledged by it stands, and votes:
-//!                            "you have my vote; n1 may serve until 70" ──▶ replica on n3, whose lease begins behind 70
+//!  n1 is silent until n2's clock reaches 70. Epoch 5 ends, and n2 may campaign and vote:
+//!                            n2 ─▶ n3  vote granted, n1 may serve until 70
+//!  n3's lease starts after 70.
 //! ```
 //!
-//! - Q1. A lease rests on the support of those voters alone that are pledged by the leader's present call, each by the support that goes on
-//!   without a break since. It lasts until the latest time that a majority of all voters has promised.
-//! - Q2. A replica that is pledged votes for nobody; with each later vote it says until when a former leader may rely on it. No lease begins
-//!   before any of the times that its leader was told by its voters: one of them is among those on whom the old lease rests.
-//! - Q3. A replica is released only when its leader relies on nothing that is promised later: not by what comes late.
-//! - Q4. Batches and truncations are proposed under a lease that rests on support. Before anything else the call ends, and an entry extends the
-//!   lease in the log beyond all that it rested on: a split copies it from there, and other members have promised nothing. While an
-//!   extension is under way the lease gets no longer otherwise. Nothing ever makes a lease end earlier.
-//! - Q5. A store that begins anew says, for as long as its former life can have promised something, the most that this can be.
-//! - Q6. Nobody is left behind. A leader sleeps only while the node of each other member supports its own by the very promise under which
-//!   that member is pledged, or not at all. So a node that is gone keeps no range awake, and its return wakes those that it
-//!   shares.
+//! - Q1. A lease counts only voters fortified in the leader's current round, under a support epoch
+//!   that has continued since. It lasts until the latest time promised by a majority of all voters.
+//! - Q2. A fortified replica does not vote. Each later vote reports how long a former leader may
+//!   rely on it. A new lease starts no earlier than any reported time, and at least one of the
+//!   voters supported the old lease.
+//! - Q3. A replica is released only when its leader relies on no later promise. A delayed message
+//!   cannot release it.
+//! - Q4. Only batches and truncations are proposed under a support-based lease. Before any other
+//!   command, the round ends and a log entry extends the lease to cover its support: a split copies
+//!   the logged lease, and new members have promised nothing. Support does not extend the lease
+//!   while that entry is in flight. A lease is never shortened.
+//! - Q5. A restarted store reports the latest time that it could have promised, until that passes.
+//! - Q6. A leader stays quiesced only while each other member's node either supports it under the
+//!   epoch in which that member was fortified, or does not support it at all. A dead node thus
+//!   keeps no range awake, and its return wakes its ranges.
 //!
-//! HAZARD: a node whose disk is suspected, or whose consensus loop stands still, asks for no support: its ranges would keep their leader, and
-//! could not be written.
+//! HAZARD: a node with a suspect disk or a stalled consensus loop must not request support. It
+//! would keep leading ranges that it cannot write.
 
 use std::time::Duration;
 
@@ -51,7 +58,8 @@ impl StoreHandle {
     ) -> Result<SupportAnswer, Refusal> {
         let now = self.env.clock.now();
         let until = Timestamp::from_raw(request.until);
-        // Nobody whose clock is right asks for more, nor does this store remember more after a restart: Q5.
+        // A correct clock never requests more, and the bound assumed after a restart covers no more
+        // (Q5).
         let most = now.saturating_add(self.support_duration + self.env.clock.max_offset());
         if self.shared.failure.get().is_some() || until > most {
             return Err(Refusal {
@@ -68,7 +76,7 @@ impl StoreHandle {
     }
 }
 
-/// Asks each node with which ranges are shared for its support, from now on for so long.
+/// Requests support for `duration` from each node that shares a range with this one.
 pub(crate) fn ask(
     env: &Env,
     shared: &SharedRef,
@@ -94,8 +102,8 @@ pub(crate) fn ask(
     neighbours.into_iter().map(ask_one).collect()
 }
 
-/// Asks for support whenever the core says so, for as long as the store runs. Nobody waits for a node that does not answer: there are
-/// as many questions under way as fit into their time.
+/// Requests support whenever the core signals. Requests run concurrently, bounded by their timeout,
+/// so an unresponsive node delays no others.
 pub(crate) async fn support_loop(
     env: Env,
     shared: SharedRef,

@@ -1,4 +1,4 @@
-//! The sync loop: makes what was applied durable in the background, and tells the log how far, so that it may be cut.
+//! The sync loop: makes applied state durable in the background, which allows log truncation.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,13 @@ pub(crate) async fn sync_loop(
     mut clock_bound: ClockBound,
 ) {
     while shared.failure.get().is_none() {
-        // Somebody may wait for it.
+        // Sync early on request.
         env.clock.timeout(interval, shared.sync_due.notified()).await;
         if let Err(error) = clock_bound.advance(&*engine, &shared) {
             shared.fail((&error).into());
             return;
         }
-        // What is published is in the engine already, so the sync covers it.
+        // Published state is already in the engine, so the sync covers it.
         let unsynced = shared.take_unsynced();
         if let Err(error) = sync_with_stamp(&*engine, &shared).await {
             shared.fail((&error).into());
@@ -35,7 +35,7 @@ pub(crate) async fn sync_loop(
     }
 }
 
-/// The engine is durable with this: the core hears of it.
+/// Notifies the core and waiters of a completed sync.
 pub(crate) fn tell(shared: &Shared, unsynced: Unsynced) {
     shared.sync_ended(unsynced.number());
     if !unsynced.is_empty() {

@@ -1,4 +1,4 @@
-//! Bounds on what a range replicates, at the places that keep them.
+//! Tests of the store's replication limits.
 
 mod publication;
 
@@ -46,7 +46,7 @@ use crate::store::shared::Staged;
 use crate::store::writer::writer;
 use crate::store::{QueuedBytes, Store, StoreConfig, gone};
 
-/// A world in which nothing moves.
+/// An environment with a frozen clock and no network.
 struct Still;
 
 impl TimeSource for Still {
@@ -106,7 +106,7 @@ fn batch(bytes: usize) -> WriteBatch {
     batch
 }
 
-/// Turns until there is nothing to do; what is to be applied.
+/// Runs turns until idle and returns the apply tasks.
 fn turn(store: &mut Store, log: &SimLog) -> Vec<ApplyTask> {
     let mut apply = Vec::new();
     while let Some(effects) = store.core.turn().unwrap() {
@@ -120,7 +120,7 @@ fn turn(store: &mut Store, log: &SimLog) -> Vec<ApplyTask> {
     apply
 }
 
-/// Makes it lead.
+/// Ticks until the store leads its ranges.
 fn elect(store: &mut Store, log: &SimLog) {
     for _ in 0..25 {
         store.core.step(Timestamp::ZERO, Input::Tick).unwrap();
@@ -130,7 +130,7 @@ fn elect(store: &mut Store, log: &SimLog) {
     }
 }
 
-/// The engine has taken a task.
+/// Reports a task to the core as applied.
 fn applied(store: &mut Store, task: &ApplyTask) {
     let (last, _) = task.entries.last().expect("no task is empty");
     let shared = store.handle().shared();
@@ -148,8 +148,8 @@ fn propose(store: &mut Store, kind: CommandKind) -> oneshot::Receiver<ProposalRe
     result
 }
 
-/// Caught by a seed: a range was split while its lease could not be used for a moment. The directory was never told, and a gateway without
-/// replicas found nobody to ask for those keys.
+/// A split must reach the directory even while the lease is briefly unusable. Otherwise a gateway
+/// without replicas cannot route its keys.
 #[test]
 fn a_holder_speaks_for_its_range_while_it_may_not_serve() {
     let (handle, id) = (store().0.handle(), FIRST_DATA_RANGE);
@@ -180,7 +180,7 @@ fn a_lease_passes_when_others_have_to_wait_for_what_is_not_committed() {
     assert_eq!(refused[..2], expected[..2]);
     assert_eq!(refused[2..], expected[2..], "32 MiB are on their way");
     assert_eq!(lease.try_recv(), Err(oneshot::error::TryRecvError::Empty), "it is in the log");
-    // Applied, there is room again.
+    // Applying frees the budget.
     let mut waiting = turn(&mut store, &log);
     while let Some(task) = waiting.pop() {
         applied(&mut store, &task);
@@ -189,7 +189,7 @@ fn a_lease_passes_when_others_have_to_wait_for_what_is_not_committed() {
     assert_eq!(result(&mut propose(&mut store, large())), None);
 }
 
-/// An engine that takes nothing: the consensus loop goes on, and what is committed stays in the log.
+/// With a blocked engine, consensus continues and committed entries wait in the log.
 #[test]
 fn what_the_engine_has_no_room_for_waits_in_the_log_and_comes_in_order() {
     let (mut store, log, _) = store();
@@ -214,7 +214,7 @@ fn what_the_engine_has_no_room_for_waits_in_the_log_and_comes_in_order() {
     let bytes: usize = waiting.iter().map(|task| task.bytes).sum();
     assert!((7 << 20..=8 << 20).contains(&bytes), "8 MiB of one group are on the way: {bytes}");
     assert_eq!(store.handle().queued_bytes().applying, bytes);
-    // Whatever is queued: the leader still leads, and a lease gets into the log and is committed.
+    // Despite the backlog, the leader can still commit a lease.
     let lease = CommandKind::Lease(LeaseChange::default());
     let mut lease = propose(&mut store, lease);
     waiting.extend(turn(&mut store, &log));
@@ -239,7 +239,7 @@ fn what_the_engine_has_no_room_for_waits_in_the_log_and_comes_in_order() {
     assert_eq!((tasks.len(), result.try_recv()), (1, Err(oneshot::error::TryRecvError::Empty)));
 }
 
-/// Writes down what hangs on a proposal.
+/// Records a proposal's callbacks.
 #[derive(Clone, Default)]
 struct Heard(Arc<Mutex<Vec<String>>>);
 
@@ -275,7 +275,7 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
         result
     };
     let told = |result: &mut oneshot::Receiver<ProposalResult>| result.try_recv().ok();
-    // Nobody has a lease: the checks will say so, and not the core.
+    // Without a lease, the outcome is left to the apply-time checks.
     let mut early = write(&mut store, 0, b"k");
     let tasks = turn(&mut store, &log);
     assert_eq!(told(&mut early), None);
@@ -288,7 +288,7 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
     store.core.notices().unwrap();
     drop(tasks);
     assert_eq!(*heard.0.lock().unwrap(), ["Unknown"], "whoever had it is gone");
-    // Under it, two in a row are as good as applied; one beyond the range's keys is not.
+    // With a lease, in-bounds batches are acknowledged at commit. An out-of-bounds one is not.
     let mut certain = [write(&mut store, 7, b"k"), write(&mut store, 7, b"k")];
     let mut outside = write(&mut store, 7, b"\xff\xff");
     let mut tasks = turn(&mut store, &log);
@@ -298,7 +298,7 @@ fn a_batch_is_answered_when_it_is_committed_and_nothing_before_it_can_make_it_fa
     );
     assert_eq!(told(&mut outside), None);
     assert_eq!(heard.0.lock().unwrap()[1..], ["certain", "certain"], "the latches stay");
-    // What stands behind another kind of command waits for that.
+    // A batch after another kind of command must wait for application.
     let mut cut = propose(&mut store, CommandKind::Truncate(Truncate { index: 1 }));
     assert_eq!(
         told(&mut cut),
@@ -362,7 +362,7 @@ fn a_command_that_no_message_holds_is_never_proposed() {
     let largest = batch(MAX_BATCH_BYTES - 100);
     assert!(largest.bytes() > MAX_BATCH_BYTES - 100 && largest.bytes() <= MAX_BATCH_BYTES);
     assert!(proposed(MAX_BATCH_BYTES - 100).now_or_never().is_none(), "under way");
-    // Nor what would be written below what it was said to be above.
+    // A write below the evaluation's minimum timestamp is also rejected.
     let early = handle.propose(eval(2), batch(1), Timestamp::from_raw(1), Box::new(()));
     let refused = early.now_or_never().expect("at once");
     let Err(ProposeError::Rejected(refusal)) = refused else { panic!("{refused:?}") };
@@ -419,14 +419,14 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
         store.core.shown(range).unwrap()
     };
     assert_eq!(hear(&mut store, 5), "p5 without data, term 6");
-    // What was durable of the replica before it is not true of this one: the node would take that for damage when it starts.
+    // Inheriting the previous replica's durable index would look like data loss at startup.
     store.handle().shared().notify(|notices| {
         notices.durable.insert(range, 2_159);
     });
     store.core.notices().unwrap();
     turn(&mut store, &log);
     assert_eq!(log.state(range).unwrap().map_or(0, |state| state.durable_applied), 0);
-    // The range has removed it, and has another one here: whoever has nothing gives way.
+    // An uninitialised replica yields to one with a higher ID.
     assert_eq!(hear(&mut store, 6), "p6 without data, term 6");
     let (answer, _installed) = oneshot::channel();
     let note = InstallNote { index: 156, term: 6, ..InstallNote::default() };
@@ -434,8 +434,8 @@ fn a_replica_that_is_being_installed_keeps_its_place() {
     store.handle().shared().notify(|notices| notices.staged.push(staged));
     store.core.notices().unwrap();
     assert_eq!(store.core.turn().unwrap().expect("an order").apply.len(), 1);
-    // By U7 of `core::uninitialised`: else the log that is reset behind the snapshot would be p7's, which has no data. (Seed 14
-    // of the simulator: a range that never got its third replica back.)
+    // Replacing it now would apply the log reset to p7, which has no data
+    // (U7 of `core::uninitialised`).
     assert_eq!(hear(&mut store, 7), "p6 without data, term 6, installing");
 }
 
@@ -476,7 +476,7 @@ fn whoever_proposes_takes_the_turn_where_little_happens() {
     propose(1);
     assert!(seat.take_turn());
     assert_eq!(committed(), 1, "without the loop");
-    // By D2 of `store::driver`.
+    // An inline turn that would block is left to the loop (D2 of `store::driver`).
     disk.set_stalled(Some(Stall::All));
     propose(1);
     assert!(!seat.take_turn());
@@ -484,7 +484,7 @@ fn whoever_proposes_takes_the_turn_where_little_happens() {
     disk.set_stalled(None);
     wake_loop();
     assert_eq!(committed(), 1, "the loop has done the rest");
-    // By D4.
+    // Under load, the loop runs all turns (D4).
     propose(4);
     assert!(!seat.take_turn());
     wake_loop();

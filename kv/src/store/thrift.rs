@@ -1,24 +1,27 @@
-//! Appends that no commit waits for leave together, where there are many.
+//! Under load, batches appends to followers that the quorum does not need.
 //!
 //! ```text
-//!                     ├─────────── a period ───────────┤
-//!  to the faster one  1    2    3    4    5    6    7    8     with the leader it is a majority
-//!  to the spare one   1                                  2..8  one message, one fsync, one answer
+//!                   ├────────── one period ──────────┤
+//!  faster follower  1    2    3    4    5    6    7    8     forms a quorum with the leader
+//!  spare follower   1                                  2..8  one message, fsync and response
 //! ```
 //!
-//! A replica is spare if the last commit has done without it ([`Group::is_spare`](crate::raft::Group::is_spare)). (Thrifty
-//! replication: Moraru et al., "There Is More Consensus in Egalitarian Parliaments", 2013. Here all still get everything.)
+//! A replica is *spare* if it was outside the last commit's quorum
+//! ([`Group::is_spare`](crate::raft::Group::is_spare)). This is thrifty replication (Moraru et al.,
+//! "There Is More Consensus in Egalitarian Parliaments", 2013), except that every replica still
+//! gets every entry.
 //!
-//! - T1. Nothing is dropped, and no append passes those that are held. To Raft it is a slower link.
-//! - T2. Nothing is held for longer than a period and a quarter. So much later one commit comes when a replica fails that it counted on, or
-//!   the leader's disk: the spare one has been needed then, and is spare no more.
-//! - T3. A period's first append goes to all at once: whoever has become the faster one shows it.
-//! - T4. Nothing is held for a node that had fewer than [`BUSY`] turns' messages in the period before: there is little to save, and
-//!   the first of two answers comes sooner than a chosen one.
+//! - T1. Appends are neither dropped nor reordered. Raft just sees a slower link.
+//! - T2. An append waits at most 1.25 periods. If a quorum member or the leader's disk fails, one
+//!   commit is delayed that long, and the follower stops being spare.
+//! - T3. Each period's first append goes to all followers immediately, revealing the fastest.
+//! - T4. Batching requires [`BUSY`] turns with messages for the node in the previous period. Below
+//!   that it saves little, and racing both followers is faster.
 //!
-//! HAZARD: the consensus loop sends what is overdue. While that waits for the disk (W3 to W5 of `store::writer`), so does what is held.
+//! HAZARD: the consensus loop sends overdue appends, so they are delayed while it waits for the
+//! disk (W3 to W5 of `store::writer`).
 //!
-//! Bound: [`HELD_BYTES_MAX`] for a node.
+//! At most [`HELD_BYTES_MAX`] are buffered per node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,12 +32,12 @@ use crate::ids::NodeId;
 use crate::raft::wire::join_appends;
 use crate::rpc::RaftMessage;
 
-/// Turns in a period from which on it pays.
+/// Turns per period at which batching starts.
 const BUSY: u32 = 4;
 /// Bytes that wait for one node.
 const HELD_BYTES_MAX: usize = 256 << 10;
 
-/// What is held for each node. Times are of the monotonic clock.
+/// Buffered appends per node. Times are monotonic.
 pub(super) struct Thrift {
     period: Duration,
     nodes: BTreeMap<NodeId, Held>,
@@ -44,7 +47,7 @@ pub(super) struct Thrift {
 struct Held {
     /// When the present period is over.
     ends: Duration,
-    /// Turns that have had something for the node in it.
+    /// Turns with messages for the node in this period.
     turns: u32,
     was_busy: bool,
     messages: Vec<RaftMessage>,
@@ -52,7 +55,7 @@ struct Held {
 }
 
 impl Held {
-    /// Takes all that is held, and `more` behind it.
+    /// Returns the buffered messages followed by `more`.
     fn release(&mut self, more: Vec<RaftMessage>) -> Vec<RaftMessage> {
         if self.messages.is_empty() {
             return more;
@@ -61,7 +64,8 @@ impl Held {
         join_appends(self.messages.drain(..).chain(more), HELD_BYTES_MAX)
     }
 
-    /// By then the next period's first append has mostly taken it along.
+    /// Returns the send deadline. The next period's first append usually flushes the buffer
+    /// earlier.
     fn due(&self, period: Duration) -> Option<Duration> {
         (!self.messages.is_empty()).then(|| self.ends + period / BUSY)
     }
@@ -73,7 +77,7 @@ impl Thrift {
         Thrift { period, nodes: BTreeMap::new() }
     }
 
-    /// A turn has messages for a node. Returns what is to leave now, if anything.
+    /// Buffers a turn's messages for a node, or returns the messages to send now.
     pub(super) fn offer(
         &mut self,
         now: Duration,
@@ -98,12 +102,12 @@ impl Thrift {
         Some(held.release(messages))
     }
 
-    /// When [`Thrift::overdue`] has something, unless it leaves before.
+    /// Returns the earliest deadline for [`Thrift::overdue`].
     pub(super) fn due(&self) -> Option<Duration> {
         self.nodes.values().filter_map(|held| held.due(self.period)).min()
     }
 
-    /// What has to leave now, by T2.
+    /// Takes the messages that have reached their maximum delay (T2).
     pub(super) fn overdue(
         &mut self,
         now: Duration,
@@ -125,7 +129,7 @@ mod tests {
 
     const PERIOD: Duration = Duration::from_millis(8);
 
-    /// Offers entry `index` at as many milliseconds. The entries of each message that leaves.
+    /// Offers entry `index` at `index` milliseconds. Returns the entries of each message sent.
     fn offer(thrift: &mut Thrift, index: u64, bytes: usize, is_awaited: bool) -> Vec<Vec<u64>> {
         let entries = vec![LogEntry { index, data: vec![0; bytes].into(), ..LogEntry::default() }];
         let kind = MessageType::MsgAppend as i32;

@@ -1,28 +1,31 @@
-//! How much of its log a leader keeps for the others.
+//! The leader's log truncation policy.
 //!
-//! - T1. What is not applied here stays; so does what a store's engine is not durable with, which each store sees to by itself
-//!   (I4 of `kv::log`).
-//! - T2. A replica that follows keeps what it lacks, and so does one to which a snapshot is on its way, from the snapshot on: as
-//!   long as the log has no more than [`Bounds::patience`] times the bytes of its bound, or of the range if that is more. A snapshot takes
-//!   longer the larger the range is, and what is written meanwhile has to be there afterwards, or the next one follows, for ever.
-//! - T3. One of which the leader does not know yet what it has keeps everything for so many looks; then it counts as gone.
-//! - T4. One that is gone keeps nothing once the log is beyond its bounds. It gets a snapshot when it is back.
-//! - T5. A log that is within its bounds is left alone, until what it has is old: then what nobody needs goes.
-//! - T6. A sleeping range never checks its log. Before it sleeps, its leader truncates the entries
-//!   that no replica needs, unless they are too few to be worth a command.
+//! - T1. Unapplied entries are kept. Each store also keeps entries beyond its own durable applied
+//!   index (I4 of `kv::log`).
+//! - T2. Entries needed by a live follower, or following an in-flight snapshot, are kept up to
+//!   [`Bounds::patience`] times the larger of the byte limit and the range size. Large ranges take
+//!   longer to send, and truncating concurrent writes would cause endless snapshots.
+//! - T3. A follower being probed blocks truncation for a limited number of checks, then counts as
+//!   down.
+//! - T4. Once the log exceeds its limits, nothing is kept for a down follower. It gets a snapshot
+//!   on return.
+//! - T5. A log within its limits is truncated only when old, and only by entries that no replica
+//!   needs.
+//! - T6. A quiesced range never checks its log. Before quiescing, the leader truncates unneeded
+//!   entries, unless they are too few to be worth a command.
 
 use crate::raft::{Follower, FollowerState};
 use crate::store::StoreConfig;
 
 /// See [`Bounds`].
 const PATIENCE: u64 = 4;
-/// Ten minutes of a second each.
+/// Ten minutes, at one check per second.
 const LOOKS: u64 = 600;
 const PROBING_LOOKS: u64 = 10;
 
 /// Entries that a sleeping range may keep. A purge copies fewer than this without delay.
 const SLEEPING_ENTRIES: u64 = 32;
-/// The same in bytes.
+/// Log bytes that a quiesced range may keep.
 const SLEEPING_BYTES: u64 = 64 << 10;
 
 /// Whether a log of this length is truncated before its range sleeps (T6).
@@ -36,16 +39,16 @@ pub(crate) fn is_due_before_sleep(entries: u64, bytes: u64) -> bool {
 pub(crate) struct Bounds {
     pub(crate) entries: u64,
     pub(crate) bytes: u64,
-    /// How many times its bytes a log may have for replicas that are there and slow.
+    /// Multiple of the byte limit allowed for slow, live followers.
     pub(crate) patience: u64,
-    /// Looks for which a log within its bounds is left alone.
+    /// Checks after which a log within its limits counts as old.
     pub(crate) looks: u64,
-    /// Looks after which a replica of which nothing is known counts as gone.
+    /// Checks after which a probed follower counts as down.
     pub(crate) probing_looks: u64,
 }
 
 impl Bounds {
-    /// As a store's settings have them.
+    /// Reads the limits from the store configuration.
     pub(crate) fn of(config: &StoreConfig) -> Bounds {
         Bounds {
             entries: config.log_entries_max,
@@ -57,17 +60,17 @@ impl Bounds {
     }
 }
 
-/// What a log has.
+/// A log's size and age.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Length {
     /// Index of the entry before the first.
     pub(crate) truncated: u64,
     pub(crate) applied: u64,
-    /// Bytes of its entries, about.
+    /// Approximate size of the entries.
     pub(crate) bytes: u64,
-    /// Bytes of the range: what a snapshot would cost.
+    /// The range size, which is the cost of a snapshot.
     pub(crate) range_bytes: u64,
-    /// Looks since it was truncated last.
+    /// Checks since the last truncation.
     pub(crate) looks: u64,
 }
 
@@ -78,8 +81,8 @@ impl Length {
     }
 }
 
-/// The last index that may go now, if some may and it is worth it. `probed` says for how many looks a replica's state has not
-/// been known.
+/// Returns the index to truncate to, if worthwhile. Each follower comes with the number of checks
+/// for which it has been probed.
 pub(crate) fn cut(
     bounds: &Bounds,
     length: &Length,
@@ -96,7 +99,7 @@ pub(crate) fn cut(
         FollowerState::Gone if is_beyond => None,
         FollowerState::Probed if probed >= bounds.probing_looks && is_beyond => None,
         FollowerState::Probed => is_patient.then_some(length.truncated),
-        // Within the bounds one that is gone is not given up yet.
+        // Within the limits, entries are kept even for a down follower.
         FollowerState::Gone | FollowerState::Follows | FollowerState::TakesSnapshot => {
             is_patient.then_some(follower.has)
         }

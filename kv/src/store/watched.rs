@@ -1,8 +1,7 @@
-//! The engine and the log of a store, watched: whichever read or write of theirs fails stops the store, whoever made it
-//! and whatever becomes of its error. Which writes are under way is kept, too ([`crate::store::stall`]).
+//! Fail-stop wrappers for the engine and log. Any I/O error stops the store, even if the caller
+//! ignores it. They also track running writes for [`crate::store::stall`].
 //!
-//! A replica that cannot read what it holds must not keep the lease: the others have the same data and take over once
-//! it is silent.
+//! A replica that cannot read its data must lose the lease, so that a healthy one takes over.
 
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -26,7 +25,7 @@ pub(crate) struct WatchedEngine {
 
 struct WatchedSnapshot {
     snapshot: Arc<dyn EngineSnapshot>,
-    /// The store itself keeps some ([`crate::store::shared::Shared::views`]), which must not keep the store.
+    /// Weak to avoid a cycle: the store holds snapshots ([`crate::store::shared::Shared::views`]).
     shared: Weak<Shared>,
 }
 
@@ -40,7 +39,7 @@ impl WatchedSnapshot {
     }
 }
 
-/// A log whose errors stop the store. A missing entry is no error of the disk: Raft asks for such.
+/// A log whose errors stop the store, except for missing entries, which Raft may request.
 pub(crate) struct WatchedLog {
     pub(crate) log: Arc<dyn RaftLog>,
     pub(crate) shared: SharedRef,
@@ -217,7 +216,7 @@ mod tests {
         }
     }
 
-    /// Caught: each life of a simulated node that ended while replicas were compared left its whole store behind.
+    /// A reference cycle would leak the store of a node that stops during a consistency check.
     #[test]
     fn a_view_that_the_store_keeps_does_not_keep_the_store() {
         let disk = SimDisk::new();

@@ -1,22 +1,23 @@
-//! The log's writer: the consensus loop goes on while the log is written.
+//! The log writer, which flushes while the consensus loop keeps running.
 //!
 //! ```text
-//!  turn ─▶ others are told ─▶ the log takes the batch ─▶ flush, by the writer ─▶ the core hears of it ─▶ acknowledgements leave
-//!                 └▶ others have it on their disks ─▶ committed ─▶ whoever waits hears of it
+//!  turn ─▶ send appends ─▶ append to log ─▶ writer flushes ─▶ notify core ─▶ send acks
+//!               └▶ followers persist ─▶ commit ─▶ notify proposers
 //! ```
 //!
-//! So what a majority of the others has is committed, and answered, whatever the leader's own disk does, and what is proposed
-//! meanwhile is on its way to them at once. What comes to the log during a flush goes with the next one.
+//! A quorum of followers can commit an entry regardless of the leader's disk, and new proposals are
+//! sent immediately. Batches appended during a flush join the next one.
 //!
-//! - W1. Writes end in the order in which they were begun.
-//! - W2. The core hears that a write has ended before anybody else does: an answer to what is sent then finds a core that knows.
-//! - W3. What no other replica can commit alone, the consensus loop writes itself, if nothing else is being written: nobody would
-//!   gain by two more changes of threads.
-//! - W4. A log that begins anew, or ends, is written alone ([`Effects::is_alone`](super::core::Effects)).
-//! - W5. When the disk is suspected ([`super::stall`]), the loop waits for the writer. A leader that cannot write is silent then,
-//!   and others are elected.
+//! - W1. Writes complete in order.
+//! - W2. The core is notified before the write's messages are sent, so it is current when responses
+//!   arrive.
+//! - W3. If the writer is idle, the consensus loop itself flushes writes that followers cannot
+//!   commit without it. This saves two thread switches.
+//! - W4. A log reset or removal is written alone ([`Effects::is_alone`](super::core::Effects)).
+//! - W5. During a disk stall ([`super::stall`]), the loop waits for the writer. A leader that
+//!   cannot write goes silent and is replaced.
 //!
-//! Bound: [`WRITES_MAX`] writes and [`WRITING_BYTES_MAX`] bytes. Beyond, the consensus loop waits.
+//! The consensus loop blocks beyond [`WRITES_MAX`] pending writes or [`WRITING_BYTES_MAX`] bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,12 +32,12 @@ use crate::rpc::RaftMessage;
 use crate::store::core::Persisting;
 use crate::store::shared::{SharedRef, StopOnPanic};
 
-/// Writes that are under way.
+/// Maximum pending writes.
 const WRITES_MAX: usize = 64;
-/// Bytes of their entries, or a single write.
+/// Maximum bytes of pending entries. A single write may exceed it.
 const WRITING_BYTES_MAX: usize = 16 << 20;
 
-/// A batch that the log has taken, and what follows when it is written.
+/// An appended batch, with the actions to take after its flush.
 #[derive(Default)]
 pub(crate) struct Write {
     pub(crate) must_sync: bool,
@@ -46,19 +47,19 @@ pub(crate) struct Write {
 }
 
 impl Write {
-    /// True iff something is to follow when it has ended.
+    /// Returns true if any action depends on this write.
     pub(crate) fn is_awaited(&self) -> bool {
         self.must_sync || !self.persisting.is_empty() || !self.after_sync.is_empty()
     }
 }
 
-/// What a write that has ended leaves for the core.
+/// A completed write, reported to the core.
 pub(crate) struct Written {
     pub(crate) persisting: Vec<Persisting>,
     bytes: usize,
 }
 
-/// The consensus loop's end: what it has under way.
+/// The consensus loop's handle to pending writes.
 pub(crate) struct Writes {
     queue: mpsc::Sender<Write>,
     ended: mpsc::Receiver<Written>,
@@ -66,7 +67,7 @@ pub(crate) struct Writes {
     bytes: usize,
 }
 
-/// The other end, with a loop of its own.
+/// The writer task.
 pub(crate) struct Writer {
     env: Env,
     log: Arc<dyn RaftLog>,
@@ -80,7 +81,7 @@ pub(crate) fn bytes_in(batch: &LogBatch) -> usize {
     batch.groups.iter().flat_map(|(_, write)| &write.entries).map(bytes_of).sum()
 }
 
-/// Both ends.
+/// Creates the writer and its handle.
 pub(crate) fn writer(env: Env, log: Arc<dyn RaftLog>, shared: SharedRef) -> (Writes, Writer) {
     let (sender, queue) = mpsc::channel(WRITES_MAX);
     let (done, ended) = mpsc::channel(WRITES_MAX);
@@ -128,13 +129,14 @@ impl Writes {
     }
 }
 
-/// The writer ends when the log has failed, and has said so.
+/// Returns the error for a stopped writer, which has already reported the log's failure.
 fn gone() -> LogError {
     LogError::Io("the log's writer has ended".into())
 }
 
 impl Writer {
-    /// Runs until the log fails or the consensus loop ends. `tell` sees to it that the core looks at what has ended.
+    /// Runs until the log fails or the consensus loop ends. `tell` prompts the core after each
+    /// flush.
     pub(crate) async fn run(mut self, tell: impl Fn()) {
         let _stop = StopOnPanic { shared: self.shared.clone(), what: "log" };
         let mut writes = Vec::new();
@@ -145,7 +147,7 @@ impl Writer {
                 return;
             }
             for Write { persisting, after_sync, bytes, .. } in writes.drain(..) {
-                // By W2. There is room for all that were begun.
+                // Notify the core before sending (W2). The channel has room for all pending writes.
                 if self.ended.try_send(Written { persisting, bytes }).is_err() {
                     return;
                 }

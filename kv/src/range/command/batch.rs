@@ -10,7 +10,7 @@ use crate::range::rejection::Rejection;
 use crate::range::size::Size;
 use crate::range::state::{RangeState, damaged};
 
-/// Bytes of a batch at most, as [`crate::range::batch::WriteBatch::bytes`] counts them; a larger one is rejected.
+/// Maximum batch size, as measured by [`crate::range::batch::WriteBatch::bytes`].
 pub const MAX_BATCH_BYTES: usize = MAX_COMMAND_BYTES - 1024;
 
 /// Changes to keys of the range, all or none.
@@ -19,7 +19,7 @@ pub struct Batch {
     /// The changes in order.
     #[prost(message, repeated, tag = "1")]
     pub ops: Vec<BatchOp>,
-    /// By how much the range's versions grow, if they do.
+    /// The change in range size, if any.
     #[prost(message, optional, tag = "2")]
     pub growth: Option<Size>,
 }

@@ -1,10 +1,11 @@
-//! Changes nothing: each replica keeps a view of what it holds as of this entry, so that they can be compared (`store::check`).
+//! Makes each replica keep an engine snapshot at this entry for a consistency check
+//! (`store::check`).
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::state::RangeState;
 
-/// Says when the replicas are to be compared. The proposer is told the entry's index.
+/// Starts a consistency check. Returns the entry's index to the proposer.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Checksum {}
 

@@ -1,7 +1,6 @@
-//! The range has its right neighbour's keys from here on.
+//! Commits a merge: the range takes over its right neighbour's keys.
 //!
-//! What the neighbour is lies beside this range on each store: whoever applies the command brings both together
-//! ([`RangeState::absorb`]).
+//! Each store has both replicas, and the apply loop combines them ([`RangeState::absorb`]).
 
 use super::{Kind, SideEffects, Taken};
 use crate::engine::{EngineBatch, EngineError};
@@ -9,7 +8,7 @@ use crate::range::merge::Merging;
 use crate::range::rejection::Rejection;
 use crate::range::state::{RangeState, damaged};
 
-/// By M4 to M7 of `range::merge`.
+/// Commits a merge (M4 to M7 of `range::merge`).
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct CommitMerge {
     /// The neighbour, which is frozen.
@@ -18,13 +17,13 @@ pub struct CommitMerge {
     /// The lease index that all of its replicas have applied.
     #[prost(uint64, tag = "2")]
     pub lease_index: u64,
-    /// The lease of the whole begins here: after everything that was written to the neighbour.
+    /// Earliest start of the merged lease: after all writes to the right range.
     #[prost(fixed64, tag = "3")]
     pub lease_start: u64,
-    /// When the neighbour's lease ends: that of the whole ends no earlier.
+    /// End of the right range's lease. The merged lease ends no earlier.
     #[prost(fixed64, tag = "4")]
     pub lease_end: u64,
-    /// What was closed on the neighbour. No less is closed here before this is proposed.
+    /// The right range's closed timestamp. The left range closes it before proposing.
     #[prost(fixed64, tag = "5")]
     pub closed_ts: u64,
 }

@@ -1,4 +1,4 @@
-//! On the meta range: what a range says of itself.
+//! Records a range's descriptor in the meta range's directory.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};

@@ -1,4 +1,4 @@
-//! Writes at or below a timestamp are refused from now on. The floor never sinks.
+//! Raises the GC threshold, at or below which writes are rejected. It never decreases.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};

@@ -1,4 +1,4 @@
-//! Nothing is applied any more: the range's left neighbour takes it.
+//! Freezes the right range of a merge, so that it applies no further commands.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
@@ -6,13 +6,13 @@ use crate::range::merge::{Frozen, Merging};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
-/// By M2 and M3 of `range::merge`.
+/// Freezes a range for a merge (M2 and M3 of `range::merge`).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Freeze {
-    /// Who takes it, and what all of its replicas have applied.
+    /// The left range, and the lease index that all replicas of this range have applied.
     #[prost(message, required, tag = "1")]
     pub frozen: Frozen,
-    /// Of the range's descriptor, as the neighbour has named it.
+    /// The descriptor generation that the left range expects.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
 }

@@ -1,10 +1,10 @@
-//! On the meta range: takes fresh ids, of which no two are ever the same.
+//! Allocates unique IDs on the meta range.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::state::RangeState;
 
-/// The body is how many.
+/// The body is the number of IDs.
 pub(super) enum AllocateIds {}
 
 impl Kind for AllocateIds {

@@ -1,9 +1,10 @@
-//! Replaces one lease by another, or by a longer one.
+//! Acquires, extends or transfers a lease.
 //!
-//! A new sequence starts at or after the old expiration, or is handed over: by the old holder, which serves nothing any more
-//! and says what it has served ([`ReadSummary`]). An extension keeps holder, incarnation and start. None ends
-//! before the lease that it replaces, and a new one begins above what is closed. Its holder votes, and goes on voting. The previous lease is named whole: whoever
-//! proposed under a belief that is out of date is rejected.
+//! A new sequence starts at or after the old expiration, unless the old leaseholder has stopped
+//! serving and transfers the lease with a [`ReadSummary`]. It also starts above the closed
+//! timestamp. An extension keeps the holder, incarnation and start. Expirations never decrease, and
+//! the holder must be a voter that is not leaving. The command includes the entire previous lease,
+//! so stale proposals are rejected.
 
 use bytes::Bytes;
 
@@ -17,16 +18,16 @@ use crate::range::state::RangeState;
 /// Replaces one lease by another.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LeaseChange {
-    /// What the proposer believes to be current; applied only if it is.
+    /// The expected current lease. The command is rejected if it differs.
     #[prost(message, optional, tag = "1")]
     pub previous: Option<Lease>,
-    /// What comes instead.
+    /// The new lease.
     #[prost(message, required, tag = "2")]
     pub next: Lease,
-    /// The incarnation of the old holder, if it hands the lease over.
+    /// For a transfer, the old leaseholder's incarnation.
     #[prost(fixed64, optional, tag = "3")]
     pub handed_over_by: Option<u64>,
-    /// What the old holder has served, if it hands the lease over. The transaction layer's.
+    /// For a transfer, the read summary encoded by the transaction layer.
     #[prost(bytes = "bytes", tag = "4")]
     pub summary: Bytes,
 }
@@ -41,7 +42,7 @@ impl Kind for LeaseChange {
         if *previous != state.lease {
             return Err(Rejection::Lease);
         }
-        // By M2 of `range::members`: whoever is to go does not get it.
+        // An outgoing replica cannot hold the lease (M2 of `range::members`).
         if !state.descriptor.may_lead(ReplicaId(next.replica_id)) {
             return Err(Rejection::Members);
         }

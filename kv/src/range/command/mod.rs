@@ -1,12 +1,11 @@
-//! The replicated command: what an entry of a range's Raft log says.
+//! Replicated commands: the payloads of Raft log entries.
 //!
-//! An entry is a version byte and a protobuf [`Command`]. A kind of command is a file below and a line in the list at
-//! `commands!`: the file says what the command holds, which keys it is about, what it is checked against, and what it does.
-//! Tags are never reused. A kind that a node does not
-//! know stops the node, because skipping it would make its copy differ from the others'.
+//! An entry is a version byte and a protobuf [`Command`]. Each kind has a line in `commands!` and a
+//! submodule that defines its body, key span, checks and effect. Tags are never reused. An unknown
+//! kind stops the node, because skipping it would make replicas diverge.
 //!
-//! What a command does beyond the engine is a [`SideEffects`]: whoever applies commands carries those out, and knows no
-//! kinds.
+//! Effects outside the engine are returned as [`SideEffects`], so the apply loop is independent of
+//! command kinds.
 
 mod batch;
 mod checksum;
@@ -47,23 +46,24 @@ pub use truncate::Truncate;
 
 const VERSION: u8 = 1;
 
-/// Bytes of an encoded command at most, with a mebibyte and more to spare in the largest message that nodes send to each
-/// other: what could not be sent must not get into the log, because everything behind it would wait for it for ever.
+/// Maximum encoded command size, at least 1 MiB below the message size limit. An entry too large to
+/// send would block the log forever.
 pub const MAX_COMMAND_BYTES: usize = 16 << 20;
 
-/// What all kinds of commands have. The functions are pure: of the command and of replicated state alone.
+/// A kind of command. Its functions depend only on the command and replicated state.
 trait Kind {
-    /// What the command holds.
+    /// The payload.
     type Body;
 
-    /// The command names the lease that it replaces, and is checked against nothing else that proposals are: no sequence,
-    /// no index, no floor.
+    /// The command names the lease it replaces, and skips the lease sequence, lease index and GC
+    /// threshold checks.
     const REPLACES_LEASE: bool = false;
 
-    /// The command makes Raft's configuration another one: its entry is of Raft's kind for that.
+    /// The command is proposed as a Raft configuration change.
     const CHANGES_MEMBERS: bool = false;
 
-    /// A range in use has such commands all the time, and they neither read the lease's end nor change on whom it may rest.
+    /// The command is frequent, and neither reads the lease expiration nor changes the lease's
+    /// supporters.
     const IS_ROUTINE: bool = false;
 
     /// The lowest and the highest of the user keys that it is about, if it is about keys.
@@ -71,15 +71,15 @@ trait Kind {
         None
     }
 
-    /// May it be applied? Beside what every proposal is checked against.
+    /// Runs the checks specific to this kind.
     fn check(_body: &Self::Body, _state: &RangeState) -> Result<(), Rejection> {
         Ok(())
     }
 
-    /// Changes the state, and adds to the engine's batch what that means there.
+    /// Updates `state` and adds the corresponding writes to `batch`.
     ///
     /// # Errors
-    /// [`EngineError::Corrupt`] when it makes no sense on this range: the node must stop.
+    /// [`EngineError::Corrupt`] if the command is invalid for this range. The node must stop.
     fn apply(
         body: Self::Body,
         state: &mut RangeState,
@@ -87,62 +87,62 @@ trait Kind {
     ) -> Result<SideEffects, EngineError>;
 }
 
-/// What applying a command did beyond the engine, for those who wait or listen.
+/// Effects of a command outside the engine, for waiters and observers.
 #[derive(Debug, Default, PartialEq)]
 pub struct SideEffects {
     /// A lease began or was extended.
     pub lease: Option<LeaseReplaced>,
-    /// A range has come into being beside this one.
+    /// The right range created by a split.
     pub created: Option<Box<RangeState>>,
-    /// A range beside this one is no more: this one has its keys, once it has [`RangeState::absorb`]ed it.
+    /// The right range of a merge, to be passed to [`RangeState::absorb`].
     pub taken: Option<Box<Taken>>,
-    /// The range has other members than before.
+    /// Membership changed.
     pub members: bool,
     /// The log up to this index is no longer needed.
     pub truncate: Option<u64>,
-    /// What the range holds now is to be compared.
+    /// A consistency check was requested at this index.
     pub is_compared: bool,
-    /// What the proposer is told: the first of the ids that it has allocated, or where the replicas are compared.
+    /// Result for the proposer: the first allocated ID, or the index of a consistency check.
     pub value: u64,
 }
 
-/// A range that is no more.
+/// A range subsumed by a merge.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Taken {
-    /// As it was.
+    /// The range's final descriptor.
     pub right: RangeDescriptor,
-    /// Whoever has applied its log up to this lease index has all of its keys.
+    /// A replica that has applied this lease index has all of the range's data.
     pub lease_index: u64,
 }
 
-/// The current lease is another than before, or a longer one.
+/// The lease was replaced or extended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LeaseReplaced {
-    /// What was current before, if anything ever was.
+    /// The previous lease, if any.
     pub previous: Option<Lease>,
-    /// What its holder has served, if it was handed over.
+    /// The read summary, if the lease was transferred.
     pub summary: Option<ReadSummary>,
 }
 
-/// Declares the command, its kinds, and who answers for each.
+/// Declares `Command`, its kinds and their implementations.
 macro_rules! commands {
     (tags $tags:tt; $($(#[$doc:meta])* $form:ident($tag:tt) $name:ident($body:ty) by $kind:ty;)+) => {
-        /// One replicated command with what its application is checked against.
+        /// A replicated command with the fields checked at apply time.
         #[derive(Clone, PartialEq, prost::Message)]
         pub struct Command {
-            /// Sequence of the lease it was proposed under. Lease commands name their previous lease instead.
+            /// Sequence of the proposer's lease. Lease commands name the previous lease instead.
             #[prost(uint64, tag = "1")]
             pub lease_sequence: u64,
-            /// Greater than every index applied before, or the command is a repetition. Zero for lease commands.
+            /// Replay protection: must exceed the applied lease index. Zero for lease commands.
             #[prost(uint64, tag = "2")]
             pub max_lease_index: u64,
-            /// Highest timestamp written; must be above the range's floor.
+            /// Highest timestamp written. Must be above the GC threshold.
             #[prost(fixed64, tag = "3")]
             pub write_ts: u64,
-            /// Nothing proposed after it is written at or below this timestamp, nor is what it writes itself.
+            /// Closed timestamp: neither this command nor a later one writes at or below it.
             #[prost(fixed64, tag = "15")]
             pub closed_ts: u64,
-            /// What to do.
+            /// The operation.
             #[prost(oneof = "CommandKind", tags = $tags)]
             pub kind: Option<CommandKind>,
         }
@@ -154,7 +154,7 @@ macro_rules! commands {
         }
 
         impl CommandKind {
-            /// What it is called.
+            /// Returns the name of the kind.
             pub fn name(&self) -> &'static str {
                 match self { $(Self::$name(_) => stringify!($name),)+ }
             }
@@ -169,12 +169,13 @@ macro_rules! commands {
                 match self { $(Self::$name(_) => <$kind as Kind>::REPLACES_LEASE,)+ }
             }
 
-            /// True iff it may be proposed under a lease that lasts longer than the log says.
+            /// Returns true if the command may be proposed under a lease extended by store
+            /// liveness.
             pub fn is_routine(&self) -> bool {
                 match self { $(Self::$name(_) => <$kind as Kind>::IS_ROUTINE,)+ }
             }
 
-            /// True iff it changes who votes, or learns.
+            /// Returns true for a membership change.
             pub fn changes_members(&self) -> bool {
                 match self { $(Self::$name(_) => <$kind as Kind>::CHANGES_MEMBERS,)+ }
             }
@@ -204,32 +205,32 @@ commands! {
     message("6") Split(Split) by Split;
     /// The log up to an index is no longer needed by any replica.
     message("7") Truncate(Truncate) by Truncate;
-    /// Writes at or below a timestamp are refused from now on. Never goes down.
+    /// Raises the GC threshold, at or below which writes are rejected.
     fixed64("8") SetFloor(u64) by floor::SetFloor;
-    /// On the meta range: what a range says of itself.
+    /// Records a descriptor in the meta range's directory.
     message("9") DirectoryUpsert(RangeDescriptor) by directory::DirectoryUpsert;
     /// On the meta range: takes this many fresh ids.
     uint64("10") AllocateIds(u64) by ids::AllocateIds;
     /// The range's next descriptor, with other members.
     message("11") ChangeReplicas(RangeDescriptor) by replicas::ChangeReplicas;
-    /// The replicas are compared as of here.
+    /// Starts a consistency check at this index.
     message("12") Checksum(Checksum) by Checksum;
-    /// The range is of another size than was believed.
+    /// Corrects the recorded range size.
     message("13") Recount(Recount) by Recount;
-    /// On the meta range: a node as it is from now on.
+    /// Updates a node descriptor in the meta range.
     message("14") ChangeNode(NodeDescriptor) by node::ChangeNode;
-    /// The range is to take its right neighbour.
+    /// Prepares a merge with the right neighbour.
     message("16") PrepareMerge(PrepareMerge) by PrepareMerge;
-    /// The range is to be taken by its left neighbour: nothing is applied any more.
+    /// Freezes the right range of a merge.
     message("17") Freeze(Freeze) by Freeze;
-    /// The range has its right neighbour's keys from here on.
+    /// Commits a merge with the right neighbour.
     message("18") CommitMerge(CommitMerge) by CommitMerge;
-    /// The range does not take its right neighbour.
+    /// Aborts a prepared merge.
     message("19") RollbackMerge(RollbackMerge) by RollbackMerge;
 }
 
 impl Command {
-    /// True iff it changes who votes, or learns.
+    /// Returns true for a membership change.
     pub fn changes_members(&self) -> bool {
         self.kind.as_ref().is_some_and(CommandKind::changes_members)
     }
@@ -242,7 +243,7 @@ impl Command {
         out.into()
     }
 
-    /// True iff a log entry is a [`Batch`]. What that holds is not read.
+    /// Returns true if the entry is a [`Batch`], without decoding its operations.
     pub fn is_batch(data: &Bytes) -> bool {
         #[derive(Message)]
         struct Glimpse {
@@ -253,8 +254,8 @@ impl Command {
             && Glimpse::decode(data.slice(1..)).is_ok_and(|glimpse| glimpse.batch.is_some())
     }
 
-    /// Reads a log entry. `None` means that it was written by a newer version or is damaged: either way this
-    /// node cannot go on with the range. Keys and values share the entry's buffer.
+    /// Decodes an entry, sharing its buffer. Returns `None` if it is corrupt or from a newer
+    /// version, in which case this replica cannot continue.
     pub fn from_entry_data(data: &Bytes) -> Option<Command> {
         if data.first() != Some(&VERSION) {
             return None;

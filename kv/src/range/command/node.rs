@@ -1,11 +1,11 @@
-//! Changes what the meta range has written down of a node.
+//! Updates a node descriptor in the meta range.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::nodes::NodeDescriptor;
 use crate::range::state::RangeState;
 
-/// The body is the node as it is from now on. The proposer is told 1 if that applies, by N2 of `range::nodes`.
+/// The body is the new descriptor. Returns 1 if the update is accepted (N2 of `range::nodes`).
 pub(super) enum ChangeNode {}
 
 impl Kind for ChangeNode {

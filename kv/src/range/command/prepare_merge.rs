@@ -1,4 +1,4 @@
-//! The range is to take its right neighbour: it changes neither bounds nor members until that is done, or given up.
+//! Prepares a merge: the left range's bounds and members stay fixed until commit or rollback.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
@@ -6,13 +6,13 @@ use crate::range::merge::{Merging, Takes};
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
-/// By M1 of `range::merge`.
+/// Prepares a merge (M1 of `range::merge`).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PrepareMerge {
-    /// What is taken, and under which lease it is to be frozen.
+    /// The right range, and the lease under which it must be frozen.
     #[prost(message, required, tag = "1")]
     pub takes: Takes,
-    /// Of this range's descriptor: all of its members have said that they are there.
+    /// This range's descriptor generation, whose members have all responded.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
 }

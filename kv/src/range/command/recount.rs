@@ -1,4 +1,4 @@
-//! The lease holder has gone through the range: it is of another size than was believed.
+//! Corrects the recorded range size after the leaseholder has scanned the range.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
@@ -6,13 +6,13 @@ use crate::range::rejection::Rejection;
 use crate::range::size::Size;
 use crate::range::state::RangeState;
 
-/// What was found at some applied index, less what was believed there. What has been written since is in neither.
+/// The measured size minus the recorded size at one applied index. Later writes affect neither.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Recount {
     /// The difference.
     #[prost(message, required, tag = "1")]
     pub difference: Size,
-    /// Of the descriptor then. Of other bounds nothing is said.
+    /// Descriptor generation at the scan. The correction is invalid for other bounds.
     #[prost(uint64, tag = "2")]
     pub generation: u64,
     /// False in log entries of stores up to format 9, which leave the range uncounted.

@@ -15,7 +15,7 @@ impl Kind for ChangeReplicas {
 
     const CHANGES_MEMBERS: bool = true;
 
-    /// By M1 to M3 of `range::members`.
+    /// Checks that the step is legal and keeps the leaseholder (M1 to M3 of `range::members`).
     fn check(next: &RangeDescriptor, state: &RangeState) -> Result<(), Rejection> {
         state.ensure_apart()?;
         let holder = state.lease.as_ref().map(|lease| ReplicaId(lease.replica_id));

@@ -1,4 +1,4 @@
-//! The range does not take its right neighbour, which was not frozen and never will be.
+//! Aborts a merge whose right range was not frozen and never will be.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
@@ -6,7 +6,7 @@ use crate::range::merge::Merging;
 use crate::range::rejection::Rejection;
 use crate::range::state::RangeState;
 
-/// By M4 of `range::merge`.
+/// Aborts a prepared merge (M4 of `range::merge`).
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct RollbackMerge {
     /// The neighbour.

@@ -1,8 +1,8 @@
-//! Divides a range in two that cover the same keys with the same replicas.
+//! Splits a range into two with the same replicas.
 //!
-//! Nothing moves: both sides' entries lie in the engine as before, and the right side begins a log of its own. It inherits
-//! lease, floor and what is closed, so that its holder serves at once. Only what is said of spans across the boundary is said again
-//! ([`crate::range::spans`]).
+//! No data moves. The right range starts its own log and inherits the lease, GC threshold and
+//! closed timestamp, so it can serve immediately. Only span entries that cross the split key are
+//! rewritten ([`crate::range::spans`]).
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ impl Kind for Split {
     ) -> Result<SideEffects, EngineError> {
         let floor = Timestamp::from_raw(state.applied.floor);
         let mut right = RangeState::initial(split.right, state.lease.clone(), floor);
-        // As far as this very command closes it: the left side goes on from there, and so does the right.
+        // Both sides continue from this command's closed timestamp.
         right.applied.closed_ts = state.applied.closed_ts;
         let size = state.applied.size;
         right.applied.size = size.half();

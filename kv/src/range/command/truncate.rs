@@ -1,13 +1,13 @@
-//! Allows the log to be cut.
+//! Log truncation.
 
 use super::{Kind, SideEffects};
 use crate::engine::{EngineBatch, EngineError};
 use crate::range::state::RangeState;
 
-/// Allows the log to be cut.
+/// Allows replicas to truncate the log.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Truncate {
-    /// Last index that may go.
+    /// Last index that may be removed.
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }

@@ -1,4 +1,4 @@
-//! Scripts over one range's state machine: `kv/testdata/machine`. `UPDATE_GOLDENFILES=1` writes what they show.
+//! State machine scripts in `kv/testdata/machine`. `UPDATE_GOLDENFILES=1` updates their output.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -27,10 +27,10 @@ use crate::sim::testing::{assert_finds, each_file};
 
 type Answer<T> = Result<T, Box<dyn Error>>;
 
-/// A range and what its log has made of it.
+/// The range under test.
 struct World {
     state: RangeState,
-    /// What a split has made of its right side.
+    /// The right range of the last split.
     right: Option<RangeState>,
     mutant: Option<Mutant>,
 }
@@ -43,7 +43,7 @@ impl World {
         World { state: RangeState::initial(data, None, Timestamp::ZERO), right: None, mutant }
     }
 
-    /// Applies an entry; says what came of it, and what goes to the engine.
+    /// Applies an entry and describes its outcome and engine writes.
     fn entry(&mut self, data: Bytes) -> Answer<String> {
         let index = self.state.applied.index + 1;
         let entry = Entry { index, term: 6, data, ..Entry::default() };
@@ -53,7 +53,7 @@ impl World {
             if let Some(right) = &effects.created {
                 self.right = Some((**right).clone());
             }
-            // As whoever applies commands does.
+            // Mirror the apply loop.
             if effects.taken.is_some() {
                 let right = self.right.take().ok_or("there is no right side")?;
                 self.state.absorb(&right, &mut batch);
@@ -92,7 +92,7 @@ impl goldenscript::Runner for World {
         let mut args = line.consume_args();
         let first = args.next_pos().unwrap_or_default();
         let kind = match &line.name[..] {
-            // The meta range instead, which knows the ranges of the beginning.
+            // Switch to the meta range, with the initial directory.
             "meta" => {
                 let ranges = initial_ranges(&[NodeId(1), NodeId(2), NodeId(3)]);
                 let meta = RangeState::initial(ranges[0].clone(), None, Timestamp::ZERO);
@@ -140,7 +140,7 @@ impl goldenscript::Runner for World {
                 self.right = Some(std::mem::replace(&mut self.state, right));
                 return Ok(String::new());
             }
-            // What a new leader begins with.
+            // A new leader's empty entry.
             "empty" => return self.entry(Bytes::new()),
             "raw" => {
                 let bytes: Result<Vec<u8>, _> = first.split('.').map(str::parse).collect();
@@ -153,7 +153,7 @@ impl goldenscript::Runner for World {
                 let next = lease(first)?;
                 CommandKind::Lease(LeaseChange { previous, next, handed_over_by, summary })
             }
-            // From, to: what is said of the span.
+            // Write a span entry. Arguments: start and end.
             "span" => {
                 let mut batch = WriteBatch::default();
                 let mut bound = || Bytes::from(args.next_pos().unwrap_or_default().to_owned());
@@ -186,7 +186,7 @@ impl goldenscript::Runner for World {
                 let right = RangeDescriptor { range_id, start: key, generation, ..old.clone() };
                 CommandKind::Split(Split { left, right })
             }
-            // Other bytes than were believed, in the data and in the history.
+            // Arguments: corrections to the data and history sizes.
             "recount" => {
                 let generation = self.state.descriptor.generation;
                 let generation = args.take_key("generation").map_or(Ok(generation), str::parse)?;
@@ -194,7 +194,7 @@ impl goldenscript::Runner for World {
                 let difference = Size { data: first.parse()?, history, intents: 0 };
                 CommandKind::Recount(Recount { difference, generation, includes_intents: true })
             }
-            // The range is to take the other side, which has this lease.
+            // Prepare a merge. Argument: the right range's lease sequence.
             "prepare" => {
                 let right = self.right.as_ref().ok_or("there is no right side")?;
                 let sequence = first.parse()?;
@@ -251,7 +251,7 @@ impl goldenscript::Runner for World {
     }
 }
 
-/// What is said of spans, and where data have changed since.
+/// Formats span entries and their modified subspans.
 fn spans_text(state: &RangeState) -> String {
     let span = |(start, end): (&Bytes, &Bytes)| {
         format!("[{}, {})", start.escape_ascii(), end.escape_ascii())

@@ -27,7 +27,7 @@ const SUSPENDED_AFTER: Duration = Duration::from_secs(5);
 const MANY_RANGES: usize = 100;
 const CALM_ROUNDS: u64 = 10;
 
-/// What the monitor last found.
+/// The monitor's latest result.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HealthReport {
     /// Why the node is not ready, if it is not.

@@ -1,8 +1,7 @@
-//! A cluster that is nothing but nodes and the places of replicas: what the planner ([`crate::placement`]) makes of it, from three
-//! nodes to a thousand.
+//! A model of nodes and replica locations for testing [`crate::placement`] with 3 to 1,000 nodes.
 //!
-//! Moves are done as soon as they are planned, step by step, as a lease holder would; after each step more than half of the voters must
-//! be heard (D3 of `placement`).
+//! Moves execute immediately, in the steps that a leaseholder would take. Each step must keep a
+//! live quorum (D3 of `placement`).
 
 mod phases;
 
@@ -18,17 +17,17 @@ use crate::placement::{
 use crate::range::descriptor::{RangeDescriptor, Replica, ReplicaKind};
 use crate::range::members::{Next, Place};
 
-/// Rounds after which a plan that still goes on is taken for one that never ends.
+/// Rounds after which planning is assumed not to converge.
 const ROUNDS_MAX: usize = 100_000;
 
-/// A range and what is known of it.
+/// A simulated range.
 #[derive(Clone, Debug)]
 pub struct Known {
-    /// What the directory has of it.
+    /// The descriptor.
     pub range: RangeDescriptor,
-    /// What is asked of it.
+    /// The resolved zone configuration.
     pub terms: Arc<Terms>,
-    /// What its holder says.
+    /// The reported statistics.
     pub figures: Figures,
 }
 
@@ -39,15 +38,15 @@ pub struct World {
     pub hosts: BTreeMap<NodeId, Host>,
     /// The ranges.
     pub ranges: BTreeMap<RangeId, Known>,
-    /// Ranges that move already, and never get there.
+    /// Moves that stay in progress forever.
     pub moving: BTreeMap<RangeId, Vec<Place>>,
-    /// What is asked of placement.
+    /// Placement settings.
     pub policy: Policy,
-    /// The terms of all ranges for which none are said: they share them, as those of a cluster do.
+    /// The default configuration, shared between ranges as in a real cluster.
     usual: Arc<Terms>,
 }
 
-/// What it took until nothing was left to do.
+/// The cost of converging.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Settled {
     /// Replicas that were made.
@@ -59,7 +58,7 @@ pub struct Settled {
 }
 
 impl World {
-    /// There is a node, or it is another way than before. Where it is stays as it was if nothing is said of it.
+    /// Adds or updates a node. `None` keeps its locality.
     pub fn host(&mut self, node: NodeId, is_up: bool, stays: bool, locality: Option<Locality>) {
         let known = self.hosts.get(&node).map(|host| host.locality.clone());
         let locality = locality.or(known).unwrap_or_default();
@@ -69,14 +68,14 @@ impl World {
         );
     }
 
-    /// There is a range with these members.
+    /// Adds a range with these members.
     pub fn range(&mut self, id: RangeId, replicas: Vec<Replica>) {
         let range = RangeDescriptor { range_id: id.0, replicas, ..RangeDescriptor::default() };
         let known = Known { range, terms: self.usual.clone(), figures: Figures::default() };
         self.ranges.insert(id, known);
     }
 
-    /// There is a range with one voter on each of these nodes.
+    /// Adds a range with one voter on each node.
     pub fn range_on(&mut self, id: RangeId, nodes: &[NodeId]) {
         let voters = (1..).zip(nodes).map(|(id, node)| Replica::voter(ReplicaId(id), *node));
         self.range(id, voters.collect());
@@ -96,7 +95,7 @@ impl World {
         plan(&hosts, self.views(), &self.moving, &self.policy)
     }
 
-    /// One round of planning who serves what.
+    /// Plans one round of lease transfers.
     pub fn plan_leases(&self) -> Vec<LeaseMove> {
         let hosts: Vec<Host> = self.hosts.values().cloned().collect();
         let most = self.policy.lease_moves_among(hosts.len(), self.ranges.len());
@@ -107,10 +106,10 @@ impl World {
         self.hosts.get(&node).is_some_and(|host| host.is_up)
     }
 
-    /// Takes the steps of a move, as a lease holder does. How many replicas were made.
+    /// Executes a move step by step and returns the number of replicas created.
     ///
     /// # Panics
-    /// When a step is none that a range may take, or takes its majority.
+    /// If a step is illegal or loses the quorum.
     pub fn carry_out(&mut self, planned: &Move) -> u64 {
         let mut range = self.ranges[&planned.range].range.clone();
         let votes = |member: &Replica| {
@@ -164,7 +163,7 @@ impl World {
         self.settle_by(&mut World::plan)
     }
 
-    /// As [`World::settle`], with somebody who looks at each round: it is to give what [`World::plan`] does.
+    /// Like [`World::settle`], with a wrapper around [`World::plan`] to observe each round.
     pub fn settle_by(&mut self, plan: &mut dyn FnMut(&World) -> Vec<Move>) -> Settled {
         let mut settled = Settled::default();
         loop {
@@ -183,10 +182,10 @@ impl World {
         }
     }
 
-    /// Plans leases and gives them away until nothing is left to do. How many.
+    /// Transfers leases until the plan is empty, and returns the count.
     ///
     /// # Panics
-    /// When that never ends.
+    /// If planning does not converge.
     pub fn settle_leases(&mut self) -> usize {
         let mut given = 0;
         for _ in 0..ROUNDS_MAX {

@@ -1,4 +1,4 @@
-//! What happens to a large cluster in its life, one after the other, and what has to move for it at least.
+//! A sequence of events in a large cluster, each with its minimum data movement.
 
 use crate::ids::{NodeId, RangeId};
 use crate::placement::{Figures, Locality, Move};
@@ -8,21 +8,21 @@ use super::{Settled, World};
 /// Regions, and zones in each.
 const REGIONS: u64 = 3;
 const ZONES: u64 = 3;
-/// Of so many ranges one is a hot spot.
+/// Spacing of hot spots, in ranges.
 const HOT: u64 = 200;
 
-/// Something that has happened, and what came of it.
+/// A cluster event and its cost.
 #[derive(Clone, Debug)]
 pub struct Phase {
-    /// What has happened.
+    /// The event's name.
     pub name: &'static str,
-    /// What moved until nothing was left to do.
+    /// The movement needed to converge.
     pub settled: Settled,
-    /// Bytes that had to move: what was lost, what is to go, or the share of those who came.
+    /// Minimum bytes to move: lost data, decommissioned data or the new nodes' share.
     pub unavoidable: u64,
     /// Leases that moved then.
     pub leases: usize,
-    /// What the busiest node serves, in parts of a hundred of what nodes serve on average.
+    /// The busiest node's load as a percentage of the average.
     pub busiest: u64,
 }
 
@@ -53,12 +53,11 @@ fn founded(nodes: u64, ranges: u64) -> World {
     world
 }
 
-/// Lets a cluster of so many nodes and ranges live: nodes come, are lost, and leave, a region burns down and comes back empty,
-/// and some ranges get busy. Of these that happens whose name `is_wanted`, on what those before have left. `plan` is to give what
-/// [`World::plan`] does.
+/// Runs the phases selected by `is_wanted` in sequence: nodes join, fail and leave, a region fails
+/// and returns empty, and some ranges become hot. `plan` must wrap [`World::plan`].
 ///
 /// # Panics
-/// When a range loses its majority by a move, or moves never end.
+/// If a move loses a quorum or planning does not converge.
 pub fn phases(
     (nodes, ranges): (u64, u64),
     is_wanted: &dyn Fn(&str) -> bool,

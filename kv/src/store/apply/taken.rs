@@ -1,4 +1,4 @@
-//! Ranges that are no more on this store: their keys are a neighbour's, or a snapshot's. By M6 to M8 of `range::merge`.
+//! Removes replicas subsumed by a merge or a snapshot (M6 to M8 of `range::merge`).
 
 use super::{Applier, Pass};
 use crate::engine::{EngineBatch, EngineError};
@@ -12,10 +12,10 @@ use crate::store::credit::Applying;
 use crate::store::gone;
 use crate::store::shared::Shared;
 
-/// A range that is no more, and the lowest id that a replica of it could have.
+/// A subsumed range and its lowest unused replica ID.
 pub(super) type Ended = (RangeId, ReplicaId);
 
-/// The core ends their groups at once, and their logs when the engine is durable with what was written until now.
+/// Tells the core to drop the groups now, and their logs after the next engine sync.
 pub(super) fn tell_ended(shared: &Shared, ended: Vec<Ended>) {
     if !ended.is_empty() {
         shared.notify(|notices| notices.taken.extend(ended.iter().map(|(range, _)| *range)));
@@ -24,10 +24,10 @@ pub(super) fn tell_ended(shared: &Shared, ended: Vec<Ended>) {
 }
 
 impl Applier {
-    /// The range has its right neighbour's keys from here on.
+    /// Absorbs the right range of a merge.
     ///
     /// # Errors
-    /// [`EngineError::Corrupt`] when they are not all here: the store must stop.
+    /// [`EngineError::Corrupt`] if its replica is missing or behind. The store must stop.
     pub(super) fn take_keys(
         &mut self,
         range: RangeId,
@@ -41,7 +41,7 @@ impl Applier {
         let (Some(right), Some(state)) = (right, self.states.get_mut(&range)) else {
             return Err(EngineError::Corrupt(format!("{range} takes {id}, which is not all here")));
         };
-        // From here on nobody sees it: its state is gone with the next batch.
+        // Unpublish the right range before the next batch deletes its state.
         self.shared.hide(id);
         pass.touched.remove(&id);
         state.absorb(&right, &mut pass.batch);
@@ -69,12 +69,13 @@ impl Applier {
         gone::note(old, batch)
     }
 
-    /// What was on its way to a range that is no more.
+    /// Releases the apply budget of a subsumed range's task.
     pub(super) fn skip(&self, bytes: usize) {
         self.shared.notify(|notices| notices.skipped.merge(Applying { bytes, tasks: 1 }));
     }
 
-    /// The ranges here that make way for a snapshot: it proves that they are no more, and nobody here can take them.
+    /// Returns the local ranges that the snapshot supersedes and no local neighbour can still
+    /// absorb.
     pub(super) fn superseded_by(&self, new: &RangeDescriptor) -> Vec<RangeId> {
         let all = || self.states.values().map(|state| &state.descriptor);
         let others = || all().filter(|left| left.id() != new.id() && !new.supersedes(left));
@@ -82,7 +83,7 @@ impl Applier {
         old.map(RangeDescriptor::id).collect()
     }
 
-    /// A snapshot takes the place of this range. It has to be in the snapshot's note, which is written next.
+    /// Unpublishes a superseded range. The caller must record it in the installation marker.
     pub(super) fn make_way(&mut self, range: RangeId) -> Option<RangeDescriptor> {
         let RangeState { descriptor, lease, .. } = self.states.remove(&range)?;
         self.shared.hide(range);

@@ -1,4 +1,4 @@
-//! Closing timestamps on ranges on which nothing happens: [`crate::store::closing`].
+//! Advances closed timestamps on idle ranges: see [`crate::store::closing`].
 
 use super::{Core, Replica};
 use crate::clock::Timestamp;
@@ -12,7 +12,8 @@ use crate::store::shared::{Changes, Place};
 pub(super) const CLOSING_TICKS: u64 = 5;
 
 impl Replica {
-    /// Where its log ends, if this replica has the lease, and nothing was proposed since this was last asked.
+    /// Returns the log position if this replica holds the lease and proposed nothing since the last
+    /// call.
     fn quiet_at(&mut self, holder: Holder, now: Timestamp) -> Option<Place> {
         let state = self.state.as_ref().filter(|_| !self.is_installing)?;
         // Nothing is closed beyond the lease's end, nor under one that is being handed over.
@@ -25,19 +26,19 @@ impl Replica {
         let given = if self.lease_index.0 == sequence { self.lease_index.1 } else { 0 };
         let place = Place { sequence, lease_index: given.max(state.lease_index) };
         let is_quiet = std::mem::replace(&mut self.closed_at, place) == place;
-        // Who its members are is known when all is applied: they are told.
+        // Updates go to the members, which are known only once all entries are applied.
         (is_quiet && self.group.is_applied() && self.applying == 0).then_some(place)
     }
 }
 
-/// Closes a range's timestamps. False: somebody is still to write below.
+/// Tries to close `target`. Returns false if a pending write prevents it.
 fn closes(env: &Env, tracker: &Tracker, target: Timestamp) -> bool {
     env.mutation(Mutant::CloseOverWriters) || tracker.close(target) >= target
 }
 
 impl Core {
-    /// Closes what the lag allows on the ranges held here to which nothing was proposed since the last time. Here and not elsewhere:
-    /// in the order in which commands get their places. Whoever has a lease is awake, or leads in its sleep.
+    /// Advances the closed timestamp of idle ranges leased here. Runs in the core so that it is
+    /// ordered with lease index assignment. Every leaseholder is awake or a quiesced leader.
     pub(super) fn close_quiet(&mut self, now: Timestamp) {
         let target = now.saturating_sub(self.config.closed_lag);
         let mut changes: Changes =

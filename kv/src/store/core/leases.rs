@@ -1,4 +1,4 @@
-//! Leases in the log: acquired, extended, and followed by the leadership. The rules are I1 to I4 of `store::core`.
+//! Lease acquisition, extension and colocation with leadership (I1 to I4 of `store::core`).
 
 use std::sync::atomic::Ordering;
 
@@ -12,7 +12,7 @@ use crate::store::proposal::{Proposal, Waiter};
 use crate::store::shared::Published;
 
 impl Core {
-    /// Acquires or extends the lease of a range that is led here, or hands the leadership to whoever has it.
+    /// Acquires or extends the lease as leader, or transfers leadership to the leaseholder.
     pub(super) fn keep_lease(&mut self, range: RangeId, now: Timestamp, state: &Published) {
         let holder = self.holder;
         let duration = self.config.lease_duration;
@@ -29,7 +29,7 @@ impl Core {
         let others: Vec<ReplicaId> =
             others.filter(|other| *other != id && state.descriptor.may_lead(*other)).collect();
         let mut now = now;
-        // No clock that was right has made such a lease, and nobody else has one that could show it.
+        // A faulty clock produced this lease, and there is no other replica's clock to respect.
         if let Some(lease) = state
             .lease
             .as_ref()
@@ -44,11 +44,12 @@ impl Core {
         let next = match &state.lease {
             Some(lease) if lease.is_held_by(holder) && now < end => {
                 if state.tracker.is_revoked(lease.sequence) {
-                    // It is being handed over, or nobody knows whether it was: then it ends.
+                    // A transfer is in progress or has an unknown outcome. Let the lease expire.
                     return;
                 }
                 let due = end.saturating_sub(self.config.lease_renewal);
-                // What it has rested on is made a plain lease at once: Q4 of `store::support`.
+                // Record any support-based extension in the log immediately
+                // (Q4 of `store::support`).
                 if now < due && state.is_plain() {
                     replica.quiet_until = due;
                     return;
@@ -63,14 +64,15 @@ impl Core {
                 }
                 return;
             }
-            // By M2 of `range::members` whoever is to go takes no lease, nor does who is to end: unless nobody has taken it for long.
+            // An outgoing replica takes no lease (M2 of `range::members`). A draining node takes
+            // one only if the range has long had none.
             _ if !state.descriptor.may_lead(id)
                 || self.shared.draining.load(Ordering::SeqCst)
                     && !others.is_empty()
                     && now < end.saturating_add(duration * 2) =>
             {
                 replica.pledges.end_call(self.ticks);
-                // In each term another one first: who is asked may be about to end as well.
+                // Rotate targets by term, since a target may be draining too.
                 let turn = replica.group.term() as usize % others.len().max(1);
                 let in_turn = others.iter().cycle().skip(turn).take(others.len());
                 in_turn.for_each(|other| replica.group.transfer_to(*other));

@@ -1,6 +1,6 @@
-//! Replicas that come and go, as the core sees it: joint configurations are left, and replicas that were removed end.
+//! Leaves joint configurations and destroys removed replicas.
 //!
-//! How members change are the rules of [`crate::range::members`], how a replica ends those of [`crate::store::removal`].
+//! See [`crate::range::members`] and [`crate::store::removal`] for the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -17,43 +17,44 @@ use crate::store::apply::Work;
 use crate::store::proposal::{Proposal, Waiter};
 use crate::store::shared::Published;
 
-/// Ticks between two looks for replicas that hear of no leader.
+/// Ticks between scans for leaderless replicas.
 const LOOK_TICKS: u64 = 30;
 /// Ticks without a word of its leader after which a replica asks whether it was removed.
 const SILENT_TICKS: u64 = 30;
 
-/// Replicas that are pledged, and are asked about in one look: such a one does not miss its leader, and may have missed its removal.
+/// Fortified followers checked per scan. They expect no heartbeats and may have missed their
+/// removal.
 const SLEEPERS: usize = 16;
-/// Replicas that are gone through for them at one look: most may be led from here.
+/// Replicas visited per scan to find them, since most may be leaders.
 const VISITS: usize = 256;
 
-/// Replicas that are on their way out at a time. Whoever asks about others asks again.
+/// Maximum concurrent removals. Further ones are retried later.
 const ENDING_MAX: usize = 64;
 
-/// What the core knows of replicas that were removed, or may have been.
+/// Replicas that have been, or may have been, removed.
 #[derive(Default)]
 pub(super) struct Leaving {
-    /// They have applied that they are no members, and have no group any more.
+    /// Replicas that applied their own removal and have no group.
     excluded: BTreeSet<RangeId>,
-    /// The log is to forget them, and to keep the lowest id that may come.
+    /// Logs to delete, each with the lowest replica ID allowed afterwards.
     pub(super) ending: Vec<(RangeId, ReplicaId)>,
-    /// The apply loop was told that they go.
+    /// Removals sent to the apply loop.
     ordered: BTreeSet<RangeId>,
     /// Ranges that were merged away. Their logs wait for the engine.
     pub(super) merged: BTreeSet<RangeId>,
-    /// Right sides of splits that the engine may still lose, with their left sides: R5 of `store::removal`.
+    /// Maps right to left ranges for splits that are not yet durable (R5 of `store::removal`).
     pub(super) unsynced_splits: BTreeMap<RangeId, RangeId>,
-    /// The last of those that are pledged that was asked about.
+    /// The last fortified follower checked.
     asked: Option<RangeId>,
 }
 
 impl Leaving {
-    /// True iff the range's log may have to make the right side of a split once more.
+    /// Returns true if recovery may need this range's log to replay a split.
     pub(super) fn owes_split(&self, range: RangeId) -> bool {
         self.unsynced_splits.values().any(|left| *left == range)
     }
 
-    /// A replica of the range lives here: what was before it is gone.
+    /// Clears the removal state of a range's previous replica.
     pub(super) fn forget(&mut self, range: RangeId) {
         self.excluded.remove(&range);
         self.ordered.remove(&range);
@@ -61,7 +62,7 @@ impl Leaving {
 }
 
 impl Replica {
-    /// True iff this replica hears of no leader, and is none.
+    /// Returns true if this is a follower without recent contact with a leader.
     fn is_lost(&self, tick: u64) -> bool {
         let heard =
             |leader| leader == self.group.id() || tick - self.peers.heard(leader) <= SILENT_TICKS;
@@ -70,7 +71,7 @@ impl Replica {
 }
 
 impl Core {
-    /// Nodes with which ranges are shared are heard all the time: the clock is judged by them, and they support this one.
+    /// Updates the nodes that share ranges with this one, for clock checks and store liveness.
     pub(crate) fn count_peers(&self) {
         let states = self.replicas.values().filter_map(|replica| replica.state.as_ref());
         let members = states.flat_map(|state| &state.descriptor.replicas);
@@ -80,12 +81,12 @@ impl Core {
         self.shared.supports().set_neighbours(nodes);
     }
 
-    /// Proposes to leave a joint configuration, if this replica has the lease. By M4 of `range::members`.
+    /// Proposes leaving a joint configuration if this is the leaseholder (M4 of `range::members`).
     pub(super) fn leave_joint(&mut self, range: RangeId, now: Timestamp, state: &Published) {
         let holder = self.holder;
         let holds = |lease: &&Lease| lease.is_held_by(holder) && now < state.lease_end();
         let Some(replica) = self.replicas.get_mut(&range) else { return };
-        // Until that is applied it is looked at again and again.
+        // Recheck on every tick until the change applies.
         replica.quiet_until = Timestamp::ZERO;
         let Some(lease) = state.lease.as_ref().filter(holds) else { return };
         if still_waiting(&mut replica.members_in_flight)
@@ -104,15 +105,16 @@ impl Core {
         self.propose(now, Proposal::of_store(range, command, waiter));
     }
 
-    /// The range as it is applied here has no replica on this store: its group ends, and its data when that is proved.
+    /// Drops the group of a replica absent from its descriptor. Its data stays until removal is
+    /// confirmed.
     pub(super) fn excluded(&mut self, range: RangeId) {
-        // Whoever waits for a proposal hears that nobody knows.
+        // Pending proposals get an unknown outcome.
         self.let_go(range);
         self.leaving.excluded.insert(range);
         self.shared.doubt(range);
     }
 
-    /// Replicas that may have been removed are to be asked about. By R1 of `store::removal`.
+    /// Schedules membership checks for possibly removed replicas (R1 of `store::removal`).
     pub(super) fn doubt_lost(&mut self) {
         if !self.ticks.is_multiple_of(LOOK_TICKS) {
             return;
@@ -139,8 +141,8 @@ impl Core {
         }
     }
 
-    /// Whoever has the lease of a range says that it is this now. The replica here ends if that proves that it was removed, by R1
-    /// of `store::removal`.
+    /// Destroys the replica if the leaseholder's descriptor `now` proves its removal
+    /// (R1 of `store::removal`).
     pub(super) fn end_removed(&mut self, now: &RangeDescriptor) -> Result<(), LogError> {
         let (range, store) = (now.id(), self.own.store);
         let owes_split =
@@ -154,14 +156,15 @@ impl Core {
         if let Some(replica) = self.replicas.get(&range).filter(|replica| replica.state.is_some()) {
             let is_quiet = replica.group.is_applied() && replica.applying == 0;
             if replica.is_installing || !is_quiet || replica.group.id() >= heir {
-                // It may have to make the right side of a split first: U6 of `core::uninitialised`. Who asked asks again.
+                // A split may need to apply first (U6 of `core::uninitialised`). The caller
+                // retries.
                 return Ok(());
             }
             self.let_go(range);
         }
         self.leaving.excluded.remove(&range);
         match self.replica_floor(range)? >= below.0 {
-            // The log is the next replica's already.
+            // The log already belongs to the successor replica.
             true => self.order_removal(range),
             false => self.leaving.ending.push((range, heir)),
         }
@@ -169,14 +172,14 @@ impl Core {
         Ok(())
     }
 
-    /// What the engine has of a replica that was removed goes, now that the log says so.
+    /// Schedules deletion of a replica's data, once the log records its removal.
     pub(super) fn order_removal(&mut self, range: RangeId) {
         if self.leaving.ordered.insert(range) {
             self.orders.push(Work::Remove(range));
         }
     }
 
-    /// Others have to wait.
+    /// Returns true if the limit on concurrent removals is reached.
     pub(super) fn has_many_ending(&mut self) -> bool {
         self.leaving.ending.len() + self.ordered() >= ENDING_MAX
     }
@@ -188,14 +191,14 @@ impl Core {
         self.leaving.ordered.len()
     }
 
-    /// True iff the log still has to forget a replica of the range.
+    /// Returns true if deletion of the range's log is pending.
     pub(super) fn is_ending(&self, range: RangeId) -> bool {
         self.leaving.merged.contains(&range)
             || self.leaving.ending.iter().any(|(ending, _)| *ending == range)
     }
 
-    /// The write by which the log forgets a replica, if that is what comes next. Its data go behind it: R2 of
-    /// `store::removal`.
+    /// Returns the pending write that deletes a replica's log. Data is deleted afterwards
+    /// (R2 of `store::removal`).
     pub(super) fn ending(&mut self, range: RangeId) -> Option<GroupWrite> {
         let at = self.leaving.ending.iter().position(|(ending, _)| *ending == range)?;
         let (_, heir) = self.leaving.ending.swap_remove(at);

@@ -1,5 +1,5 @@
-//! Ranges that are no more, as the core sees them: their groups end at once, and their logs when the engine is durable without them. The
-//! rules are those of `range::merge`.
+//! Cleans up subsumed ranges: drops their groups immediately, and their logs once the merge is
+//! durable in the engine. See `range::merge`.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use crate::range::descriptor::RangeDescriptor;
 use crate::store::credit::Applying;
 use crate::store::shared::Published;
 
-/// Leftovers that are looked at for one answer.
+/// Maximum leftover replicas examined per descriptor.
 const LEFTOVERS_MAX: usize = 16;
 
 impl Core {
-    /// These ranges' keys are others' now; so many of their entries have come to nothing. By M6 of `range::merge`
-    /// the logs of `ended` can go.
+    /// Drops the groups of `taken`, releases the budget of `skipped` entries, and schedules
+    /// deletion of the logs of `ended` (M6 of `range::merge`).
     pub(super) fn end_merged(
         &mut self,
         taken: Vec<RangeId>,
@@ -24,7 +24,7 @@ impl Core {
     ) {
         self.applying.remove(skipped);
         for range in taken {
-            // Whoever waits for a proposal hears that nobody knows.
+            // Pending proposals get an unknown outcome.
             self.let_go(range);
             self.uninitialised.remove(&range);
             self.late.remove(&range);
@@ -43,17 +43,17 @@ impl Core {
         }
     }
 
-    /// A store opens with notes of ranges that are no more.
+    /// Schedules log deletion for merge tombstones found at startup.
     pub(crate) fn end_logs(&mut self, ended: Vec<(RangeId, ReplicaId)>) {
         self.end_merged(Vec::new(), Applying::default(), ended);
     }
 
-    /// Whoever has the lease of a range says that it is this now. What is here of ranges that this proves to be no more ends, by
-    /// M8 of `range::merge`.
+    /// Removes replicas that the leaseholder's descriptor `now` proves were merged away
+    /// (M8 of `range::merge`).
     pub(super) fn end_superseded(&mut self, now: &RangeDescriptor) {
         let mut here = self.shared.overlapping(&now.start, &now.end, LEFTOVERS_MAX);
         here.retain(|old| now.supersedes(old));
-        // One that is being installed is not shown, and may yet take what is behind it.
+        // A replica installing a snapshot is unpublished, and may still absorb its right neighbour.
         if here.is_empty() || self.replicas.values().any(|replica| replica.is_installing) {
             return;
         }
@@ -66,7 +66,8 @@ impl Core {
                 continue;
             }
             if let Some(replica) = self.replicas.get(&range) {
-                // It may have to make the right side of a split first: U6 of `core::uninitialised`. Who asked asks again.
+                // A split may need to apply first (U6 of `core::uninitialised`). The caller
+                // retries.
                 if !replica.group.is_applied() || replica.applying != 0 {
                     continue;
                 }

@@ -1,22 +1,25 @@
-//! Replicas that are pledged to their leader, and the lease that rests on them. The rules are those of [`crate::store::support`].
+//! Leader fortification. See [`crate::store::support`] for the rules.
+//!
+//! A *call* is a round of fortification requests, and a *pledge* is a follower's acceptance.
 //!
 //! ```text
-//!  leader    has the lease, and only batches for a while ── calls, with all that it says ── a split, say ── extends the lease in the log,
-//!                                                             │          ▲ rests on them                    says that the call is over
-//!  follower                                                   ▼          │ pledged, with all that it says            ▼ released
+//!  leader    only batches for a while ── call ── e.g. a split ── log the lease, end the call
+//!                                        │  ▲ lease uses support              │
+//!  follower                              ▼  │ pledge                          ▼ released
 //! ```
 //!
-//! Nothing is sent for this alone: calls and pledges go with heartbeats and entries, and with their answers. A replica that is pledged counts no
-//! time, so it never stands. What releases it:
+//! Both are piggybacked on heartbeats, appends and their responses. A fortified follower does not
+//! tick, so it never campaigns. These events release it:
 //!
-//! | what it hears | why its leader relies on nothing that is promised later |
+//! | Event | Why the leader relies on no later promise |
 //! |---|---|
-//! | nothing of the leader's node, or another life of it | that support is over, and the next one has another number |
-//! | that the call is over | the leader has said so, and until when it has relied |
-//! | that its leader asks for votes | it leads no more, and says the same |
-//! | a later leader, or a candidate that has an entry of one | a majority has voted, and was released before |
+//! | The leader's node is silent or restarts | The support epoch has ended |
+//! | The leader ends the round | It reports how long it relied on support |
+//! | The leader requests votes | It has stepped down, and reports the same |
+//! | A later leader, or a candidate with its entry, appears | A released majority has voted |
 //!
-//! HAZARD: raft-rs would take a later term from any message, and then vote. So such messages do not reach a group that is pledged.
+//! HAZARD: raft-rs would adopt a higher term from any message and then vote, so such messages must
+//! not reach a fortified follower's group.
 
 use std::time::Duration;
 
@@ -34,53 +37,54 @@ use crate::range::lease::{Holder, Lease};
 use crate::rpc::{Pledge, RaftMessage};
 use crate::store::shared::{Ended, Had, Published};
 
-/// Who answers heartbeats has been heard within fewer ticks than these.
+/// A follower that answers heartbeats is heard within this many ticks.
 const ANSWER_TICKS: u64 = 3;
-/// A leader that was heard within fewer ticks is there, whatever has become of its node's support.
+/// A leader heard within this many ticks counts as live, regardless of store liveness.
 const THERE_TICKS: u64 = 5;
-/// A leader whose support runs out, and that has heard no majority for so many ticks, leads no more: it may be heard and not hear.
+/// A leader with expiring support steps down after this many ticks without hearing a quorum, since
+/// the partition may be one-way.
 const DEAF_TICKS: u64 = 8;
 
-/// What ties a replica to others.
+/// A replica's role in fortification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Bond {
     #[default]
     None,
-    /// It leads, and calls. These are pledged: nodes in their order, and their supports for this one.
+    /// A fortifying leader, with its fortified followers' nodes (sorted) and support epochs.
     Calls { pledged: Vec<(NodeId, u64)> },
-    /// It is pledged by a call of its leader, which lives on this node.
+    /// A follower fortified by the leader on node `leader`.
     Follows { leader: NodeId, term: u64, call: u64, support: u64 },
 }
 
-/// What a replica has promised, and was promised.
+/// A replica's fortification state.
 #[derive(Default)]
 pub(super) struct Pledges {
     pub(super) bond: Bond,
-    /// The number of the last call, if it leads.
+    /// The leader's latest fortification round.
     call: u64,
-    /// The last tick in which there was a reason for a lease that lies in the log.
+    /// Last tick at which an expiration-based lease was required.
     plain_in: u64,
     /// Until when a former leader may rely on this replica.
     promised: Timestamp,
-    /// Until when a former leader may rely on those who have voted for this replica.
+    /// Until when a former leader may rely on this replica's voters.
     told: Timestamp,
-    /// It is the one to stand, of those whose leader is gone.
+    /// This replica is designated to campaign after the leader's failure.
     pub(super) is_heir: bool,
 }
 
 impl Pledges {
-    /// Of a group that is made in this tick. What the replica has promised as a follower outlives the group that it had before.
+    /// Creates the state for a new group, keeping the promises that the replica made as a follower.
     pub(super) fn after(before: Pledges, tick: u64) -> Pledges {
         let bond = if before.follows() { before.bond } else { Bond::None };
         Pledges { bond, promised: before.promised, plain_in: tick, ..Pledges::default() }
     }
 
-    /// True iff it is pledged to a leader elsewhere.
+    /// Returns true for a fortified follower.
     pub(super) fn follows(&self) -> bool {
         matches!(self.bond, Bond::Follows { .. })
     }
 
-    /// Who is pledged to it, if it calls.
+    /// Returns the fortified followers, if this is a fortifying leader.
     pub(super) fn pledged(&self) -> Option<&[(NodeId, u64)]> {
         match &self.bond {
             Bond::Calls { pledged } => Some(pledged),
@@ -88,7 +92,7 @@ impl Pledges {
         }
     }
 
-    /// Its call is over, if there is one, and there is no other for a while. Whoever has it has to be awake.
+    /// Ends any fortification round and delays the next. The leader must be awake.
     pub(super) fn end_call(&mut self, tick: u64) {
         if !self.follows() {
             self.bond = Bond::None;
@@ -97,19 +101,20 @@ impl Pledges {
     }
 }
 
-/// What a message says of pledges, beside what Raft makes of it.
+/// The parts of a message that affect fortification.
 pub(super) struct Heard {
     from: ReplicaId,
     node: NodeId,
     term: u64,
-    /// What a leader says of its calls.
+    /// The leader's fortification request.
     call: Option<Pledge>,
-    /// What a follower answers.
+    /// The follower's response.
     pledge: Option<Pledge>,
     promised: Timestamp,
     is_unasked: bool,
     is_candidates: bool,
-    /// A leader of this term is known to the sender: itself, or whoever made a candidate's last entry.
+    /// A term known to have had a leader: the sending leader's, or that of a candidate's last
+    /// entry.
     led_in: u64,
     hands_over: bool,
 }
@@ -137,27 +142,27 @@ impl Heard {
     }
 }
 
-/// What is the same for all leaders of a store in one tick.
+/// Per-tick inputs shared by all leaders on a store.
 pub(super) struct Outlook {
     pub(super) tick: u64,
     pub(super) now: Timestamp,
     pub(super) holder: Holder,
-    /// What others have promised this node.
+    /// Support received from other nodes.
     pub(super) had: Had,
-    /// What it promises itself.
+    /// End of this node's support for itself.
     pub(super) own: Timestamp,
-    /// A support that ends before this runs out.
+    /// Support that ends before this time counts as expiring.
     pub(super) soon: Timestamp,
-    /// Ticks of calm before a leader calls, and before it sleeps.
+    /// Idle ticks before a leader fortifies or quiesces.
     pub(super) calm_ticks: u64,
-    /// The node is neither about to end, nor does its disk stall.
+    /// The node is not draining and its disk is not stalled.
     pub(super) is_well: bool,
     /// The selected mutant, if it concerns pledges or sleep.
     pub(super) mutant: Option<Mutant>,
 }
 
 impl Replica {
-    /// When a lease of its range ends, as far as is known here: by the log, or by what its holder relies on. None begins before.
+    /// Returns the lease's known end, including support. No new lease may start earlier.
     pub(super) fn lease_end(&self, state: &Published, holder: Holder) -> Timestamp {
         let Some(lease) = &state.lease else { return Timestamp::ZERO };
         match lease.is_held_by(holder) {
@@ -166,10 +171,10 @@ impl Replica {
         }
     }
 
-    /// Says in a message what it has to say of pledges. `former`: what the store may have promised in a former life.
+    /// Adds fortification state to a message. `former` bounds promises made before a restart.
     pub(super) fn tell_pledges(&self, message: &mut RaftMessage, former: Timestamp) {
         let Pledges { bond, call, promised, .. } = &self.pledges;
-        // It may have been said before all that is known now.
+        // The message may predate the current term.
         let is_leaders =
             (message.is_leaders() || hands_over(message)) && message.term == self.group.term();
         let is_vote =
@@ -190,8 +195,8 @@ impl Replica {
         }
     }
 
-    /// A tick of a replica that is awake: it calls if it may, and makes its lease as long as the pledges reach. By Q1 and Q4 of
-    /// `store::support`.
+    /// Starts fortification if allowed, and extends the lease to the end of its support (Q1 and
+    /// Q4 of `store::support`). Runs on each tick while awake.
     pub(super) fn keep_pledges(&mut self, outlook: &Outlook) {
         let is_calling = self.pledges.pledged().is_some();
         if !is_calling && !self.group.is_leader() {
@@ -208,7 +213,7 @@ impl Replica {
             }
             return;
         }
-        // An extension that is under way has to cover all that is relied on, as has whatever is behind it.
+        // An in-flight extension, and the commands after it, must cover all support relied on.
         if !self.sees_all_rules(state.applied_index) {
             return;
         }
@@ -230,7 +235,7 @@ impl Replica {
         }
     }
 
-    /// True iff this replica and those of which this holds are more than half of the voters.
+    /// Returns true if this replica and the voters matching `counts` form a majority.
     fn is_majority(&self, state: &Published, counts: impl Fn(ReplicaId) -> bool) -> bool {
         let voters = state.descriptor.voters().map(Member::id);
         let with = voters.clone().filter(|id| *id == self.group.id() || counts(*id));
@@ -239,7 +244,7 @@ impl Replica {
 }
 
 impl Core {
-    /// How things stand for those who lead here.
+    /// Collects this tick's inputs for local leaders.
     pub(super) fn outlook(&self, now: Timestamp) -> Outlook {
         let is_draining = self.shared.draining.load(std::sync::atomic::Ordering::SeqCst);
         let own = self.shared.supports().limited(now.saturating_add(self.config.support_duration));
@@ -262,12 +267,12 @@ impl Core {
         }
     }
 
-    /// A support of which less is left runs out.
+    /// Returns the remaining duration below which support counts as expiring.
     fn runs_out(&self) -> Duration {
         self.config.support_duration / 2
     }
 
-    /// Until when a node may rely on what this store has promised it in a former life, at most: by Q5 of `store::support`.
+    /// Bounds the support promised to `node` before a restart (Q5 of `store::support`).
     pub(super) fn promised_before(&self, node: Option<NodeId>) -> Timestamp {
         if self.env.mutation(Mutant::RestartForgetsPromises) {
             return Timestamp::ZERO;
@@ -275,14 +280,15 @@ impl Core {
         let by_clock = match node == Some(self.own.node) || self.promised_before == Timestamp::ZERO
         {
             true => self.promised_before,
-            // It counts by its own clock.
+            // The other node uses its own clock.
             false => self.promised_before.saturating_add(self.env.clock.max_offset()),
         };
         by_clock.max(self.env.clock.restart_bound())
     }
 
-    /// True iff the lease of a range that is led here is left to its pledges. Where they run out its log has to extend it; but not that of a
-    /// leader that hears nobody, whose entries may arrive nevertheless, and would keep the next holder waiting.
+    /// Returns true if the lease should not be extended through the log. Expiring support requires
+    /// an extension, unless the leader hears no quorum: its entries might still arrive and delay
+    /// the next leaseholder.
     pub(super) fn rests_on_pledges(
         &mut self,
         range: RangeId,
@@ -306,21 +312,21 @@ impl Core {
         if !replica.is_majority(state, |id| tick - peers.heard(id) < DEAF_TICKS) {
             replica.pledges.end_call(tick);
             replica.group.step_down();
-            // By that the others are released.
+            // Campaigning releases the followers.
             replica.group.campaign();
             self.active.insert(range);
         }
         true
     }
 
-    /// True iff such a command is about the lease, or may take it from the log.
+    /// Returns true if the command changes the lease or may read it from replicated state.
     pub(super) fn needs_plain_lease(&self, kind: &CommandKind) -> bool {
         !kind.is_routine()
             && (kind.replaces_lease() || !self.env.mutation(Mutant::LeaseLeftResting))
     }
 
-    /// Such a command is to be proposed: the call is over, and the lease is made a plain one before
-    /// anything else, unless that is what is proposed. By Q4 of `store::support`.
+    /// Ends fortification before a non-routine command. Extends the lease in the log first, unless
+    /// the command is itself a lease change (Q4 of `store::support`).
     pub(super) fn make_plain(&mut self, range: RangeId, now: Timestamp, is_lease: bool) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let was_calling = replica.pledges.pledged().is_some();
@@ -330,14 +336,15 @@ impl Core {
         }
     }
 
-    /// A message has come. False: it is not to reach the group, which is pledged. It may end the pledge instead: Q2 and Q3 of `store::support`.
+    /// Returns false if fortification requires dropping the message. The message may instead
+    /// release the follower (Q2 and Q3 of `store::support`).
     pub(super) fn heeds(&mut self, range: RangeId, heard: &Heard) -> bool {
         let follows = |core: &Core| match core.replicas.get(&range)?.pledges.bond {
             Bond::Follows { leader, term, call, .. } => Some((leader, term, call)),
             Bond::None | Bond::Calls { .. } => None,
         };
         if heard.is_candidates && follows(self).is_some() {
-            // The candidate may have seen the end of the support less than a tick before this node would.
+            // The candidate may have noticed the support expire up to a tick earlier.
             self.release_the_leaderless(self.env.clock.now());
         }
         let Some((leader, term, call)) = follows(self) else {
@@ -351,7 +358,7 @@ impl Core {
         };
         let is_over = |said: Pledge| said.is_over && said.call >= call && heard.term == term;
         if heard.led_in > term {
-            // Others have elected, whose promises are over by their clocks.
+            // The new leader's voters saw their promises expire by their own clocks.
             let theirs = self.env.clock.now().saturating_add(self.env.clock.max_offset());
             let own = self.shared.supports().promised(leader);
             self.release(range, own.max(theirs));
@@ -370,18 +377,18 @@ impl Core {
         true
     }
 
-    /// A replica's group has taken a message.
+    /// Updates fortification state after the group has processed a message.
     pub(super) fn consider_pledges(&mut self, range: RangeId, heard: &Heard) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let (group, pledges) = (&replica.group, &mut replica.pledges);
         if !heard.is_unasked && !self.env.mutation(Mutant::PromisesForgotten) {
             pledges.told = pledges.told.max(heard.promised);
         }
-        // What was said in an earlier term is over.
+        // Ignore fortification from earlier terms.
         let is_current = heard.term == group.term();
         let calls = heard.call.filter(|said| is_current && !said.is_over);
         match &mut pledges.bond {
-            // Somebody has a higher term.
+            // A higher term has deposed this leader.
             Bond::Calls { .. } if !group.is_leader() => {
                 pledges.end_call(self.ticks);
                 self.wake(range);
@@ -400,7 +407,7 @@ impl Core {
                 }
             }
             Bond::Follows { call, .. } => *call = calls.map_or(*call, |said| said.call.max(*call)),
-            // Who has nothing may be forgotten, with what it has promised.
+            // An uninitialised replica may be dropped, which would lose its promise.
             Bond::None if replica.state.is_none() || group.leader() != Some(heard.from) => {}
             Bond::None => {
                 let Some(Pledge { call, .. }) = calls else { return };
@@ -418,20 +425,21 @@ impl Core {
         }
     }
 
-    /// A replica is pledged no more, and counts time again. Its leader may rely on it until then.
+    /// Releases a fortified follower and resumes its ticks. The leader may rely on it until
+    /// `until`.
     fn release(&mut self, range: RangeId, until: Timestamp) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let pledges = &mut replica.pledges;
         if let Bond::Follows { leader, .. } = std::mem::take(&mut pledges.bond) {
-            // Its leader may have slept, and was not silent then.
+            // A quiesced leader's silence is not a failure.
             replica.peers.was_there(leader, self.ticks);
         }
         (pledges.promised, pledges.plain_in) = (pledges.promised.max(until), self.ticks);
         self.wake(range);
     }
 
-    /// A replica need not wait for its leader before it votes. Where that has left this node's place empty, one of the others is to stand: another
-    /// one for each range, so that they are spread.
+    /// Forgets the leader so that the replica can vote immediately. If node `gone` is given,
+    /// designates a candidate by range ID to spread leaderships.
     fn lose_leader(&mut self, range: RangeId, gone: Option<NodeId>) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         replica.group.forget_leader();
@@ -443,8 +451,8 @@ impl Core {
         replica.pledges.is_heir = heir == Some(&replica.group.id());
     }
 
-    /// Nodes that this one does not support any more, since they are not heard or have begun anew: whoever is pledged to them is released, and
-    /// one replica of each of their ranges stands at once.
+    /// Releases followers whose leader's node lost support through silence or a restart. One
+    /// replica per range campaigns immediately.
     pub(super) fn release_the_leaderless(&mut self, now: Timestamp) {
         let ended = self.shared.supports().ended(now);
         if ended.is_empty() {
@@ -460,7 +468,7 @@ impl Core {
         };
         let released: Vec<_> = self.replicas.iter().filter_map(is_ended).collect();
         for (range, Ended { node, promise }, is_there) in released {
-            // What was promised later was promised to another life, or on another number.
+            // Later promises belong to another incarnation or epoch.
             self.release(range, promise.until);
             if is_there {
                 continue;

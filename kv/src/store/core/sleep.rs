@@ -1,18 +1,18 @@
-//! Leaders that sleep: their groups count no time, and nothing is said there.
+//! Quiescence: idle leaders stop ticking and sending messages.
 //!
-//! A follower that is pledged ([`super::pledges`]) needs no heartbeats, so a leader sends them only while somebody may lack something. Whatever is
-//! proposed wakes it, and it alone: its followers stay pledged, and its lease rests on them as before.
+//! Fortified followers ([`super::pledges`]) need heartbeats only while they may be behind. A
+//! proposal wakes only the leader: followers stay fortified and keep supporting the lease.
 //!
-//! Who wakes whom, when somebody was left out (Q6 of `store::support`):
+//! No member is left behind (Q6 of `store::support`):
 //!
-//! | what has happened to a member | what wakes the leader, or the member |
+//! | Member | Wakeup |
 //! |---|---|
-//! | its node was gone, cut off or stood still while the leader fell asleep | its node's support, of which the leader's hears again |
-//! | its process has begun anew | that is another support than the one by which it was pledged |
-//! | it is pledged, and has not heard of what came after | nothing has to: the leader does not fall asleep without it |
-//! | it is pledged, and its leader, whose node lives, leads no more | the former leader, which asks for its vote |
-//! | it is added, learns, or takes a snapshot | nothing has to: the leader does not sleep until that is done |
-//! | it was removed, and has not heard of it | nothing does; it is asked about in turn (`core::members`) |
+//! | Down, partitioned or paused at quiescence | Its node's support resumes |
+//! | Restarted | Its support epoch changes |
+//! | Fortified but behind | None: the leader stays awake |
+//! | Fortified by a live leader that stepped down | The former leader requests its vote |
+//! | Joining, a learner, or receiving a snapshot | None: the leader stays awake until done |
+//! | Unaware of its removal | None: a periodic check finds it (`core::members`) |
 
 use super::pledges::Outlook;
 use super::sleepers::Sleeper;
@@ -25,12 +25,12 @@ use crate::range::descriptor::Replica as Member;
 use crate::store::shared::Place;
 use crate::store::truncation;
 
-/// Ticks between two times that support is asked for. The answers are there when leases are looked at.
+/// Ticks between support requests, timed so that responses precede the lease check.
 const SUPPORT_TICKS: u64 = 5;
 
 impl Replica {
-    /// True iff this replica leads and may sleep: nothing has happened for long, its lease rests on pledges, and whoever is there is pledged and lacks
-    /// nothing. Who is there its node's support says, and not when the replica was last heard.
+    /// Returns true if this leader may quiesce: it is idle, support sustains its lease, and all
+    /// live members are fortified and caught up. Store liveness decides which members are live.
     pub(super) fn may_sleep(&self, outlook: &Outlook) -> bool {
         let (Some(pledged), Some(state)) = (self.pledges.pledged(), &self.state) else {
             return false;
@@ -51,7 +51,7 @@ impl Replica {
 }
 
 impl Core {
-    /// There is something to do for a replica: it counts time again, unless it is pledged.
+    /// Records activity and resumes ticking, unless the replica is a fortified follower.
     pub(super) fn wake(&mut self, range: RangeId) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         replica.busy_in = self.ticks;
@@ -59,7 +59,7 @@ impl Core {
             return;
         }
         if let Some((Sleeper { said_quiet, .. }, pact)) = self.sleepers.remove(range) {
-            // Nobody was silent who was not asked.
+            // Silence during quiescence is not a failure.
             pact.pledged.iter().for_each(|(node, _)| replica.peers.was_there(*node, self.ticks));
             replica.said_quiet = said_quiet;
         }
@@ -67,7 +67,7 @@ impl Core {
         self.active.insert(range);
     }
 
-    /// Support is asked for in one tick, and in the next one leases of ranges that sleep are made as long as it reaches.
+    /// Requests support on one tick, and extends quiesced ranges' leases on the next.
     pub(super) fn keep_sleeping(&mut self, outlook: &Outlook) {
         if self.ticks % SUPPORT_TICKS == SUPPORT_TICKS - 1 && !self.shared.disk.is_suspected() {
             self.shared.support_due.notify_one();
@@ -78,7 +78,7 @@ impl Core {
         for range in self.sleepers.prolong(outlook) {
             self.wake(range);
             if let Some(replica) = self.replicas.get_mut(&range) {
-                // Its log extends its lease once it knows that the others answer.
+                // The leader extends its lease through the log only after followers respond.
                 replica.group.send_heartbeats();
             }
         }
@@ -100,7 +100,7 @@ impl Core {
         self.replicas.get(&range).is_some_and(|replica| replica.group.pending_len() > 0)
     }
 
-    /// A leader sleeps of which [`Replica::may_sleep`] says so.
+    /// Quiesces a leader for which [`Replica::may_sleep`] holds.
     pub(super) fn lie_down(&mut self, range: RangeId) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
         let pledged = replica.pledges.pledged().expect("who may sleep calls");
@@ -120,7 +120,7 @@ impl Core {
         self.awake.remove(&range);
     }
 
-    /// The replica has no group any more.
+    /// Removes a replica from the core and returns it.
     pub(super) fn let_go(&mut self, range: RangeId) -> Option<Replica> {
         let replica = self.replicas.remove(&range)?;
         let asleep = self.sleepers.remove(range);

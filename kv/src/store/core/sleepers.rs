@@ -1,11 +1,13 @@
-//! The ranges that sleep and are led from here. Twice a second their leases are made longer and a timestamp is closed there, at a cost that
-//! does not depend on how many they are.
+//! Quiesced ranges led by this store. Their leases and closed timestamps advance twice a second, at
+//! a cost independent of their number.
 //!
-//! Leases that rest on the same supports have a *pact*, and a [`Cohort`] in which they are moved on together. Looked at one by one are the
-//! *single* ones: who has just fallen asleep, who has left the cohort, and all of a pact whose supports run out or change.
+//! Leases with the same supporters share a `Pact` and advance together in a [`Cohort`]. A range is
+//! handled individually (`single`) if it has just quiesced, has left its cohort, or its support is
+//! expiring or changing.
 //!
-//! - I1. A sleeper is single, or in its cohort, or among those that have left it and become single at the next look.
-//! - I2. Who is in a cohort was last said to be quiet, and is.
+//! - I1. A quiesced range is in `single` or its cohort, or has left the cohort and enters `single`
+//!   on the next pass.
+//! - I2. Every cohort member is idle and was last announced as idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,35 +21,35 @@ use crate::range::descriptor::{RangeDescriptor, Replica as Member, ReplicaKind};
 use crate::range::tracker::Tracker;
 use crate::store::shared::{Changes, Place};
 
-/// Ranges that are woken at one look for want of support, or since a node is back. All at once would take so much that supports come
-/// late for the next ones, and so on. What has no support now could not be written either.
+/// Maximum ranges woken per pass by expiring support or a returning node. Waking all at once would
+/// delay support for others and cascade. Unsupported ranges cannot commit writes anyway.
 const WAKES_MAX: usize = 512;
 
-/// On whom leases rest: for thousands of ranges mostly on the same.
+/// The supporters of a lease, typically shared by thousands of ranges.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Pact {
-    /// Nodes, and their supports for this one.
+    /// Supporting nodes and their support epochs.
     pub(super) pledged: Vec<(NodeId, u64)>,
     seats: Vec<(NodeId, ReplicaKind)>,
 }
 
-/// Those that have one pact.
+/// The ranges that share a `Pact`.
 struct Parties {
     ranges: BTreeSet<RangeId>,
-    /// One of them, for its members' nodes and who of them votes.
+    /// A representative descriptor, for its nodes and voters.
     like: Arc<RangeDescriptor>,
     cohort: Arc<Cohort>,
-    /// As of the last look: how far the supports reach, and whether a member is there that is not pledged.
+    /// As of the last pass: the end of support, and whether a live member is unfortified.
     lasts: Timestamp,
     is_back: bool,
 }
 
-/// All that is looked at of a range as long as nothing happens there.
+/// The state needed to maintain a quiesced range.
 pub(super) struct Sleeper {
     pub(super) tracker: Arc<Tracker>,
-    /// Where its lease ends in its log.
+    /// The lease expiration recorded in the log.
     pub(super) expiration: Timestamp,
-    /// Its lease, and where its log ends.
+    /// The lease sequence and last lease index.
     pub(super) place: Place,
     /// As [`super::Replica::said_quiet`].
     pub(super) said_quiet: Option<Place>,
@@ -72,7 +74,7 @@ pub(super) struct Sleepers {
 }
 
 impl Sleepers {
-    /// From now on a range sleeps on these pledges, and on no others.
+    /// Registers a quiesced range with exactly these supporters.
     pub(super) fn insert(
         &mut self,
         range: &Arc<RangeDescriptor>,
@@ -94,7 +96,7 @@ impl Sleepers {
         self.single.insert(range.id());
     }
 
-    /// Nothing is done for the range any more, if it was asleep.
+    /// Unregisters a range if it was quiesced.
     pub(super) fn remove(&mut self, range: RangeId) -> Option<(Sleeper, Arc<Pact>)> {
         let (sleeper, pact) = self.all.remove(&range)?;
         sleeper.tracker.leave();
@@ -107,8 +109,8 @@ impl Sleepers {
         Some((sleeper, pact))
     }
 
-    /// Makes leases as long as their supports reach. Says who has to wake: where that is too short, where a member is there that is not
-    /// pledged (Q6 of `store::support`), and where the lease is revoked.
+    /// Extends leases to the end of their support. Returns the ranges to wake: those with expiring
+    /// support, a live unfortified member (Q6 of `store::support`) or a revoked lease.
     pub(super) fn prolong(&mut self, outlook: &Outlook) -> Vec<RangeId> {
         let Outlook { had, now, own, soon, .. } = outlook;
         self.move_cohorts(|Pact { pledged, .. }, parties| {
@@ -133,8 +135,8 @@ impl Sleepers {
         [revoked, due].concat()
     }
 
-    /// Closes `target` wherever the lease is held `now` and nobody is still to write below, which `closes` sees to for a single range.
-    /// Adds who has become quiet, or is no more.
+    /// Closes `target` on ranges with a valid lease and no pending write below it, using `closes`
+    /// for individual ranges. Adds changes of idle status to `changes`.
     pub(super) fn close(
         &mut self,
         now: Timestamp,
@@ -161,7 +163,7 @@ impl Sleepers {
         });
     }
 
-    /// Takes a step for each pact, which says whether that will do for its cohort. For whom it does not, those are single afterwards.
+    /// Runs `step` for each `Pact`. If it returns false, the cohort's ranges move to `single`.
     fn move_cohorts(&mut self, step: impl Fn(&Pact, &mut Parties) -> bool) {
         for (pact, parties) in &mut self.pacts {
             if !step(pact, parties) {
@@ -181,7 +183,8 @@ impl Sleepers {
 mod tests {
     use super::*;
 
-    /// Its followers may be released once it is awake: a lease that went on growing would overlap the next one.
+    /// A woken leader may release its followers, so further extensions could overlap the next
+    /// lease.
     #[test]
     fn the_lease_of_who_has_woken_does_not_grow_with_the_others() {
         let (ts, mut sleepers) = (Timestamp::from_raw, Sleepers::default());

@@ -1,6 +1,6 @@
-//! Snapshots as the core sees them: whom one is owed to, whether one that is here may be installed, and the log's reset.
+//! Schedules outgoing snapshots, admits incoming ones, and resets the log after installation.
 //!
-//! The rules are [`crate::store::snapshot`]'s.
+//! See [`crate::store::snapshot`] for the rules.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use crate::rpc::RaftMessage;
 use crate::store::apply::Work;
 use crate::store::shared::{Installed, Order, Published, Staged};
 
-/// Ticks between the end of a snapshot that did not arrive and the next one of the range. Others come first: what is in its way
-/// may be that they have not.
+/// Ticks before a failed snapshot is retried. Other ranges go first, since their snapshots may
+/// unblock it.
 const PAUSE_TICKS: u64 = 10;
 
-/// A group whose log is to begin behind a snapshot.
+/// A pending log reset after a snapshot.
 pub(super) struct Reset {
     installed: Installed,
     is_written: bool,
 }
 
 impl Core {
-    /// Raft asks for a snapshot for another replica.
+    /// Schedules a snapshot that Raft requested for a follower.
     pub(super) fn order_snapshot(&mut self, range: RangeId, message: &RaftMessage) {
         let (from, to) = (ReplicaId(message.from), ReplicaId(message.to));
         let address = self.replicas.get(&range).and_then(|replica| replica.peers.address(to));
@@ -40,7 +40,7 @@ impl Core {
         }
     }
 
-    /// What became of a snapshot that was ordered.
+    /// Records the outcome of an outgoing snapshot.
     pub(super) fn snapshot_sent(&mut self, range: RangeId, to: ReplicaId, has_arrived: bool) {
         self.sending = None;
         self.gate.set(true);
@@ -52,13 +52,13 @@ impl Core {
             && let Some(replica) = self.replicas.get_mut(&range)
             && let Some(address) = replica.peers.address(to)
         {
-            // The log is kept for it until it speaks again.
+            // Retain the log for the recipient until it responds.
             replica.peers.was_there(address.node, self.ticks);
         }
         self.tell_snapshot(range, to, has_arrived);
     }
 
-    /// Those that could not be ordered are asked for again.
+    /// Reports declined snapshots as failed, so that Raft retries them.
     pub(super) fn tell_refused(&mut self) {
         for (range, to) in std::mem::take(&mut self.refused) {
             self.tell_snapshot(range, to, false);
@@ -72,7 +72,7 @@ impl Core {
         }
     }
 
-    /// Ranges may ask for snapshots again whose pauses are over.
+    /// Re-enables snapshots for ranges whose retry delay has passed.
     pub(super) fn end_pauses(&mut self) {
         let ticks = self.ticks;
         for (range, _) in self.paused.extract_if(.., |_, until| *until <= ticks) {
@@ -82,7 +82,7 @@ impl Core {
         }
     }
 
-    /// A snapshot is here whole. May it be installed? By S5 and S7 of `store::snapshot`.
+    /// Installs or discards a fully staged snapshot (S5 and S7 of `store::snapshot`).
     pub(super) fn staged(&mut self, staged: Staged) {
         let range = staged.range;
         match self.obstacle(&staged) {
@@ -93,11 +93,11 @@ impl Core {
             }
             Some(why) => {
                 if let Some(replica) = self.replicas.get_mut(&range) {
-                    // It may be that the leader does not know how far this replica is.
+                    // The leader may not know this replica's progress.
                     replica.group.acknowledge(staged.from);
                     self.active.insert(range);
                 }
-                // Whoever sent it may be gone.
+                // The sender may have stopped waiting.
                 let _ = staged.answer.send(Err(why.into()));
                 self.orders.push(Work::Discard(range));
             }
@@ -125,7 +125,7 @@ impl Core {
         None
     }
 
-    /// A snapshot is in the engine, and durable; or it could not be installed, and the replica is as it was.
+    /// Records a durable installation, or with `None` a rejection that left the replica unchanged.
     pub(crate) fn installed(&mut self, range: RangeId, installed: Option<Installed>) {
         match installed {
             Some(installed) => {
@@ -140,7 +140,7 @@ impl Core {
         self.active.insert(range);
     }
 
-    /// The write that resets the log of a range, if that is what comes next. By S4 of `store::snapshot`.
+    /// Returns the range's pending log reset, if any (S4 of `store::snapshot`).
     pub(super) fn reset(&mut self, range: RangeId) -> Result<Option<GroupWrite>, LogError> {
         let Some(reset) = self.resets.get_mut(&range).filter(|reset| !reset.is_written) else {
             return Ok(None);
@@ -153,7 +153,7 @@ impl Core {
             durable_applied: Some(index),
             ..GroupWrite::default()
         };
-        // A replica that has voted keeps to that; one that has not is in the term of what it has.
+        // Keep the existing term and vote unless the snapshot's term is higher.
         let known = self.log.state(range)?.map_or(0, |state| state.hard_state.term);
         if known < term {
             write.hard_state = Some(HardState { term, commit: index, ..HardState::default() });
@@ -161,7 +161,7 @@ impl Core {
         Ok(Some(write))
     }
 
-    /// The logs that were to be reset are: their groups begin anew.
+    /// Reopens the groups whose log resets have been written.
     pub(crate) fn logs_are_reset(&mut self) -> Result<(), LogError> {
         let mut has_reset = false;
         while let Some(range) = self.resets.iter().find(|(_, r)| r.is_written).map(|(id, _)| *id) {
@@ -173,14 +173,14 @@ impl Core {
                 replica.durable = durable;
             }
             if let Some(answer) = answer {
-                // Whoever sent it may be gone.
+                // The sender may have stopped waiting.
                 let _ = answer.send(Ok(()));
             }
             self.orders.push(Work::Forget(range));
             has_reset = true;
         }
         if has_reset {
-            // Their members came with the snapshots, and are no news to anybody here.
+            // A snapshot can change members without producing an apply notice.
             self.count_peers();
         }
         Ok(())

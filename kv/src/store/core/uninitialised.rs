@@ -1,38 +1,38 @@
-//! Replicas that have nothing yet: what a message makes when the range is not here.
+//! Uninitialised replicas, created by a Raft message for an unknown range.
 //!
 //! ```text
-//!  message of an unknown range ──▶ uninitialised: hard state in the log, votes, no data
-//!                                      │ the split that makes the range is applied here
-//!                                      ▼ (or a snapshot comes)
-//!                                  initialised: takes the hard state over
+//!  message for an unknown range ──▶ uninitialised: has a hard state, votes, no data
+//!                                      │ the split applies locally
+//!                                      ▼ (or a snapshot arrives)
+//!                                  initialised: keeps the hard state
 //! ```
 //!
-//! A split is applied on every store by itself. Where it is late, the right side is known first by the others' messages:
-//! its replica votes from then on, so that a majority is there before everybody has applied the split.
+//! Stores apply a split independently. A lagging store learns of the right range through messages
+//! and votes immediately, so a quorum exists before all stores have applied the split.
 //!
-//! - U1. What such a replica has voted stays: it is in the log before it leaves, and whatever initialises the replica goes on
-//!   from it.
-//! - U2. A replica that was removed never comes back: the log keeps the lowest id that a replica of the range may have here
-//!   (`replica_floor`), and it is there before a replica with a higher id says anything.
-//! - U3. A split whose right side's replica has a lower id than the one that is here was late: that replica was removed
-//!   since, and what the split made of it serves nobody and goes ([`crate::store::removal`]).
-//! - U4. Such a replica takes no entries while a range that is here covers its first key: it is a split's right side then,
-//!   and gets its data by that. Were the entries refused instead, the leader would look for an end of the log that this
-//!   replica has, find none, and send a snapshot into the middle of a live range.
-//! - U5. There is a bound on them, and one of which nothing is heard any more is forgotten; its vote is not (U1).
-//! - U6. A range that has entries in the log and no state in the engine had both: a crash has taken the split, and the log of
-//!   the left side, which has it, says that it is committed ([`Core::created`] sees to it before the right side's log is
-//!   written). Until it is applied again nobody speaks for the right side: a vote would forget what was acknowledged.
-//! - U7. While a snapshot is being installed for such a replica no other one takes its place, though the range has removed it
-//!   since: the log that is reset at the end would be the other's. It goes as any replica does that was removed.
-//! - U8. Who has got its data by a split says so to its leader at once. The leader has had no answer to its entries by U4, and would
-//!   offer them again with a heartbeat. Where ranges are split off one behind the other each has to come before the next one's split is
-//!   applied: a follower was later by a heartbeat for each, and a thousand of them were awake for minutes, offered again and again.
+//! - U1. A vote is persisted before it is sent, and survives initialisation.
+//! - U2. A removed replica never returns. The log stores the lowest allowed replica ID
+//!   (`replica_floor`) before a replica with a higher ID sends anything.
+//! - U3. If a split creates a replica with a lower ID than the local one, that replica has since
+//!   been removed. Its data is never served and is deleted ([`crate::store::removal`]).
+//! - U4. An uninitialised replica drops appends while a local range covers its start key, since a
+//!   split will supply its data. Rejecting them would make the leader send a snapshot that overlaps
+//!   a live range.
+//! - U5. Their number is bounded, and silent ones are dropped. Their votes remain (U1).
+//! - U6. A range with log entries but no engine state lost its split in a crash. The left range's
+//!   log has the split as committed ([`Core::created`] ensures this before the right log is
+//!   written). No replica is created until the split is replayed, because its vote would ignore
+//!   acknowledged entries.
+//! - U7. A replica that is installing a snapshot is not replaced, even if removed meanwhile, or the
+//!   final log reset would hit its successor. It is removed normally afterwards.
+//! - U8. A replica initialised by a split notifies its leader immediately. Otherwise the appends
+//!   dropped under U4 wait for a heartbeat. In a chain of splits these delays add up, to minutes
+//!   for a thousand ranges.
 //!
-//! Only what leaders and candidates say of their own accord makes a replica, by a node that speaks for itself.
+//! Only a request from a leader or candidate, sent by its own node, creates a replica.
 //!
-//! HAZARD: the group of a replica that becomes initialised is made anew, from the log, and takes what that says for durable. So
-//! this must not happen between a turn and the end of its write: a split waits ([`Core::created`]).
+//! HAZARD: initialisation recreates the group from the log and treats its contents as durable. A
+//! split must therefore wait for any pending log write ([`Core::created`]).
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ pub(crate) const UNINITIALISED_MAX: usize = 1_024;
 const SILENT_TICKS_MAX: u64 = 600;
 
 impl Core {
-    /// A message of another node's replica. A disk that `stalls` makes nobody a leader.
+    /// Handles a Raft message. Ignores leadership transfers while the disk `stalls`.
     pub(super) fn hear(&mut self, mut message: RaftMessage, stalls: bool) -> Result<(), LogError> {
         let range = RangeId(message.range_id);
         let is_ours = (message.to_node, message.to_store) == (self.own.node.0, self.own.store.0);
@@ -62,11 +62,11 @@ impl Core {
         let is_uninitialised = self.uninitialised.contains_key(&range);
         let covered = is_uninitialised && self.is_covered(&message);
         if is_uninitialised {
-            // Before a crash it may have had what is committed: the initial state, by U6.
+            // A crash may have lost committed initial state (U6), so ignore the commit index.
             message.commit = 0;
         }
         let Some(replica) = self.replicas.get_mut(&range) else { return Ok(()) };
-        // Who cannot apply what it has cannot lead well.
+        // A replica that cannot keep up with applying should not become leader.
         if covered
             || replica.is_installing
             || hands_over(&message) && (stalls || !replica.group.may_stand())
@@ -89,7 +89,7 @@ impl Core {
         Ok(())
     }
 
-    /// True iff the replica to which the message goes is here, or is now.
+    /// Returns true if the addressed replica exists, creating it if allowed.
     fn is_here(&mut self, range: RangeId, message: &RaftMessage) -> Result<bool, LogError> {
         if let Some(replica) = self.replicas.get(&range) {
             if replica.group.id().0 == message.to {
@@ -98,7 +98,7 @@ impl Core {
                 }
                 return Ok(true);
             }
-            // One that is being installed is about to have a log: U7.
+            // A replica installing a snapshot must not be replaced (U7).
             let is_there = replica.state.is_some() || replica.is_installing;
             if is_there || message.to < replica.group.id().0 {
                 return Ok(false);
@@ -114,7 +114,7 @@ impl Core {
         let floor = known.map_or(0, |state| state.replica_floor);
         let is_new = !self.uninitialised.contains_key(&range);
         let is_full = is_new && self.uninitialised.len() >= UNINITIALISED_MAX;
-        // A replica that is shown and has no group is about to get one.
+        // A published replica without a group is about to get one.
         let shown = self.shared.published(range);
         let shown = shown.and_then(|state| Some(state.descriptor.replica_on(self.own.store)?.id()));
         let is_coming = shown.is_some_and(|shown| message.to <= shown.0);
@@ -131,7 +131,7 @@ impl Core {
         Ok(true)
     }
 
-    /// The right side of a split. Where its left side leads, it stands for election at once.
+    /// Opens the right range of a split. The leaseholder campaigns immediately.
     pub(super) fn created(
         &mut self,
         left: RangeId,
@@ -149,7 +149,8 @@ impl Core {
             }
             leader = replica.group.leader();
             if replica.group.is_writing() {
-                // The next group would repeat a vote that is not on the disk yet: U1 of `core::uninitialised`.
+                // The new group would resend a vote that is not yet durable
+                // (U1 of `core::uninitialised`).
                 self.late.insert(range, (left, state));
                 return Ok(());
             }
@@ -159,7 +160,7 @@ impl Core {
         if let Some(replica) = self.replicas.get_mut(&range) {
             match leader {
                 _ if holds_lease => replica.group.campaign(),
-                // By U8 of `core::uninitialised`.
+                // Prompt the leader to resend dropped appends (U8 of `core::uninitialised`).
                 Some(leader) => replica.group.acknowledge(leader),
                 None => {}
             }
@@ -167,7 +168,7 @@ impl Core {
         Ok(())
     }
 
-    /// True iff the message would append to a range that will come by a split. By U4.
+    /// Returns true for an append to a range that a pending split will create (U4).
     fn is_covered(&self, message: &RaftMessage) -> bool {
         let start = &message.start_key[..];
         message.is_append()
@@ -175,12 +176,12 @@ impl Core {
             && !self.shared.overlapping(start, &keys::successor(start), 1).is_empty()
     }
 
-    /// The lowest id of a replica that may live here. By U2.
+    /// Returns the lowest replica ID allowed on this store (U2).
     pub(super) fn replica_floor(&self, range: RangeId) -> Result<u64, LogError> {
         Ok(self.log.state(range)?.map_or(0, |state| state.replica_floor))
     }
 
-    /// Forgets those of which nothing is heard. By U5.
+    /// Drops uninitialised replicas that receive no messages (U5).
     pub(super) fn forget_silent(&mut self) {
         let ticks = self.ticks;
         let silent = |heard: &u64| ticks - heard > SILENT_TICKS_MAX;

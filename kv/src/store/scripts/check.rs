@@ -1,4 +1,4 @@
-//! What scripts say of replicas that are compared.
+//! Script commands for consistency checks.
 
 use bytes::Bytes;
 
@@ -29,7 +29,7 @@ impl World {
         failures.map(|(id, why)| format!("{id} has stopped: {why}\n")).collect()
     }
 
-    /// A value becomes another on one node's disk.
+    /// Corrupts a value on one node.
     pub(super) fn flip(&mut self, on: NodeId, key: &str) -> Answer<()> {
         let mut batch = EngineBatch::default();
         batch.put(engine_key(Space::Data, key.as_bytes(), b""), Bytes::from_static(b"w"));

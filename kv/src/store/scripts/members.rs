@@ -1,4 +1,4 @@
-//! What scripts say of members that come and go.
+//! Script commands for membership changes.
 
 use std::fmt::Write as _;
 
@@ -23,7 +23,7 @@ fn shown(range: &RangeDescriptor) -> String {
 }
 
 impl World {
-    /// A node comes to the cluster, with nothing.
+    /// Adds an empty node.
     pub(super) fn join(&mut self, id: NodeId) -> Answer<()> {
         let disk = SimDisk::new();
         let engine = SimEngine::open(disk.clone())?;
@@ -33,7 +33,7 @@ impl World {
         Ok(())
     }
 
-    /// The next step towards replicas at these places, and what came of it.
+    /// Takes one step towards `places` and describes the result.
     pub(super) fn step(&mut self, on: NodeId, range: RangeId, places: &[Place]) -> Answer<String> {
         let state = self.nodes[&on].handle.shared().published(range).ok_or("no such range")?;
         let holder = state.lease.as_ref().map_or(0, |lease| lease.replica_id);
@@ -50,7 +50,7 @@ impl World {
         Ok(told.into_iter().map(|line| line + "\n").collect::<String>() + said)
     }
 
-    /// A node asks about the replicas that it doubts; whoever can be reached and has the lease answers.
+    /// Checks a node's possibly removed replicas with any reachable leaseholder.
     pub(super) fn ask(&mut self, id: NodeId) -> Answer<()> {
         let doubted = self.node_mut(id)?.handle.shared().take_doubted();
         for range in doubted {

@@ -1,4 +1,4 @@
-//! What scripts say of neighbours that become one range.
+//! Script commands for merges.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ fn shown(range: &RangeDescriptor) -> String {
 }
 
 impl World {
-    /// A node makes one range of one that it holds and the neighbour, or goes on with what somebody has begun.
+    /// Starts or resumes a merge on a node.
     pub(super) fn merge(&mut self, id: NodeId, range: RangeId) -> Answer<()> {
         self.time.pass();
         let handle = self.node_mut(id)?.handle.clone();
@@ -28,7 +28,8 @@ impl World {
         self.settle()
     }
 
-    /// One step of a merge with the first range that was split off, and no more: whoever takes it may be gone then.
+    /// Runs one merge step with the first split-off range, so that a script can fail the node
+    /// afterwards.
     pub(super) fn merge_step(
         &mut self,
         id: NodeId,
@@ -58,8 +59,8 @@ impl World {
         self.settle()
     }
 
-    /// The engine is made durable where somebody waits for that. True: it was somewhere. For a snapshot the script says when:
-    /// it is about what happens in between.
+    /// Syncs engines that have waiters, and returns whether any did. Scripts control snapshot syncs
+    /// explicitly, to test the intermediate states.
     pub(super) fn sync_where_due(&mut self) -> Answer<bool> {
         use futures::FutureExt;
         let due = |node: &super::Node| {

@@ -1,4 +1,4 @@
-//! What is closed where nothing happens, and what replicas show of the past.
+//! Script commands for closed timestamps and follower reads.
 
 use std::fmt::Write as _;
 

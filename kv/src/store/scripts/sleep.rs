@@ -1,4 +1,4 @@
-//! What scripts say of ranges that sleep.
+//! Script commands for quiescence.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use crate::log::RaftLog;
 use crate::store::support::ask;
 
 impl World {
-    /// Nodes whose cores say so ask the others for their support, unless nobody asks in this script.
+    /// Sends due support requests, if the script enables them.
     pub(super) fn ask_for_support(&mut self) {
         for (id, node) in &self.nodes {
             let shared = node.handle.shared();
@@ -21,7 +21,8 @@ impl World {
             let (incarnation, duration) =
                 (node.handle.holder.incarnation, self.config.support_duration);
             for question in ask(&node.handle.env, &shared, incarnation, duration) {
-                // Whoever is cut off does not answer. Here a question has arrived once it is made.
+                // Requests are delivered on creation unless partitioned. A deaf node drops the
+                // response.
                 if self.deaf != Some(*id) {
                     let _ = question.now_or_never();
                 }
@@ -29,7 +30,7 @@ impl World {
         }
     }
 
-    /// Who sleeps; the messages between replicas since this was last asked, and how long the log is.
+    /// Shows quiescence state, log length and the Raft message count since the last call.
     pub(super) fn rest(&mut self, range: RangeId) -> Answer<String> {
         let mut out = String::new();
         for (id, node) in &self.nodes {

@@ -1,4 +1,4 @@
-//! What lease holders have closed beside their commands, as this store knows it. The rules are those of `store::closing`.
+//! Closed timestamps from the side channel. See `store::closing` for the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::rpc::{ClosedTimestamps, QuietRange};
 use crate::store::shared::Shared;
 use crate::store::shared::table::Published;
 
-/// Quiet ranges that are known of one holder.
+/// Maximum idle ranges tracked per leaseholder.
 const RANGES_MAX: usize = 1 << 20;
 
 /// A place in a range's log.
@@ -21,25 +21,25 @@ pub(crate) struct Place {
     pub(crate) lease_index: u64,
 }
 
-/// The ranges of a holder on which nothing happens, with the ends of their logs.
+/// A leaseholder's idle ranges and their log positions.
 pub(crate) type Quiet = BTreeMap<RangeId, Place>;
 
-/// Ranges on which something happens again, or nothing any more: where their logs end then.
+/// Idle status changes: a log position if now idle, or `None` if active.
 pub(crate) type Changes = BTreeMap<RangeId, Option<Place>>;
 
-/// What a holder has closed beside its commands.
+/// Side-channel state of one leaseholder.
 #[derive(Default)]
 struct Closed {
-    /// The life of the holder's store, and its message. Of the own store: nothing.
+    /// The sender's incarnation and last message number. Unused for the local store.
     number: (u64, u64),
     through: Timestamp,
     ranges: Quiet,
-    /// Ranges that have become busy, with what was closed when they were quiet.
+    /// Formerly idle ranges, with their last position and closed timestamp.
     before: BTreeMap<RangeId, (Place, Timestamp)>,
 }
 
 impl Closed {
-    /// Of a range on which something happens again, what was said stays true.
+    /// Keeps the last closed timestamp of a range that became active. It remains valid.
     fn becomes_busy(&mut self, range: RangeId, place: Place) {
         if self.before.len() >= RANGES_MAX {
             self.before.clear();
@@ -53,17 +53,16 @@ impl Closed {
     }
 }
 
-/// What lease holders have closed beside their commands.
+/// Side-channel state of all leaseholders.
 #[derive(Default)]
 pub(crate) struct Closings {
     by_node: BTreeMap<NodeId, Closed>,
-    /// Ranges held here of which the others have not been told yet how they are now.
+    /// Local ranges with unsent changes.
     news: BTreeSet<RangeId>,
 }
 
 impl Closings {
-    /// What the own store has closed, and its ranges of which the others have not been told how they are now. None before it has closed
-    /// anything.
+    /// Takes the local closed timestamp and unsent changes. Returns `None` before the first close.
     pub(crate) fn take_news(&mut self, own: NodeId) -> Option<(Timestamp, Changes)> {
         let own = self.by_node.get(&own)?;
         let place = |range| (range, own.ranges.get(&range).copied());
@@ -76,12 +75,12 @@ impl Closings {
         &self.by_node[&holder].ranges
     }
 
-    /// Takes what another node says of its ranges. False: something before it is missing, and it has to begin anew.
+    /// Applies an update. Returns false if it is out of sequence and a full update is needed.
     pub(crate) fn hear(&mut self, from: NodeId, news: ClosedTimestamps) -> bool {
         let number = (news.incarnation, news.number);
         let known = self.by_node.entry(from).or_default();
         let follows = known.number.0 == number.0 && known.number.1 + 1 == number.1;
-        // One that was long under way would take back what came after it.
+        // A delayed message would undo later updates.
         let is_late = known.number.0 == number.0 && number.1 <= known.number.1;
         if is_late || !(news.begins || follows) {
             return false;
@@ -108,7 +107,7 @@ impl Closings {
 }
 
 impl Shared {
-    /// The core has closed timestamps on ranges on which nothing happens. These are others than the last time.
+    /// Publishes the core's closed timestamp for idle ranges, with their status changes.
     pub(crate) fn closed_quiet(&self, own: NodeId, through: Timestamp, changes: Changes) {
         {
             let mut closings = self.closings();
@@ -129,7 +128,7 @@ impl Shared {
         self.quiet_closed.notify_one();
     }
 
-    /// Everything that is ever written to a range at or below this is applied here (P1 of `store::closing`).
+    /// Returns the highest timestamp safe for follower reads here (P1 of `store::closing`).
     pub(crate) fn closed_through(&self, published: &Published) -> Timestamp {
         let said = published.lease.as_ref().and_then(|lease| {
             let closings = self.closings();
@@ -142,7 +141,7 @@ impl Shared {
         published.closed_ts.max(said.unwrap_or_default())
     }
 
-    /// The latest time that all ranges here can be read at without asking anybody else; none if nothing is here.
+    /// Returns the lowest closed timestamp of the local non-meta ranges, if any.
     pub(crate) fn closed_everywhere(&self) -> Option<Timestamp> {
         let shown: Vec<_> =
             self.table().iter().map(|(range, shown)| (range, shown.clone())).collect();

@@ -1,29 +1,29 @@
-//! Which other node asks most for each range here: what `store::follow` goes by.
+//! Finds each range's dominant remote requester, for `store::follow`.
 //!
-//! The favourite is found by Boyer and Moore's vote ("MJRTY", 1981): one name and one number a range, whatever asks. The number
-//! is what the favourite has more than all other nodes together, so it is never too high.
+//! The Boyer-Moore majority vote ("MJRTY", 1981) needs only one candidate and one counter per
+//! range. The counter estimates the candidate's lead over all other remote nodes combined.
 
 use std::collections::BTreeMap;
 
 use crate::ids::{NodeId, RangeId};
 
-/// Ranges that are counted. Of more, those that come later wait for the next interval.
+/// Maximum ranges tracked per interval.
 const RANGES_MAX: usize = 4_096;
 
-/// Who of the other nodes asks most for the ranges here.
+/// The dominant remote requester of each range.
 #[derive(Default)]
 pub(crate) struct Demand(pub(crate) BTreeMap<RangeId, Favourite>);
 
-/// The node that asks for a range more often than all other nodes but the own one, if there is one.
+/// The node with a majority of a range's remote requests, if any node has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Favourite {
     pub(crate) node: NodeId,
-    /// So much more often than they do together, at least.
+    /// Its estimated lead over the other remote nodes combined.
     pub(crate) lead: u64,
 }
 
 impl Demand {
-    /// Another node has asked for a range.
+    /// Counts a request from another node.
     pub(crate) fn note(&mut self, range: RangeId, node: NodeId) {
         if self.0.len() >= RANGES_MAX && !self.0.contains_key(&range) {
             return;

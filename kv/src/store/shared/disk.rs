@@ -1,4 +1,4 @@
-//! What a store's disk is at, for `store::stall` to watch.
+//! Tracks running disk operations for `store::stall`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 /// More than the operations of one kind that can run at once.
 const ROUND: u64 = 1 << 8;
 
-/// What a store asks of its disk.
+/// A kind of disk operation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Work {
     /// A write of the log.
@@ -26,7 +26,7 @@ impl Work {
     ];
 }
 
-/// The works under way, and whether one has been for too long.
+/// Running disk operations and the stall flag.
 #[derive(Default)]
 pub(crate) struct Disk {
     /// Per kind: [`ROUND`] times the number of completed busy periods, plus the running operations.
@@ -35,7 +35,7 @@ pub(crate) struct Disk {
     suspicion: Notify,
 }
 
-/// A work under way.
+/// Guard for a running operation.
 pub(crate) struct Busy<'a>(&'a AtomicU64);
 
 impl Drop for Busy<'_> {
@@ -47,7 +47,7 @@ impl Drop for Busy<'_> {
 }
 
 impl Disk {
-    /// A work begins; it ends with what is returned.
+    /// Marks an operation as running until the guard is dropped.
     pub(crate) fn begin(&self, work: Work) -> Busy<'_> {
         let number = &self.works[work as usize];
         number.fetch_add(1, Ordering::Relaxed);
@@ -60,7 +60,7 @@ impl Disk {
         (!state.is_multiple_of(ROUND)).then_some(state / ROUND)
     }
 
-    /// True from D1 of `store::stall` on, until the disk is back.
+    /// Returns true while the disk is stalled (D1 of `store::stall`).
     pub(crate) fn is_suspected(&self) -> bool {
         self.suspected.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! What the loops of a store leave for each other.
+//! Notices between a store's loops.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,42 +12,42 @@ use crate::store::credit::Applying;
 use crate::store::install_note::InstallNote;
 use crate::store::shared::table::Published;
 
-/// What the core must know of what the other loops have done. One place a range for each: however far the core is behind,
-/// that is all that there is.
+/// Notices for the core. They coalesce per range, so their size is bounded however far the core
+/// lags.
 #[derive(Default)]
 pub(crate) struct Notices {
-    /// Ranges that have come into being on this store, as they began, with the ranges of which they were a part.
+    /// Ranges created by splits, with their parent and initial state.
     pub(crate) created: BTreeMap<RangeId, (RangeId, Arc<Published>)>,
-    /// What was applied.
+    /// Apply progress per range.
     pub(crate) applied: BTreeMap<RangeId, Applied>,
     /// The engine is durable through these applied indexes.
     pub(crate) durable: BTreeMap<RangeId, u64>,
     /// Snapshots that are staged whole, durably. There is one at a time.
     pub(crate) staged: Vec<Staged>,
-    /// Snapshots that are in the engine in the place of what replicas had, durably; or that could not be.
+    /// Durably installed snapshots, or `None` for rejected ones.
     pub(crate) installed: Vec<(RangeId, Option<Installed>)>,
-    /// Ranges as their lease holders say that they are.
+    /// Current descriptors fetched from leaseholders.
     pub(crate) members: Vec<RangeDescriptor>,
-    /// Ranges that are no more, and were here until just now: their keys are others'.
+    /// Newly subsumed ranges.
     pub(crate) taken: Vec<RangeId>,
-    /// What of their entries was on its way to the engine.
+    /// Apply budget of their skipped entries.
     pub(crate) skipped: Applying,
-    /// The engine is durable without these: their logs can go, up to the replicas with these ids.
+    /// Durably subsumed ranges whose logs can be deleted, with their replica ID floors.
     pub(crate) ended: Vec<(RangeId, ReplicaId)>,
-    /// A snapshot was sent, or was not.
+    /// The outcome of an outgoing snapshot.
     pub(crate) sent: Option<(RangeId, ReplicaId, bool)>,
 }
 
-/// What was applied since the engine was last asked to be durable.
+/// Changes since the last engine sync began.
 #[derive(Default)]
 pub(crate) struct Unsynced {
-    /// Which question to the engine this goes with.
+    /// Number of the sync that covers them.
     pub(super) number: u64,
-    /// How far each range is.
+    /// Applied index per range.
     pub(crate) applied: BTreeMap<RangeId, u64>,
     pub(crate) staged: Vec<Staged>,
     pub(crate) installed: Vec<(RangeId, Option<Installed>)>,
-    /// Ranges that are no more, with the lowest ids that replicas of them could have.
+    /// Subsumed ranges with their replica ID floors.
     pub(crate) ended: Vec<(RangeId, ReplicaId)>,
 }
 
@@ -64,18 +64,18 @@ impl Unsynced {
     }
 }
 
-/// What the apply loop has done with a range since the core last looked.
+/// A range's apply progress since the core last read notices.
 pub(crate) struct Applied {
     /// The range as it is now.
     pub(crate) state: Arc<Published>,
-    /// What is no longer on its way.
+    /// Apply budget to release.
     pub(crate) done: Applying,
     /// The log up to this index is no longer needed.
     pub(crate) truncate: Option<u64>,
 }
 
 impl Notices {
-    /// A task of so many bytes was applied.
+    /// Records an applied task of size `bytes`.
     pub(crate) fn applied(
         &mut self,
         range: RangeId,
@@ -94,13 +94,13 @@ impl Notices {
     }
 }
 
-/// Who sends a snapshot hears whether the replica has it now, or why not.
+/// Reports a snapshot's outcome to its sender.
 pub(crate) type Answer = oneshot::Sender<Result<(), String>>;
 
-/// A snapshot that is in the engine, in the place of what the replica had.
+/// An installed snapshot.
 pub(crate) struct Installed {
     pub(crate) state: Arc<Published>,
-    /// None waits after a restart.
+    /// `None` after a restart.
     pub(crate) answer: Option<Answer>,
 }
 
@@ -114,13 +114,13 @@ pub(crate) struct Staged {
     pub(crate) answer: Answer,
 }
 
-/// A snapshot that a leader owes to another replica.
+/// A request to send a snapshot to a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Order {
     pub(crate) range: RangeId,
     pub(crate) from: ReplicaId,
     pub(crate) to: ReplicaId,
     pub(crate) address: Address,
-    /// The log begins about here: an older snapshot would not do.
+    /// Minimum snapshot index, so that the log can continue from it.
     pub(crate) index: u64,
 }

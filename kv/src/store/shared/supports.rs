@@ -1,4 +1,4 @@
-//! What this node and others have promised each other. The rules are those of `store::support`.
+//! Store liveness state. See `store::support` for the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,15 +7,15 @@ use crate::ids::NodeId;
 use crate::range::descriptor::RangeDescriptor;
 use crate::store::shared::Shared;
 
-/// A support that is given or had: a number that another one takes after each break, and until when.
+/// A support epoch, which changes after each interruption, and its expiration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Promise {
-    /// Zero: there is none.
+    /// The epoch, or zero for no support.
     pub(crate) number: u64,
     pub(crate) until: Timestamp,
 }
 
-/// A support of this node's for another that has come to its end.
+/// Support that this node has withdrawn from another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ended {
     pub(crate) node: NodeId,
@@ -24,19 +24,19 @@ pub(crate) struct Ended {
 
 #[derive(Clone, Copy, Default)]
 struct Given {
-    /// The life of the node that was promised something.
+    /// Incarnation of the supported node.
     incarnation: u64,
     promise: Promise,
 }
 
-/// What this node and others have promised each other.
+/// Support given to and received from other nodes.
 #[derive(Default)]
 pub(crate) struct Supports {
     /// The nodes that have replicas of ranges here.
     neighbours: BTreeSet<NodeId>,
     given: BTreeMap<NodeId, Given>,
     had: Had,
-    /// What the core has not heard of.
+    /// Withdrawals not yet reported to the core.
     ended: Vec<Ended>,
     /// No support extends beyond it (B1 of `store::clock_bound`). Set when the store starts.
     limit: Option<Timestamp>,
@@ -47,23 +47,24 @@ impl Supports {
         self.limit = Some(limit);
     }
 
-    /// Shortens a support to what this store may promise.
+    /// Clamps `until` to this store's support limit.
     pub(crate) fn limited(&self, until: Timestamp) -> Timestamp {
         self.limit.map_or(until, |limit| until.min(limit))
     }
 
-    /// These nodes have replicas of ranges here.
+    /// Sets the nodes that share ranges with this store.
     pub(crate) fn set_neighbours(&mut self, neighbours: BTreeSet<NodeId>) {
         self.had.0.retain(|node, _| neighbours.contains(node));
         self.neighbours = neighbours;
     }
 
-    /// Who is asked for support.
+    /// Returns the nodes to ask for support.
     pub(crate) fn neighbours(&self) -> &BTreeSet<NodeId> {
         &self.neighbours
     }
 
-    /// Supports a node in one of its lives until a time. `number` is for a new support, and not zero.
+    /// Supports a node's incarnation until `until`. Uses the non-zero `number` if a new epoch
+    /// starts.
     pub(crate) fn give(
         &mut self,
         node: NodeId,
@@ -84,19 +85,18 @@ impl Supports {
         given.promise
     }
 
-    /// What this node has promised to another, if that goes on.
+    /// Returns the unexpired support given to `node`.
     pub(crate) fn given(&self, node: NodeId, now: Timestamp) -> Option<Promise> {
         let promise = self.given.get(&node)?.promise;
         (promise.number != 0 && now < promise.until).then_some(promise)
     }
 
-    /// Until when this node has ever promised something to another.
+    /// Returns the latest expiration ever promised to `node`.
     pub(crate) fn promised(&self, node: NodeId) -> Timestamp {
         self.given.get(&node).map_or(Timestamp::ZERO, |given| given.promise.until)
     }
 
-    /// The supports of others that have ended since this was last called: those for nodes that are not heard any more, and those for
-    /// former lives.
+    /// Returns the support withdrawn since the last call, through expiration or a peer's restart.
     pub(crate) fn ended(&mut self, now: Timestamp) -> Vec<Ended> {
         for (node, Given { promise, .. }) in &mut self.given {
             if promise.number != 0 && now >= promise.until {
@@ -107,23 +107,23 @@ impl Supports {
         std::mem::take(&mut self.ended)
     }
 
-    /// Another node has promised this.
+    /// Records support received from `node`.
     pub(crate) fn take(&mut self, node: NodeId, promise: Promise) {
         self.had.take(node, promise);
     }
 
-    /// What others have promised this node.
+    /// Returns the support received from other nodes.
     pub(crate) fn had(&self) -> &Had {
         &self.had
     }
 }
 
-/// What other nodes have promised this one.
+/// Support received from other nodes.
 #[derive(Clone, Default)]
 pub(crate) struct Had(BTreeMap<NodeId, Promise>);
 
 impl Had {
-    /// Another node has promised this. Answers may come out of their order: what lasts longer was said later.
+    /// Records received support. Responses may be reordered, so the latest expiration wins.
     fn take(&mut self, node: NodeId, promise: Promise) {
         let had = self.0.entry(node).or_default();
         if promise.until > had.until {
@@ -136,22 +136,22 @@ impl Had {
         self.0.get(&node).is_some_and(|had| now < had.until)
     }
 
-    /// True iff another node supports this one by another promise than those by which a range's replicas are pledged: it was not there when they
-    /// were called, or has been gone since. By Q6 of `store::support`.
+    /// Returns true if `node` gives support under an epoch not in `pledged`: it missed
+    /// fortification or has since been away (Q6 of `store::support`).
     pub(crate) fn is_news(&self, node: NodeId, pledged: &[(NodeId, u64)], now: Timestamp) -> bool {
         let had = self.0.get(&node).filter(|had| now < had.until);
         had.is_some_and(|had| !pledged.contains(&(node, had.number)))
     }
 
-    /// Until when the lease of a range lasts that rests on these nodes and numbers, by Q1 of `store::support`. `own`: what this node
-    /// promises itself.
+    /// Returns the end of quorum support from the `pledged` nodes and epochs
+    /// (Q1 of `store::support`). `own` is this node's support for itself.
     pub(crate) fn lasts(
         &self,
         pledged: &[(NodeId, u64)],
         range: &RangeDescriptor,
         own: Timestamp,
     ) -> Timestamp {
-        // Who does not vote elects nobody, and so keeps nobody from being elected.
+        // A non-voter cannot prevent an election, so its support does not count.
         let votes = |(node, _): &&(NodeId, u64)| range.voters().any(|voter| voter.node() == *node);
         let until = |(node, number): &(NodeId, u64)| {
             let had = self.0.get(node).filter(|had| had.number == *number);
@@ -182,7 +182,7 @@ mod tests {
         Timestamp::from_wall_ms(1_800_000_000_000 + ms)
     }
 
-    /// A range with voters on so many nodes, from the first one on.
+    /// Builds a range with voters on nodes `1..=voters`.
     fn of(voters: u64) -> RangeDescriptor {
         let replicas = (1..=voters).map(|id| Replica::voter(ReplicaId(id), NodeId(id))).collect();
         RangeDescriptor { replicas, ..RangeDescriptor::default() }
@@ -194,14 +194,14 @@ mod tests {
         let first = supports.give(N1, 7, at(20), (at(0), 1));
         assert_eq!(first, Promise { number: 1, until: at(20) });
         assert_eq!(supports.give(N1, 7, at(30), (at(10), 3)), Promise { number: 1, until: at(30) });
-        // What comes late takes nothing back.
+        // A delayed request does not shorten support.
         assert_eq!(supports.give(N1, 7, at(25), (at(11), 3)), Promise { number: 1, until: at(30) });
         assert_eq!(supports.ended(at(29)), []);
         let ended = Ended { node: N1, promise: Promise { number: 1, until: at(30) } };
         assert_eq!((supports.ended(at(30)), supports.given(N1, at(30))), (vec![ended], None));
         assert_eq!(supports.ended(at(31)), [], "it ends once");
         assert_eq!(supports.give(N1, 7, at(60), (at(40), 5)).number, 5);
-        // Another life. What the former one was promised stays promised.
+        // A new incarnation gets a new epoch, but the earlier expiration still holds.
         let other = supports.give(N1, 8, at(55), (at(45), 9));
         assert_eq!(other, Promise { number: 9, until: at(60) });
         let ended = Ended { node: N1, promise: Promise { number: 5, until: at(60) } };

@@ -19,20 +19,20 @@ use crate::range::spans::SpanEntries;
 use crate::range::state::RangeState;
 use crate::range::tracker::Tracker;
 
-/// One range as of its last applied command, and who leads it.
+/// A range's applied state and current leader.
 #[derive(Clone, Debug)]
 pub(crate) struct Published {
     pub(crate) descriptor: Arc<RangeDescriptor>,
     pub(crate) lease: Option<Lease>,
     pub(crate) spans: Arc<SpanEntries>,
-    /// Who evaluates here. The same one for as long as the store lives.
+    /// In-flight evaluations. The same tracker is kept for the store's lifetime.
     pub(crate) tracker: Arc<Tracker>,
-    /// What is asked for here.
+    /// Request statistics.
     pub(crate) load: Arc<Load>,
     pub(crate) applied_index: u64,
     pub(crate) applied_term: u64,
     pub(crate) lease_index: u64,
-    /// What is closed as of the last command.
+    /// The closed timestamp as of the last applied command.
     pub(crate) closed_ts: Timestamp,
     pub(crate) size: Size,
     pub(crate) is_counted: bool,
@@ -41,24 +41,25 @@ pub(crate) struct Published {
 }
 
 impl Published {
-    /// True iff a neighbour takes the range: M3 of `range::merge`.
+    /// Returns true if the range is frozen for a merge (M3 of `range::merge`).
     pub(crate) fn is_frozen(&self) -> bool {
         matches!(self.merging, Some(Merging::Frozen(_)))
     }
 
-    /// True iff the lease ends when the log says so: it rests on no pledges, or has been extended beyond them.
+    /// Returns true if the logged expiration covers any extension by store liveness.
     pub(crate) fn is_plain(&self) -> bool {
         self.lease.as_ref().map(Lease::expiration_ts) >= Some(self.tracker.lasts())
     }
 
-    /// When the lease ends, for whoever holds it here: later than the log says, while it rests on pledges.
+    /// Returns the lease's end, including a local extension by store liveness.
     pub(crate) fn lease_end(&self) -> Timestamp {
         let end = self.lease.as_ref().map_or(Timestamp::ZERO, Lease::expiration_ts);
         end.max(self.tracker.lasts())
     }
 
-    /// True iff a batch passes the checks of [`crate::range::machine`] as things stand; its lease index and its place above what
-    /// is closed are the core's own doing. `span`: its lowest and highest keys.
+    /// Returns true if a batch currently passes the checks of [`crate::range::machine`]. The core
+    /// ensures the lease index and closed timestamp checks. `span` holds the lowest and highest
+    /// keys.
     pub(crate) fn admits(&self, command: &Command, span: &Option<(Bytes, Bytes)>) -> bool {
         let is_current = |lease: &Lease| lease.sequence == command.lease_sequence;
         let is_inside = |(first, last): &(Bytes, Bytes)| {
@@ -71,16 +72,17 @@ impl Published {
     }
 }
 
-/// Trackers of ranges that are not shown: of those that do not come back, too.
+/// Maximum trackers kept for unpublished ranges, some of which never return.
 const ASIDE_MAX: usize = 1_024;
 
-/// The ranges with a replica here. Whoever reads one holds the lock for a look-up and copies nothing.
+/// The local replicas. Readers lock only for a lookup and copy no state.
 #[derive(Default)]
 pub(crate) struct Table {
     ranges: BTreeMap<RangeId, Arc<Published>>,
-    /// Which of them end where.
+    /// Range IDs by end key.
     ends: BTreeMap<Bytes, RangeId>,
-    /// Who evaluates on ranges that are not shown, while a snapshot is installed, say. What is closed and revoked stays so.
+    /// Trackers of unpublished ranges, as during a snapshot. Preserves closed timestamps and
+    /// revocations.
     aside: BTreeMap<RangeId, Arc<Tracker>>,
     /// The number of each range's last change, and the other way round. They count from one.
     changes: BTreeMap<RangeId, u64>,
@@ -103,12 +105,12 @@ impl Table {
         self.bytes
     }
 
-    /// Of how many ranges this is the last holder. Some of these leases may be over.
+    /// Counts the ranges whose latest lease, even if expired, belongs to `holder`.
     pub(crate) fn leases_of(&self, holder: Holder) -> u64 {
         self.leases.get(&(holder.node.0, holder.incarnation)).copied().unwrap_or(0)
     }
 
-    /// Grows with whatever is shown otherwise than before.
+    /// Returns a counter that increases with each published change.
     pub(crate) fn last_change(&self) -> u64 {
         self.last_change
     }
@@ -132,7 +134,7 @@ impl Table {
         self.changed.insert(self.last_change, range);
     }
 
-    /// What was shown of a range counts no more, and what is shown of it does.
+    /// Updates the byte and lease totals when `new` replaces `old`.
     fn count(&mut self, old: Option<&Published>, new: Option<&Published>) {
         let bytes = |shown: Option<&Published>| shown.map_or(0, |shown| shown.size.total());
         self.bytes = self.bytes.wrapping_sub(bytes(old)).wrapping_add(bytes(new));
@@ -152,7 +154,7 @@ impl Table {
         self.ranges.iter().map(|(range, published)| (*range, published))
     }
 
-    /// The same from one on.
+    /// Iterates by ID, starting at `range`.
     pub(crate) fn from(&self, range: RangeId) -> impl Iterator<Item = (RangeId, &Arc<Published>)> {
         self.ranges.range(range..).map(|(range, published)| (*range, published))
     }
@@ -196,7 +198,7 @@ impl Table {
         found.filter(|shown| shown.descriptor.start == key)
     }
 
-    /// Shows who leads a range.
+    /// Publishes a range's leader.
     pub(super) fn publish_leader(&mut self, range: RangeId, leader: Option<ReplicaId>) {
         if let Some(published) = self.ranges.get_mut(&range)
             && published.leader != leader
@@ -205,7 +207,7 @@ impl Table {
         }
     }
 
-    /// Shows a range no more.
+    /// Unpublishes a range.
     pub(super) fn remove(&mut self, range: RangeId) {
         let Some(old) = self.ranges.remove(&range) else { return };
         self.count(Some(&old), None);
@@ -221,7 +223,7 @@ impl Table {
         }
     }
 
-    /// Shows a range as it is. Who leads it is known from before.
+    /// Publishes a range's state, keeping its known leader.
     pub(super) fn publish(&mut self, state: &RangeState) -> Arc<Published> {
         let range = state.descriptor.id();
         self.note_change(range);
@@ -235,7 +237,7 @@ impl Table {
         let descriptor = match old {
             Some(old) if *old.descriptor == state.descriptor => old.descriptor.clone(),
             old => {
-                // Where the left side of a split ended, its right side ends already.
+                // After a split, the old end key already maps to the right range.
                 if let Some(old) = old
                     && self.ends.get(&old.descriptor.end) == Some(&range)
                 {

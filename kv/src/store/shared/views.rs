@@ -25,12 +25,12 @@ struct Kept {
 #[derive(Default)]
 pub(crate) struct Views {
     ranges: BTreeMap<RangeId, Kept>,
-    /// Completes for whoever waits for the next one.
+    /// Notified when a view is added.
     pub(crate) added: Arc<Notify>,
 }
 
 impl Views {
-    /// Keeps a view, and forgets what is old. By V4 of `store::check`.
+    /// Stores a view and evicts old ones, which pin garbage (V4 of `store::check`).
     pub(crate) fn keep(
         &mut self,
         range: RangeId,
@@ -49,7 +49,7 @@ impl Views {
         self.added.notify_waiters();
     }
 
-    /// Forgets what nobody asks for any more.
+    /// Evicts expired views.
     pub(crate) fn forget_old(&mut self, now: Duration) {
         self.ranges.retain(|_, kept| now < kept.since + VIEW_LASTS);
     }

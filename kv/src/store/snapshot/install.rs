@@ -1,4 +1,4 @@
-//! The receiver's side, second half: what is staged takes the place of what the replica had, in portions. By S3.
+//! Replaces a replica's data with a staged snapshot, in resumable batches (S3).
 
 use std::ops::Range;
 
@@ -14,14 +14,14 @@ use crate::store::install_note::{InstallNote, PART, note_key, part_key, parts_sp
 /// Entries that are removed by one batch.
 const WIPED_MAX: usize = 1_000;
 
-/// Forgets that a snapshot was installed: the log knows.
+/// Deletes the installation marker after the log reset.
 pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineError> {
     let mut batch = EngineBatch::default();
     batch.delete(note_key(range));
     engine.apply(batch)
 }
 
-/// Forgets what is staged of snapshots that are not being installed: after a restart their senders are gone.
+/// Deletes leftover staged parts at startup, when their streams can no longer resume.
 pub(crate) fn forget_staged(engine: &dyn Engine) -> Result<(), EngineError> {
     wipe_all(engine, keys::store_key(PART)..keys::store_key(&[PART[0] + 1]))
 }
@@ -32,7 +32,7 @@ pub(crate) fn wipe_all(engine: &dyn Engine, mut span: Range<Bytes>) -> Result<()
     Ok(())
 }
 
-/// Removes the first entries of an engine span, and these from it. True iff there may be more.
+/// Deletes one batch of entries and advances `span`. Returns true if more may remain.
 pub(crate) fn wipe(engine: &dyn Engine, span: &mut Range<Bytes>) -> Result<bool, EngineError> {
     let view = engine.snapshot();
     let mut batch = EngineBatch::default();
@@ -54,13 +54,13 @@ pub(crate) fn wipe(engine: &dyn Engine, span: &mut Range<Bytes>) -> Result<bool,
 /// An installation under way.
 pub(crate) struct Install {
     pub(crate) note: InstallNote,
-    /// What is to be wiped, the next last.
+    /// Stack of spans to delete.
     wipes: Vec<Range<Bytes>>,
     next_part: u32,
 }
 
 impl Install {
-    /// Begins, or begins again, by the note.
+    /// Writes the marker and starts the installation.
     pub(crate) fn begin(engine: &dyn Engine, note: InstallNote) -> Result<Install, EngineError> {
         let mut batch = EngineBatch::default();
         note.save(&mut batch);
@@ -71,7 +71,7 @@ impl Install {
         Ok(Install::resume(note))
     }
 
-    /// Carries on with what a note says.
+    /// Resumes an installation from its marker.
     pub(crate) fn resume(note: InstallNote) -> Install {
         let mut wipes = Vec::new();
         if !note.is_done {
@@ -85,7 +85,7 @@ impl Install {
         Install { note, wipes, next_part }
     }
 
-    /// Does one portion. False: it was the last.
+    /// Runs one batch. Returns false when finished.
     pub(crate) fn portion(&mut self, engine: &dyn Engine) -> Result<bool, EngineError> {
         let range = self.note.descriptor.id();
         if let Some(span) = self.wipes.last_mut() {

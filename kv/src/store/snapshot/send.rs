@@ -13,20 +13,20 @@ use crate::store::StoreConfig;
 use crate::store::shared::{Order, SharedRef};
 use crate::store::snapshot::stage::SILENCE_MAX;
 
-/// How long a part may take, and the last one with it the installation.
+/// Timeout per part. For the last part, it includes installation.
 const PART_PATIENCE: Duration = Duration::from_secs(60);
 /// Between two attempts to get a part through.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Why a snapshot did not arrive.
 enum Lost {
-    /// The own engine failed: the store stops.
+    /// The local engine failed, which stops the store.
     Engine(EngineError),
     /// It is to be tried again later.
     Otherwise(String),
 }
 
-/// Sends what the core orders, one snapshot after the other.
+/// Sends the snapshots that the core schedules, one at a time.
 pub(crate) async fn send_loop(
     env: Env,
     engine: Arc<dyn Engine>,
@@ -58,8 +58,8 @@ pub(crate) struct Sending {
 }
 
 impl Sending {
-    /// Begins, with a view of the engine and a random number. `None`: the replica is no member any more, or the view is older
-    /// than what it needs.
+    /// Starts a stream with random ID `snapshot`. Returns `None` if the recipient is no longer a
+    /// member or `view` is too old.
     pub(crate) fn begin(
         view: Arc<dyn EngineSnapshot>,
         order: &Order,
@@ -94,7 +94,7 @@ impl Sending {
     }
 }
 
-/// Sends one snapshot. Gives its bytes.
+/// Sends one snapshot and returns its size.
 async fn send(
     env: &Env,
     engine: &dyn Engine,
@@ -116,12 +116,12 @@ async fn send(
             return Ok(bytes);
         }
         let pause = len as f64 / config.snapshot_bytes_per_second as f64;
-        // Not so long that the other store believes this one gone.
+        // Keep pauses below the receiver's silence timeout.
         env.clock.sleep(Duration::from_secs_f64(pause).min(SILENCE_MAX / 2)).await;
     }
 }
 
-/// Sends a part until it has been taken, or was refused: a link that breaks costs no more than the part that was on it. By S9.
+/// Retries a part until it is accepted or refused, so that a link failure costs one part (S9).
 async fn deliver(env: &Env, order: &Order, part: SnapshotPart) -> Result<(), String> {
     let began = env.clock.monotonic();
     loop {
@@ -136,7 +136,7 @@ async fn deliver(env: &Env, order: &Order, part: SnapshotPart) -> Result<(), Str
             Some(Err(error)) => error.to_string(),
             None => "no answer".into(),
         };
-        // What becomes of the last one takes longer, and the log tells it, too.
+        // Do not retry the last part: it is slow, and log replication reveals its outcome.
         if part.is_last || env.clock.monotonic().saturating_sub(began) >= SILENCE_MAX {
             return Err(lost);
         }
@@ -162,7 +162,7 @@ mod tests {
     use crate::rpc::{RaftMessage, RpcResponse};
     use crate::sim::testing::Seeded;
 
-    /// Time that passes when somebody waits.
+    /// A clock that advances when a task sleeps.
     #[derive(Default)]
     struct Hasty(Mutex<Duration>);
 
@@ -212,7 +212,7 @@ mod tests {
         fn spawn(&self, _: &'static str, _: BoxFuture<'static, ()>) {}
     }
 
-    /// How many calls it took, and what came of a part.
+    /// Delivers a part and returns the call count and result.
     fn deliver_over(
         breaks: impl IntoIterator<Item = usize>,
         is_last: bool,
@@ -241,7 +241,7 @@ mod tests {
         let (calls, delivered) = deliver_over(1..1_000, false);
         assert!(delivered.is_err());
         assert_eq!(calls as u128, 1 + SILENCE_MAX.as_millis() / RETRY_PAUSE.as_millis());
-        // Whether it is there tells the log.
+        // The last part is not retried.
         assert!(matches!(deliver_over([1], true), (1, Err(_))));
     }
 }

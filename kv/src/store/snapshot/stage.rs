@@ -1,4 +1,4 @@
-//! The receiver's side, first half: parts are checked and put beside the data.
+//! Validates incoming snapshot parts and stages them apart from live data.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::store::install_note::{InstallNote, part_key, parts_span};
 use crate::store::shared::{Answer, Staged};
 use crate::store::snapshot::install::wipe_all;
 
-/// A stream of which nothing is heard for so long gives its place away: its sender is gone, perhaps. At once for another of the
-/// same range.
+/// Silence after which a stream can lose the staging slot. A new stream for the same range takes it
+/// immediately.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// A part that has arrived, and who waits for it to be taken.
+/// An incoming part and its response channel.
 pub(crate) struct Stage {
     pub(crate) part: SnapshotPart,
     pub(crate) answer: Answer,
 }
 
-/// A snapshot that is being staged, or is and waits for what is done with it.
+/// A snapshot that is being staged or awaits installation.
 pub(crate) struct Staging {
     snapshot: u64,
     range: RangeId,
@@ -33,7 +33,8 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    /// Looks at the first part of a snapshot: may it come? By S5 and S6, as far as is known here. `other` is what has the place.
+    /// Admits a stream unless it is stale or overlaps a replica (S5 and S6). `other` holds the
+    /// staging slot.
     pub(crate) fn begin<'s>(
         part: &SnapshotPart,
         store: StoreId,
@@ -76,7 +77,7 @@ impl Staging {
             && !self.is_whole
     }
 
-    /// True iff the part was the last that was taken: its answer has been lost (S9).
+    /// Returns true for a retransmission of the last accepted part (S9).
     pub(crate) fn has(&self, part: &SnapshotPart) -> bool {
         part.snapshot == self.snapshot
             && part.range_id == self.range.0
@@ -84,7 +85,7 @@ impl Staging {
             && !self.is_whole
     }
 
-    /// Stages a part. The answer is given once it is there; for the last one it is what becomes of the snapshot.
+    /// Stages and acknowledges a part. The last part's response waits for installation.
     pub(crate) fn take(
         &mut self,
         engine: &dyn Engine,
@@ -107,7 +108,7 @@ impl Staging {
         engine.apply(batch)?;
         self.next += 1;
         if !part.is_last {
-            // Whoever has given up waiting begins anew.
+            // A sender that stopped waiting starts over.
             let _ = answer.send(Ok(()));
             return Ok(None);
         }
@@ -124,7 +125,7 @@ impl Staging {
     }
 }
 
-/// May a snapshot come to these replicas? By S6, and not to one that has more.
+/// Rejects a snapshot that overlaps another replica (S6) or is not newer than its target.
 pub(crate) fn check<'s>(
     head: &SnapshotHead,
     replica: ReplicaId,

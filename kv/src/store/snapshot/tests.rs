@@ -1,9 +1,9 @@
-//! An installation that is cut off anywhere.
+//! Interrupts a snapshot installation at every step.
 
 use crate::store::scripts::World;
 
-/// Node 2 is away until it needs a snapshot, has that whole and durable, and has done some portions of installing it; `then`
-/// happens, and everybody goes on. What the nodes have at the end.
+/// Stages a snapshot durably on node 2, installs `portions` batches, runs the script `then`, and
+/// returns each node's final contents.
 fn life(portions: usize, then: &str) -> Vec<String> {
     let keys = |names: &str| -> String {
         names.chars().map(|name| format!("put {name} on=n3\n")).collect()
@@ -30,7 +30,7 @@ fn an_installation_that_is_cut_off_anywhere_leaves_a_replica_that_comes_to_what_
             "kill n2\nstart n2".to_owned(),
             format!("lose n2 seed={portions}\nstart n2"),
             format!("lose n2 seed={}\nstart n2", 100 + portions),
-            // The whole is durable, and the log does not know.
+            // Crash after the engine sync.
             "sync n2\nlose n2\nstart n2".to_owned(),
         ] {
             let found = life(portions, &then);
