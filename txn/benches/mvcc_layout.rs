@@ -1,14 +1,14 @@
-//! Where do a row's versions live? The figures behind `docs/design/0001-mvcc-layout.md`.
+//! Compares two MVCC storage layouts, for `docs/internals/storage.md`.
 //!
-//! Both layouts keep everything in one fjall keyspace, with a leading space byte:
+//! Both use one fjall keyspace with a leading space byte:
 //!
-//! - `A`: every version under escaped key + inverted timestamp. The newest is found by a range seek.
-//! - `B`: the newest version under the escaped key itself, its timestamp in the value's header; what it
-//!   replaces moves to a history space under escaped key + inverted timestamp.
+//! - `A`: every version is under escaped key + inverted timestamp. A range seek finds the newest.
+//! - `B`: the newest version is under the escaped key, with its timestamp in the value's header.
+//!   Superseded versions move to a history space under escaped key + inverted timestamp.
 //!
-//! A write reads the newest version first, as an evaluation must (write too old, duplicate key). Nothing is
-//! fsynced: the Raft log is what makes a write durable. Run with `cargo bench -p txn --bench mvcc_layout` on a
-//! quiet machine; the whole run takes two to four minutes.
+//! A write first reads the newest version, as evaluation must (write too old, duplicate key).
+//! Writes are not fsynced, because the Raft log provides durability. Run
+//! `cargo bench -p txn --bench mvcc_layout` on an idle machine. It takes two to four minutes.
 
 #![allow(clippy::print_stdout, reason = "the table is the result")]
 #![allow(clippy::unwrap_used, reason = "a benchmark that fails may simply stop")]
@@ -23,7 +23,7 @@ const HISTORY: u8 = b'h';
 const LOCKS: u8 = b'l';
 /// Ends an escaped key, so that no suffix of one key can lie between the versions of another.
 const TERMINATOR: [u8; 2] = [0, 1];
-/// A value's first byte: it is there, or it was deleted.
+/// A value's first byte: live or tombstone.
 const LIVE: u8 = 1;
 const DEAD: u8 = 2;
 
@@ -73,7 +73,7 @@ fn versioned(space: u8, key: &[u8], ts: u64) -> Vec<u8> {
     out
 }
 
-/// Behind every version of `key`.
+/// Returns a key that sorts after every version of `key`.
 fn after(space: u8, key: &[u8]) -> Vec<u8> {
     let mut out = escaped(space, key);
     *out.last_mut().unwrap() += 1;
@@ -105,7 +105,7 @@ impl Store {
         }
     }
 
-    /// A version older than the newest: what a read in the past or below a running writer needs.
+    /// Returns the version visible at `ts`, as for a historical read or one below a running writer.
     fn older(&self, key: &[u8], ts: u64) -> Option<fjall::Slice> {
         let space = match self.layout {
             Layout::A => DATA,
@@ -150,7 +150,7 @@ impl Store {
         batch.commit().unwrap();
     }
 
-    /// Live rows from `key` on, at most `limit`: bytes seen, and the last key's number.
+    /// Returns the number and stored size of up to `limit` live rows, starting at row `from`.
     fn scan(&self, from: u64, limit: usize) -> Vec<(u64, usize)> {
         let mut found = Vec::with_capacity(limit);
         let mut previous: Vec<u8> = Vec::new();
@@ -180,7 +180,7 @@ impl Store {
         found
     }
 
-    /// What garbage collection does with a row that has been dead for long: all its versions go.
+    /// Removes all versions of a deleted row, as garbage collection does.
     fn collect(&self, batch: &mut OwnedWriteBatch, key: &[u8]) {
         let mut spaces = vec![(DATA, escaped(DATA, key)..after(DATA, key))];
         if self.layout == Layout::B {
@@ -335,8 +335,8 @@ fn rows_and_sizes(layout: Layout, size: usize, rows: u64) -> Figures {
     figures
 }
 
-/// Producers append at the tail, a consumer takes the oldest row and deletes it. Rows dead for longer than
-/// the retention (in operations) are collected in batches.
+/// Producers append at the tail, and a consumer deletes the oldest row. Deleted rows are collected
+/// in batches after `RETENTION` operations.
 fn queue(layout: Layout) -> Figures {
     const OPS: u64 = 12_000;
     const RETENTION: u64 = 1_000;
@@ -371,8 +371,7 @@ fn queue(layout: Layout) -> Figures {
     ]
 }
 
-/// A transaction wrote a million rows: every lock entry, which carries the value, becomes a version. Half of
-/// the rows are new, half replace one.
+/// Resolves a million intents into versions. Half insert a row and half replace one.
 fn intents(layout: Layout) -> Figures {
     const ROWS: u64 = 1_000_000;
     const BATCH: u64 = 250;

@@ -1,7 +1,8 @@
-//! What a gateway asks of a lease holder, as protobuf. Fields are only ever added; tags are never reused.
+//! Protobuf messages between gateways and leaseholders. Fields are only added, and tags are never
+//! reused.
 //!
-//! A batch is evaluated on one range, in order, atomically: either all of its requests take effect, in one
-//! replicated command, or none does and the response carries an error.
+//! A batch is evaluated on one range, in order and atomically: either all its requests take effect
+//! in one replicated command, or none does and the response carries an error.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,36 +14,38 @@ use kv::seam::{MAX_BATCH_BYTES, Protocol};
 pub use crate::rows::Row;
 use crate::rows::Rows;
 
-/// Bytes of a key at most.
+/// Maximum key size.
 pub const MAX_KEY_BYTES: usize = 32_000;
-/// Bytes of a value at most.
+/// Maximum value size.
 pub const MAX_VALUE_BYTES: usize = 7 << 20;
 
-// A resolution writes a new version, moves the old one into the history, and removes the intent: the least that one
-// command must be able to do.
+// One command must fit a single resolution, which writes a new version, moves the old one to the
+// history and removes the intent.
 const _: () = assert!(2 * MAX_VALUE_BYTES + 4 * MAX_KEY_BYTES + 4096 <= MAX_BATCH_BYTES);
 // With every byte escaped, and the longest suffix.
 const _: () = assert!(2 * MAX_KEY_BYTES + 64 <= kv::engine::MAX_KEY_LEN);
 
-/// Writes of a one-phase commit at most, and further keys that it unlocks.
+/// Maximum number of writes in a one-phase commit, and of further keys that it unlocks.
 pub const MAX_ONE_PHASE_WRITES: usize = 100_000;
-/// Bytes at most of what a one-phase commit writes and of the keys that it unlocks. With the versions that it supersedes,
-/// which only the server knows, it may still be more than one command holds.
+/// Maximum size of a one-phase commit's writes and unlocked keys. The superseded versions, known
+/// only to the server, may still make the command too large.
 pub const MAX_ONE_PHASE_BYTES: usize = 6 << 20;
 
-/// Without a sign of life for so long, a transaction is abandoned: whoever it is in the way of ends it. Five heartbeats.
+/// A transaction inactive for this long (five heartbeats) is abandoned, and any transaction that it
+/// blocks may finalize it.
 pub const TXN_EXPIRY: Duration = Duration::from_secs(5);
 
-/// Keys, with deleted ones, that a span may hold which is deleted as a whole: others wait while they are looked at.
+/// Maximum keys, including deleted ones, in a span deletion. Other requests wait while the keys are
+/// checked.
 pub const MAX_DELETED_KEYS: usize = 2_000_000;
 
-// What a request says besides its key and value.
+// Allows for per-request overhead besides key and value.
 const _: () = assert!(
     MAX_ONE_PHASE_BYTES + 2 * MAX_ONE_PHASE_WRITES * 32 + (64 << 10) <= MAX_BATCH_BYTES,
     "a one-phase commit is a batch that servers take"
 );
 
-/// Batches and their answers: what gateways and lease holders say to each other.
+/// The batch protocol between gateways and leaseholders.
 #[derive(Debug)]
 pub enum Batches {}
 
@@ -55,10 +58,11 @@ impl Protocol for Batches {
     }
 }
 
-/// What a gateway can ask its own node's transaction server without a request.
+/// Direct calls from a gateway to the transaction server on its own node.
 pub trait AtHand: Send + Sync {
-    /// Reads a key for a transaction that began on this node, with its first reading of this node's clock since. None: it takes a
-    /// batch to find out; or `to_write`, and somebody else wants the key as well, or has written it since.
+    /// Reads a key on the fast path for a transaction that began on this node. `observed` is its
+    /// observed timestamp for this node. Returns `None` if a batch is needed, or if `to_write` is
+    /// set and the key is contended or has a newer version.
     fn glance(
         &self,
         txn: &TxnMeta,
@@ -67,11 +71,11 @@ pub trait AtHand: Send + Sync {
         to_write: bool,
     ) -> Option<Sight>;
 
-    /// The connections for which requests of this one wait on this node, for people.
+    /// Returns the connections that block `connection` on this node, for diagnostics.
     fn blockers(&self, connection: i32) -> BTreeSet<i32>;
 }
 
-/// What a glance has found.
+/// The result of a fast-path read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sight {
     /// The key's value, if it has one.
@@ -107,15 +111,15 @@ pub struct TxnMeta {
     /// Higher wins when two transactions block each other; then the one that began earlier.
     #[prost(uint32, tag = "8")]
     pub priority: u32,
-    /// Writes that were sent and then undone by going back to a savepoint. They are not seen, and not committed.
-    /// Ascending and disjoint.
+    /// Sent writes that a savepoint rollback undid, ascending and disjoint. They are neither read
+    /// nor committed.
     #[prost(message, repeated, tag = "9")]
     pub ignored: Vec<SequenceRange>,
-    /// Writes up to this one may come back: the latest savepoint was taken after it. What supersedes a later one need
-    /// not keep it.
+    /// Sequence number at the latest savepoint. A rollback may restore writes up to it. Later
+    /// writes can be discarded when overwritten.
     #[prost(uint32, tag = "10")]
     pub keep: u32,
-    /// The number of the client's connection, for people; zero if nobody has said.
+    /// The client's connection ID, for diagnostics; zero if unset.
     #[prost(int32, tag = "11")]
     pub connection: i32,
     /// When the transaction began; never changes. Zero in intents and locks of older stores.
@@ -123,7 +127,7 @@ pub struct TxnMeta {
     pub began: u64,
 }
 
-/// Writes of a transaction, by their numbers.
+/// An inclusive range of write sequence numbers.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct SequenceRange {
     /// The first.
@@ -154,35 +158,33 @@ pub struct BatchRequest {
     /// Unused, always zero: a gateway cannot know which node will serve the batch. See `observed`.
     #[prost(fixed64, tag = "2")]
     pub observed_ts: u64,
-    /// The transaction has read nothing that would have to be refreshed, so that the server may move its
-    /// read timestamp by itself.
+    /// The transaction has no reads to refresh, so the server may advance its read timestamp.
     #[prost(bool, tag = "3")]
     pub can_forward: bool,
-    /// In order.
+    /// The requests, in evaluation order.
     #[prost(message, repeated, tag = "4")]
     pub requests: Vec<Request>,
-    /// The first clock reading that the transaction took from each node it has heard from, ascending by node.
-    /// A server uses the entry of its own node and no other; without one, the global limit stands.
+    /// The transaction's first clock reading from each node, ascending by node. A server uses only
+    /// its own node's entry, or the global limit if there is none.
     #[prost(message, repeated, tag = "5")]
     pub observed: Vec<ObservedTs>,
-    /// Milliseconds that the batch may wait for locks and intents. Then it is answered with `Waiting`, and asked
-    /// again: how long to wait altogether is the gateway's to say. None, from builds that know no `Waiting`: ten
-    /// seconds, and `LockTimeout`.
+    /// How long the batch may wait for locks and intents before the server answers `Waiting`. The
+    /// gateway then resends it and enforces the overall timeout. `None`, from older builds, means
+    /// ten seconds and then `LockTimeout`.
     #[prost(uint32, optional, tag = "6")]
     pub max_wait_ms: Option<u32>,
-    /// Places in the queues of locks, from earlier answers `Waiting`.
+    /// Lock queue positions from earlier `Waiting` responses.
     #[prost(message, repeated, tag = "7")]
     pub tickets: Vec<Ticket>,
-    /// The sender takes rows as [`Response::rows`]; one of an earlier build does not, and gets them as
-    /// [`Response::listed`].
+    /// The sender accepts packed [`Response::rows`]. Older builds receive [`Response::listed`].
     #[prost(bool, tag = "8")]
     pub packs_rows: bool,
-    /// Reads alone, as of a time that somebody has chosen: any replica may answer that knows all of that time.
+    /// A read-only historical batch. Any replica that is complete up to its timestamp may serve it.
     #[prost(bool, tag = "9")]
     pub of_past: bool,
 }
 
-/// A place in the queue of a key's lock. Best effort: a later lease holder knows nothing of it.
+/// A position in a key's lock queue. Best effort: it does not survive a lease change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Ticket {
     /// The key.
@@ -199,48 +201,48 @@ pub struct ObservedTs {
     /// The node.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// Its clock: what the node writes later than this was written after the transaction began.
+    /// The clock reading. The node's later writes happened after the transaction began.
     #[prost(fixed64, tag = "2")]
     pub ts: u64,
 }
 
-/// Something that is done with requests of all kinds.
+/// An operation defined for every request kind.
 pub trait Visitor {
-    /// What comes of it.
+    /// The operation's result.
     type Out;
 }
 
-/// How it is done with requests of one kind.
+/// A visitor's implementation for one request kind.
 pub trait Visit<'r, T>: Visitor {
-    /// Does it.
+    /// Applies the operation to `request`.
     fn visit(self, request: &'r T) -> Self::Out;
 }
 
-/// Declares the kinds of requests. What a kind does is its command at the server (`server::command`).
+/// Declares the request kinds. `server::command` implements them.
 macro_rules! requests {
     (tags $tags:tt; $($(#[$doc:meta])* ($tag:tt $(, $boxed:ident)?) $kind:ident($held:ty): $message:ident;)+) => {
         /// One request.
         #[derive(Clone, PartialEq, prost::Message)]
         pub struct Request {
-            /// What is asked.
+            /// The request's kind and arguments.
             #[prost(oneof = "RequestKind", tags = $tags)]
             pub kind: Option<RequestKind>,
         }
 
-        /// The kinds of requests. A batch may be 100,000 writes, each of which takes as much room as the largest of these:
-        /// the large ones are boxed.
+        /// The request kinds. Large variants are boxed, because a batch may hold 100,000 writes
+        /// that each take the size of the largest variant.
         #[derive(Clone, PartialEq, prost::Oneof)]
         pub enum RequestKind {
             $($(#[$doc])* #[prost(message $(, $boxed)?, tag = $tag)] $kind($held),)+
         }
 
         impl RequestKind {
-            /// What its kind is called.
+            /// Returns the name of the kind.
             pub fn name(&self) -> &'static str {
                 match self { $(Self::$kind(_) => stringify!($kind),)+ }
             }
 
-            /// Does something with the request, whatever its kind.
+            /// Applies `visitor` to the request.
             pub fn visit<'r, V: Visitor $(+ Visit<'r, $message>)+>(&'r self, visitor: V) -> V::Out {
                 match self { $(Self::$kind(request) => Visit::<$message>::visit(visitor, request),)+ }
             }
@@ -254,7 +256,7 @@ requests! {
     ("1") Get(Get): Get;
     /// Reads a span, ascending or descending.
     ("2") Scan(Scan): Scan;
-    /// Writes or deletes a key: an intent, or at once a version when an `EndTxn` with `one_phase` is last.
+    /// Writes or deletes a key: as an intent, or directly as a version in a one-phase commit.
     ("3") Put(Put): Put;
     /// Checks that nothing was written to a span in `(from_ts, txn.read_ts]`.
     ("4") Refresh(Refresh): Refresh;
@@ -262,57 +264,59 @@ requests! {
     ("5") EndTxn(EndTxn): EndTxn;
     /// Keeps the record alive, creating it if need be. Addressed to the anchor.
     ("6") Heartbeat(Heartbeat): Heartbeat;
-    /// Asks whether a transaction that is in the way is finished, or finishes it. Addressed to its anchor.
+    /// Checks whether a blocking transaction has finished, or finalizes it. Addressed to its
+    /// anchor.
     ("7", boxed) PushTxn(Box<PushTxn>): PushTxn;
-    /// Turns a finished transaction's intents into versions, or removes them; releases its locks. The only request that
-    /// may be done in part.
+    /// Commits or removes a finished transaction's intents and releases its locks. The only request
+    /// that may be applied in part.
     ("8", boxed) Resolve(Box<Resolve>): Resolve;
     /// Reads a transaction's record. Addressed to its anchor.
     ("9") QueryTxn(QueryTxn): QueryTxn;
-    /// Removes the record of a finished transaction that has no intents left. Addressed to its anchor.
+    /// Removes the record of a finished transaction with no intents left. Addressed to its anchor.
     ("10") CollectTxn(CollectTxn): CollectTxn;
-    /// Tells for whom the batch's transaction waits. Addressed to its own anchor. Changes memory only.
+    /// Reports a wait-for edge of the batch's transaction. Addressed to its anchor. In-memory only.
     ("11", boxed) ReportWait(Box<Wait>): Wait;
-    /// Ends a wait that is part of a deadlock. Addressed to the key that is waited for. Changes memory only.
+    /// Ends a deadlocked wait. Addressed to the awaited key. In-memory only.
     ("12") BreakWait(BreakWait): BreakWait;
-    /// Deletes whatever is in a span. Only in a batch that consists of such requests and the `EndTxn` with `one_phase` that
-    /// commits them; refused with `TooLarge` where the same has to be done key by key.
+    /// Deletes all keys in a span. The batch may contain only such requests and a one-phase
+    /// `EndTxn`. Fails with `TooLarge` if the keys must be deleted individually.
     ("13") DeleteSpan(DeleteSpan): DeleteSpan;
-    /// Reads what was committed in a span since a time, up to the read timestamp.
+    /// Reads a span's committed changes from a timestamp up to the read timestamp.
     ("14") Changes(Changes): Changes;
-    /// Commits as soon as its writes are there, which are on their way. Addressed to the anchor.
+    /// Writes the staging record of a parallel commit. Addressed to the anchor.
     ("15", boxed) Stage(Box<Stage>): Stage;
-    /// Asks whether writes are there, and sees to it that those that are not never will be in time.
+    /// Checks for in-flight writes, and prevents missing ones from succeeding at the staged
+    /// timestamp.
     ("16") QueryWrites(QueryWrites): QueryWrites;
-    /// Says what became of a staged transaction. Addressed to its anchor.
+    /// Records the outcome of a staged transaction. Addressed to its anchor.
     ("17", boxed) Recover(Box<Recover>): Recover;
-    /// Tells who has locks in a span, and who waits for them. Reads memory only.
+    /// Lists lock holders and waiters in a span. In-memory only.
     ("20") ShowLocks(ShowLocks): ShowLocks;
 }
 
-/// What a lock keeps out: PostgreSQL's strengths of row locks, the strongest first.
+/// PostgreSQL's row lock strengths, strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum LockStrength {
-    /// FOR UPDATE: every other lock.
+    /// FOR UPDATE: conflicts with every lock.
     Update = 0,
-    /// FOR NO KEY UPDATE: every other lock but `KeyShare`. What a write needs.
+    /// FOR NO KEY UPDATE: conflicts with all but `KeyShare`. Writes need this strength.
     NoKeyUpdate = 1,
-    /// FOR SHARE: `NoKeyUpdate` and `Update`.
+    /// FOR SHARE: conflicts with `NoKeyUpdate` and `Update`.
     Share = 2,
-    /// FOR KEY SHARE: `Update`.
+    /// FOR KEY SHARE: conflicts with `Update`.
     KeyShare = 3,
 }
 
 impl LockStrength {
-    /// May two transactions not hold a key with these at the same time? The sum of the two numbers is PostgreSQL's
-    /// table.
+    /// Returns whether two strengths conflict. The sum of the discriminants reproduces PostgreSQL's
+    /// conflict table.
     pub fn conflicts(self, other: LockStrength) -> bool {
         self as i32 + other as i32 <= LockStrength::KeyShare as i32
     }
 }
 
-/// What a locking read does about a lock that is not to be had at once.
+/// How a locking read handles a lock that is not immediately available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum WaitPolicy {
@@ -327,10 +331,10 @@ pub enum WaitPolicy {
 /// How a locking read locks. None, from older builds, is the default.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LockMode {
-    /// What the lock keeps out.
+    /// The lock strength.
     #[prost(enumeration = "LockStrength", tag = "1")]
     pub strength: i32,
-    /// What to do about others.
+    /// How to handle conflicting locks.
     #[prost(enumeration = "WaitPolicy", tag = "2")]
     pub policy: i32,
     /// Number of the transaction's savepoint under which the lock is taken; see `Resolve`.
@@ -341,11 +345,11 @@ pub struct LockMode {
     pub replicated: bool,
 }
 
-/// The locks that a transaction has on a key. Persisted under the key where they are replicated, with a version byte before
-/// it.
+/// A transaction's locks on one key. Replicated locks are stored under the key, after a version
+/// byte.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct KeyLocks {
-    /// Whose they are.
+    /// The lock holder.
     #[prost(message, required, tag = "1")]
     pub txn: TxnMeta,
     /// When the transaction was certainly alive.
@@ -356,13 +360,13 @@ pub struct KeyLocks {
     pub locks: Vec<NumberedLock>,
 }
 
-/// A lock with the number under which it was taken.
+/// A lock with its savepoint number.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct NumberedLock {
     /// See [`LockMode`].
     #[prost(uint32, tag = "1")]
     pub number: u32,
-    /// What it keeps out.
+    /// The lock strength.
     #[prost(enumeration = "LockStrength", tag = "2")]
     pub strength: i32,
 }
@@ -378,16 +382,16 @@ pub struct ShowLocks {
 /// A lock that a transaction has, or waits for.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ShownLock {
-    /// What is locked.
+    /// The locked key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
-    /// What it keeps out.
+    /// The lock strength.
     #[prost(enumeration = "LockStrength", tag = "2")]
     pub strength: i32,
-    /// The transaction has it.
+    /// True if held, false if awaited.
     #[prost(bool, tag = "3")]
     pub granted: bool,
-    /// The number of its client's connection.
+    /// The client's connection ID.
     #[prost(int32, tag = "4")]
     pub connection: i32,
 }
@@ -395,10 +399,11 @@ pub struct ShownLock {
 /// A transaction waits for another.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Wait {
-    /// Who is waited for, as its lock or intent knows it.
+    /// The blocking transaction, as recorded in its lock or intent.
     #[prost(message, required, tag = "1")]
     pub holder: TxnMeta,
-    /// What is waited for. None: both are of one session, and the one has nothing to do before the other goes on.
+    /// The awaited key. Empty if both belong to one session and the waiter is idle until the holder
+    /// proceeds.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: Bytes,
 }
@@ -406,16 +411,16 @@ pub struct Wait {
 /// Ends a wait that is part of a deadlock.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct BreakWait {
-    /// The transaction that is to give up.
+    /// The deadlock victim.
     #[prost(bytes = "bytes", tag = "1")]
     pub waiter: Bytes,
-    /// Whom it waits for. Nothing happens if it does no longer.
+    /// The transaction that it waits for. The request is a no-op if that wait has ended.
     #[prost(bytes = "bytes", tag = "2")]
     pub holder: Bytes,
-    /// What it waits for.
+    /// The awaited key.
     #[prost(bytes = "bytes", tag = "3")]
     pub key: Bytes,
-    /// Who waits for whom, for people.
+    /// A human-readable description of the cycle.
     #[prost(string, tag = "4")]
     pub detail: String,
 }
@@ -429,7 +434,7 @@ pub struct Get {
     /// Take a lock on it first (SELECT FOR UPDATE).
     #[prost(bool, tag = "2")]
     pub lock: bool,
-    /// Which lock. Without `lock` none is taken, and what others keep this one from is left out.
+    /// The lock mode. Without `lock`, no lock is taken and keys with conflicting locks are skipped.
     #[prost(message, optional, tag = "3")]
     pub mode: Option<LockMode>,
 }
@@ -446,7 +451,7 @@ pub struct Scan {
     /// Take a lock on every key found.
     #[prost(bool, tag = "3")]
     pub lock: bool,
-    /// Which lock. Without `lock` none is taken, and what others keep this one from is left out.
+    /// The lock mode. Without `lock`, no lock is taken and keys with conflicting locks are skipped.
     #[prost(message, optional, tag = "4")]
     pub mode: Option<LockMode>,
     /// From the last key to the first.
@@ -468,7 +473,7 @@ pub struct Put {
     pub sequence: u32,
 }
 
-/// Deletes whatever is in a span. What that is, the transaction has read, if it wants to know.
+/// Deletes all keys in a span without returning them.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DeleteSpan {
     /// The span.
@@ -479,29 +484,30 @@ pub struct DeleteSpan {
 /// Checks a span that was read at an earlier timestamp.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Refresh {
-    /// What was read.
+    /// The span that was read.
     #[prost(message, required, tag = "1")]
     pub span: Span,
     /// The timestamp it was read at.
     #[prost(fixed64, tag = "2")]
     pub from_ts: u64,
-    /// The span is a key that the transaction has locked so that nobody takes it away. If the lock was lost, what others have written
-    /// there counts as a change however late it lies.
+    /// The span is a key that the transaction locked against removal. If the lock was lost, other
+    /// transactions' writes count as changes however late their timestamps are.
     #[prost(bool, tag = "3")]
     pub is_kept: bool,
 }
 
-/// Reads what was committed in a span. Nothing will be committed there any more up to the time of the answer.
+/// Reads a span's committed changes. No further commit can occur there at or below the response's
+/// timestamp.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Changes {
     /// The span.
     #[prost(message, required, tag = "1")]
     pub span: Span,
-    /// What was committed later than this is answered with.
+    /// Return changes committed after this timestamp.
     #[prost(fixed64, tag = "2")]
     pub from_ts: u64,
-    /// If there is nothing yet, so many milliseconds may pass until there is. Then the time up to which it reads is chosen by
-    /// the server, and in the answer. Only alone in its batch.
+    /// How long to wait if there are no changes yet. The server then chooses and returns the read
+    /// timestamp. A waiting request must be alone in its batch.
     #[prost(uint32, tag = "3")]
     pub wait_ms: u32,
 }
@@ -509,7 +515,7 @@ pub struct Changes {
 /// A committed change.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Change {
-    /// What has changed.
+    /// The changed key.
     #[prost(bytes = "bytes", tag = "1")]
     pub key: Bytes,
     /// The commit timestamp.
@@ -526,30 +532,33 @@ pub struct EndTxn {
     /// Commit, or abort.
     #[prost(bool, tag = "1")]
     pub commit: bool,
-    /// All writes and locks of the transaction are in this batch or on this range: no intents, and no record stays.
+    /// All writes and locks are in this batch or on this range, so no intents or record remain.
     #[prost(bool, tag = "2")]
     pub one_phase: bool,
-    /// Every key written or locked anywhere, unless `spans` has them. Kept in the record for whoever must clean up.
+    /// All written or locked keys outside `spans`. Stored in the record for cleanup.
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub keys: Vec<Bytes>,
     /// The commit timestamp must be below it (a schema lease's end); zero means none.
     #[prost(fixed64, tag = "4")]
     pub deadline: u64,
-    /// Spans over every key written or locked, where those are too many to name. Never in one phase.
+    /// Spans that cover the written or locked keys if there are too many to list. Never set in a
+    /// one-phase commit.
     #[prost(message, repeated, tag = "5")]
     pub spans: Vec<Span>,
-    /// The transaction has never asked for a record, so that none is looked for.
+    /// The transaction never requested a record, so the server skips the lookup.
     #[prost(bool, tag = "6")]
     pub is_unrecorded: bool,
-    /// Of a commit by intents: ascending keys of the anchor's range, which are resolved by the command that writes the record.
+    /// Ascending keys on the anchor's range whose intents are resolved in the command that writes
+    /// the record.
     #[prost(bytes = "bytes", repeated, tag = "7")]
     pub resolve: Vec<Bytes>,
 }
 
-/// Commits at the transaction's write timestamp, provided that all of its writes are intents there, or will be.
+/// Stages a parallel commit. The transaction commits at its write timestamp if all its writes
+/// become intents at or below it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Stage {
-    /// The writes that are not known to be there. By key.
+    /// The in-flight writes, ordered by key.
     #[prost(message, repeated, tag = "1")]
     pub writes: Vec<InFlight>,
     /// As [`EndTxn::keys`].
@@ -563,7 +572,7 @@ pub struct Stage {
     pub deadline: u64,
 }
 
-/// A write that is on its way.
+/// An in-flight write.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct InFlight {
     /// The key.
@@ -577,7 +586,7 @@ pub struct InFlight {
 /// Asks whether all writes are intents at or below the batch's read timestamp.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QueryWrites {
-    /// Whose they are. Not the batch's transaction: that one only asks.
+    /// The writing transaction, as opposed to the batch's transaction, which only queries.
     #[prost(bytes = "bytes", tag = "1")]
     pub txn_id: Bytes,
     /// The writes.
@@ -585,7 +594,7 @@ pub struct QueryWrites {
     pub writes: Vec<InFlight>,
 }
 
-/// What was found out about a staged transaction.
+/// The outcome determined for a staged transaction.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Recover {
     /// The transaction.
@@ -594,13 +603,13 @@ pub struct Recover {
     /// Its anchor.
     #[prost(bytes = "bytes", tag = "2")]
     pub anchor: Bytes,
-    /// Where it began.
+    /// The transaction's `min_ts`.
     #[prost(fixed64, tag = "3")]
     pub min_ts: u64,
-    /// The timestamp at which it was staged. If that is another by now, nothing happens.
+    /// The staged timestamp. The request is a no-op if the record now has a different one.
     #[prost(fixed64, tag = "4")]
     pub staged_ts: u64,
-    /// All of its writes were there in time; or one was not, and never will be.
+    /// True if all writes succeeded at the staged timestamp, false if one was prevented.
     #[prost(bool, tag = "5")]
     pub committed: bool,
     /// As [`EndTxn::resolve`].
@@ -616,16 +625,16 @@ pub struct Heartbeat {
     pub now: u64,
 }
 
-/// Asks about a transaction that is in the way.
+/// Pushes a blocking transaction.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PushTxn {
-    /// The transaction in the way, as its lock or intent knows it.
+    /// The blocking transaction, as recorded in its lock or intent.
     #[prost(message, required, tag = "1")]
     pub pushee: TxnMeta,
-    /// When the pushee is known to have been alive at the latest (its lock's or intent's timestamp).
+    /// The pushee's last known activity: the timestamp of its lock or intent.
     #[prost(fixed64, tag = "2")]
     pub last_active: u64,
-    /// Unused: nobody is aborted for being waited for. Earlier builds took a second's wait for a deadlock.
+    /// Ignored, though older builds set it. A long wait alone never aborts the pushee.
     #[prost(bool, tag = "3")]
     pub force: bool,
     /// The pusher's clock. The anchor's lease holder forwards its own to it.
@@ -639,27 +648,27 @@ pub struct Resolve {
     /// The transaction.
     #[prost(bytes = "bytes", tag = "1")]
     pub txn_id: Bytes,
-    /// Its keys on this range. As many of them are done as go into one command: the answer's `resume` is the first one
-    /// that is not.
+    /// Its keys on this range. The server resolves as many as fit in one command and returns the
+    /// next key in `resume`.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: Vec<Bytes>,
     /// Commit timestamp; zero means aborted.
     #[prost(fixed64, tag = "3")]
     pub commit_ts: u64,
-    /// Instead of keys: ascending spans of this range, in which all that it has is found. A portion is done; the
-    /// answer's `resume` says where to go on.
+    /// Alternative to `keys`: ascending spans of this range to search. The server resolves one
+    /// batch and returns a `resume` key.
     #[prost(message, repeated, tag = "4")]
     pub spans: Vec<Span>,
-    /// Writes that are not committed with the others.
+    /// Rolled-back writes, which are not committed.
     #[prost(message, repeated, tag = "5")]
     pub ignored: Vec<SequenceRange>,
-    /// Rather than all that: the transaction goes on, and has gone back to a savepoint. Only locks of locking reads
-    /// are released, of the keys that have them with numbers in this range and with no others.
+    /// Set for a savepoint rollback of a running transaction. Releases only the locks of locking
+    /// reads, on keys whose lock numbers all lie in this range.
     #[prost(message, optional, tag = "8")]
     pub rolled_back: Option<LockNumbers>,
 }
 
-/// The locks that a transaction took between a savepoint and its going back there.
+/// The numbers of the locks taken between a savepoint and the rollback to it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct LockNumbers {
     /// The first number.
@@ -679,11 +688,11 @@ pub struct QueryTxn {
     /// Its anchor.
     #[prost(bytes = "bytes", tag = "2")]
     pub anchor: Bytes,
-    /// Where it began.
+    /// The transaction's `min_ts`.
     #[prost(fixed64, tag = "3")]
     pub min_ts: u64,
-    /// If it has not committed in one phase by now, it never does from here on: then the answer is that it is aborted. That
-    /// there is no record still says that nobody knows.
+    /// Prevents a one-phase commit that has not happened yet, and reports the transaction as
+    /// aborted. `Unrecorded` still means that the outcome is unknown.
     #[prost(bool, tag = "4")]
     pub settle: bool,
 }
@@ -699,7 +708,7 @@ pub struct CollectTxn {
     pub anchor: Bytes,
 }
 
-/// What became of a transaction.
+/// The status of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum TxnStatus {
@@ -707,32 +716,32 @@ pub enum TxnStatus {
     Unrecorded = 0,
     /// In progress.
     Pending = 1,
-    /// Committed for ever.
+    /// Committed. Final.
     Committed = 2,
-    /// Aborted for ever.
+    /// Aborted. Final.
     Aborted = 3,
-    /// Committed if all of its writes are there in time: who has to know finds out (`server::recovery`).
+    /// Committed if all in-flight writes succeed at the staged timestamp. See `server::recovery`.
     Staging = 4,
 }
 
-/// The record of a transaction: an entry of the range-local space under the anchor, suffix the id. Persisted
-/// with a version byte before it.
+/// A transaction record. Stored after a version byte in the range-local space, keyed by anchor and
+/// transaction ID.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct TxnRecord {
     /// Its state.
     #[prost(enumeration = "TxnStatus", tag = "1")]
     pub status: i32,
-    /// The last sign of life.
+    /// The last heartbeat.
     #[prost(fixed64, tag = "2")]
     pub heartbeat_ts: u64,
     /// Set once committed, or staged.
     #[prost(fixed64, tag = "3")]
     pub commit_ts: u64,
-    /// Every key written or locked, unless `spans` has them. Known once finished by its coordinator. Not part of an
-    /// answer: nobody there needs it.
+    /// All written or locked keys outside `spans`. Set when the coordinator ends the transaction.
+    /// Omitted from responses, where it is not needed.
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub keys: Vec<Bytes>,
-    /// Where it began.
+    /// The transaction's `min_ts`.
     #[prost(fixed64, tag = "5")]
     pub min_ts: u64,
     /// Its priority.
@@ -741,10 +750,10 @@ pub struct TxnRecord {
     /// Spans over every key written or locked, where those are too many to name.
     #[prost(message, repeated, tag = "7")]
     pub spans: Vec<Span>,
-    /// Of a committed one: writes that are not committed with the others.
+    /// If committed: the rolled-back writes.
     #[prost(message, repeated, tag = "8")]
     pub ignored: Vec<SequenceRange>,
-    /// Of a staging one: the writes on which it depends.
+    /// If staging: the writes on which the commit depends.
     #[prost(message, repeated, tag = "9")]
     pub in_flight: Vec<InFlight>,
 }
@@ -758,13 +767,13 @@ pub struct BatchResponse {
     /// The transaction's read timestamp after the batch (only moves with `can_forward`).
     #[prost(fixed64, tag = "2")]
     pub read_ts: u64,
-    /// The transaction's write timestamp after the batch; for a one-phase commit, the commit timestamp.
+    /// The write timestamp after the batch; for a one-phase commit, the commit timestamp.
     #[prost(fixed64, tag = "3")]
     pub write_ts: u64,
-    /// One answer a request, in order; empty if there is an error.
+    /// One response per request, in order; empty on error.
     #[prost(message, repeated, tag = "4")]
     pub responses: Vec<Response>,
-    /// Nothing was done.
+    /// Set if the batch failed without effect.
     #[prost(message, optional, tag = "5")]
     pub error: Option<BatchError>,
     /// With an error: keys that the batch's locking reads have locked nevertheless.
@@ -775,48 +784,49 @@ pub struct BatchResponse {
 /// The answer to one request.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Response {
-    /// As `rows`, for a gateway of an earlier build, or from a server of one.
+    /// Unpacked form of `rows`, for compatibility with older builds.
     #[prost(message, repeated, tag = "1")]
     pub listed: Vec<Row>,
-    /// [`Rows`] of a get or scan, packed, in key order (descending if the scan is); a deleted or missing key has none.
+    /// Packed [`Rows`] of a get or scan, in scan order. Deleted and missing keys are omitted.
     #[prost(bytes = "bytes", tag = "11")]
     pub rows: Bytes,
-    /// Where a limited scan, a resolution, a refresh or a question for changes has to go on; empty when it is complete. The start of what is left,
-    /// or the end (exclusive) if it is a scan that descends. Of a get: its key, if the batch's answers were full before
-    /// it. Then nothing was read or locked, and it has to be asked again.
+    /// Resume key of an incomplete scan, resolution, refresh or `Changes` request; otherwise empty.
+    /// It is the start of the remainder, or its exclusive end for a reverse scan. A get returns its
+    /// own key if the batch response was already full: it read and locked nothing and must be
+    /// resent.
     #[prost(bytes = "bytes", tag = "2")]
     pub resume: Bytes,
-    /// Of a push, heartbeat, query or end.
+    /// The transaction record, for a push, heartbeat, query or `EndTxn`.
     #[prost(message, optional, boxed, tag = "3")]
     pub record: Option<Box<TxnRecord>>,
-    /// Of a get: the key is locked by others, and was not read.
+    /// For `Get`: the key was skipped because another transaction has locked it.
     #[prost(bool, tag = "4")]
     pub skipped: bool,
-    /// Of a push: whom the transaction is known to wait for.
+    /// For `PushTxn`: the pushee's known wait-for edges.
     #[prost(message, repeated, tag = "5")]
     pub waits: Vec<Wait>,
-    /// Of a get: the number of the transaction's own write that it saw; zero if it saw none.
+    /// For `Get`: the sequence number of the transaction's own write that was read, or zero.
     #[prost(uint32, tag = "10")]
     pub own_sequence: u32,
-    /// Of a question for changes: by key, and of a key by time.
+    /// For `Changes`: the changes, ordered by key and then timestamp.
     #[prost(message, repeated, tag = "12")]
     pub changes: Vec<Change>,
-    /// Of a question for writes: one is not there.
+    /// For `QueryWrites`: a write is missing.
     #[prost(bool, tag = "13")]
     pub is_missing: bool,
-    /// Of a push: the transaction is staged, and shows no sign of life. Its record has the writes on which it depends.
+    /// For `PushTxn`: the pushee is staged and has expired. `record` lists its in-flight writes.
     #[prost(bool, tag = "14")]
     pub is_abandoned: bool,
-    /// Of an end or a recovery: so many of the first keys of [`EndTxn::resolve`] were resolved.
+    /// For `EndTxn` and `Recover`: how many leading keys of [`EndTxn::resolve`] were resolved.
     #[prost(uint32, tag = "15")]
     pub resolved: u32,
-    /// Of a question for locks.
+    /// The result of `ShowLocks`.
     #[prost(message, repeated, tag = "20")]
     pub locks: Vec<ShownLock>,
 }
 
 impl Response {
-    /// The rows, in either form; none if they cannot be understood.
+    /// Returns the rows from either encoding, or `None` if they are malformed.
     pub fn into_rows(self) -> Option<Rows> {
         match self.listed.is_empty() {
             true => Rows::unpack(self.rows),
@@ -828,48 +838,48 @@ impl Response {
 /// Why a batch did nothing.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct BatchError {
-    /// What the coordinator does about it.
+    /// Determines how the coordinator reacts.
     #[prost(enumeration = "ErrorKind", tag = "1")]
     pub kind: i32,
     /// The timestamp that the transaction has to move its reads to, where the kind says so.
     #[prost(fixed64, tag = "2")]
     pub retry_ts: u64,
-    /// For people.
+    /// A human-readable message.
     #[prost(string, tag = "3")]
     pub message: String,
-    /// What is waited for, where the kind says so; the number is the place in its queue.
+    /// The awaited key and queue position, for `Waiting` and `Locked`.
     #[prost(message, optional, tag = "4")]
     pub ticket: Option<Ticket>,
-    /// For how long by now, in milliseconds, by this delivery of the batch.
+    /// How long this delivery of the batch has waited.
     #[prost(uint32, tag = "5")]
     pub waited_ms: u32,
 }
 
-/// What the coordinator does about an error.
+/// Batch errors, classified by the coordinator's reaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorKind {
     /// The request makes no sense: a bug or a newer version. Report it.
     Invalid = 0,
-    /// A version exists, or may have existed when the transaction began, above its read timestamp: refresh to
-    /// `retry_ts` and send the batch again, or restart.
+    /// A newer or uncertain version lies above the read timestamp: refresh to `retry_ts` and
+    /// resend, or restart.
     RetryAt = 1,
     /// A refresh found a newer version: restart the transaction from its beginning.
     RefreshFailed = 2,
     /// The transaction was aborted by another, or its record can no longer be created: restart.
     Aborted = 3,
-    /// The commit timestamp reached the deadline: renew what the deadline stands for, then restart.
+    /// The commit timestamp reached the deadline: renew the lease that set it, then restart.
     DeadlineExceeded = 4,
-    /// Waited too long for a lock: restart or report. Only as an answer to builds that do not know `Waiting`.
+    /// Lock wait timeout: restart or report. Sent only to builds that do not support `Waiting`.
     LockTimeout = 5,
-    /// Others are still in the way of the key in `ticket`. Ask again, or not.
+    /// The key in `ticket` is still blocked. Resend to keep waiting.
     Waiting = 6,
-    /// Transactions wait for each other, and this one is to give up: restart.
+    /// This transaction is a deadlock victim: restart.
     Deadlock = 7,
-    /// A lock is not to be had at once, and the batch does not want to wait for it (of the key in `ticket`).
+    /// The lock on the key in `ticket` is unavailable, and the batch does not wait.
     Locked = 8,
-    /// The batch's changes are more than one command may hold: send fewer at a time, and a commit in two phases. Or a span
-    /// cannot be deleted as a whole: delete its keys.
+    /// The changes exceed one command: send smaller batches and commit in two phases. For a span
+    /// deletion: delete the keys individually.
     TooLarge = 9,
     /// A disk that would have to hold the rows is nearly full: report it.
     DiskFull = 10,

@@ -1,4 +1,4 @@
-//! The database as a gateway offers it: transactions over keys.
+//! The gateway's transactional key-value API.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -25,22 +25,22 @@ pub use crate::coordinator::{
 use crate::coordinator::{report_wait, shown_locks};
 use crate::feed::{Feed, FeedOptions};
 
-/// A range, for people to look at.
+/// A range's status, for display.
 #[derive(Clone, Debug)]
 pub struct RangeInfo {
-    /// Its number.
+    /// The range ID.
     pub id: u64,
     /// First key.
     pub start: Bytes,
     /// End key, exclusive.
     pub end: Bytes,
-    /// What its versions take.
+    /// The size of its MVCC versions.
     pub bytes: u64,
     /// The node that serves it.
     pub lease_holder: u64,
     /// The nodes that have a replica.
     pub nodes: Vec<u64>,
-    /// Those of them that vote, and neither come nor go.
+    /// The nodes with voters that are not being added or removed.
     pub voters: Vec<u64>,
 }
 
@@ -67,25 +67,23 @@ impl Db {
         Db { sender: Sender::new(env, routing, config) }
     }
 
-    /// The same gateway, which knows the transaction server of its node: a plain read of a key is answered at once there, if nobody is in
-    /// its way.
+    /// Enables fast-path reads of uncontended keys from the local transaction server.
     #[must_use]
     pub fn beside(self, server: Weak<dyn AtHand>) -> Db {
         Db { sender: self.sender.beside(server) }
     }
 
-    /// The locks of a session that has none yet; with the number of its connection, for people. Sends nothing.
+    /// Creates an empty set of session locks. `connection` is for diagnostics. Sends nothing.
     pub fn session_locks(&self, connection: i32) -> SessionLocks {
         SessionLocks::new(self.sender.clone(), connection)
     }
 
-    /// The locks in a half-open span, and who waits for some: as of now, or nearly so.
+    /// Lists the held and awaited locks in a half-open span. The result may be slightly stale.
     pub async fn locks(&self, (start, end): (Bytes, Bytes)) -> Result<Vec<ShownLock>, TxnError> {
         shown_locks(&self.sender, Span { start, end }).await
     }
 
-    /// The connections for which requests of this one wait on this node, for people: by the numbers that
-    /// [`Txn::set_connection`] was told.
+    /// Returns the connections that block `connection` on this node. See [`Txn::set_connection`].
     pub fn blockers(&self, connection: i32) -> BTreeSet<i32> {
         self.sender.here().map(|here| here.blockers(connection)).unwrap_or_default()
     }
@@ -101,25 +99,25 @@ impl Db {
         Txn::begin(self.sender.clone(), options)
     }
 
-    /// What is committed in a half-open span, which has keys, after a time: that of a read, of a commit, or one that a feed has
-    /// resolved. Sends nothing.
+    /// Subscribes to commits in a non-empty half-open span after `from`, which is a read, commit or
+    /// resolved timestamp. Sends nothing.
     pub fn subscribe(&self, span: Range<Bytes>, from: Timestamp, options: FeedOptions) -> Feed {
         let span = Span { start: span.start, end: span.end };
         Feed::new(self.sender.clone(), span, from, options)
     }
 
-    /// The latest time as of which everything that has a replica on this node can be read here, without asking another; none if
-    /// nothing has. Usually some seconds ago ([`Txn::look_back`]).
+    /// Returns the latest timestamp that is closed on all local replicas, usually a few seconds
+    /// ago, or `None` without replicas. Reads there need no other node ([`Txn::look_back`]).
     pub fn closed_here(&self) -> Option<Timestamp> {
         self.sender.routing().closed_here()
     }
 
-    /// Runs `body` in a transaction and commits it; as long as that fails with [`TxnError::Retry`], starts
-    /// anew, with a new transaction, after a growing pause and with a higher priority. Any other error of the
-    /// body rolls back and is returned. The body may run many times: its effects must be on the transaction.
+    /// Runs `body` in a transaction and commits it. On [`TxnError::Retry`] it restarts with backoff
+    /// and a higher priority. Other errors roll back and are returned. The body may run many times,
+    /// so it must have no effects outside the transaction.
     ///
-    /// The body is `|txn| Box::pin(async move { .. })` and owns what it uses: with an async closure the compiler
-    /// cannot prove that what it captures may be sent to another thread.
+    /// The body has the form `|txn| Box::pin(async move { .. })` and owns its captures, because the
+    /// compiler cannot prove an async closure's captures `Send`.
     pub async fn run<T, E: BodyError>(
         &self,
         options: TxnOptions,
@@ -160,7 +158,7 @@ impl Db {
         }
     }
 
-    /// Divides the range that holds a key, so that one begins there. Waits for no transaction, and disturbs none.
+    /// Splits a range at `key`, without waiting for or disturbing transactions.
     pub async fn split(&self, key: Bytes) -> Result<(), TxnError> {
         self.sender.routing().split(key).await.map_err(TxnError::from_send)
     }
@@ -183,19 +181,19 @@ impl Db {
         Ok(answer.infos(self.sender.env.clock.now().wall_ms()))
     }
 
-    /// What is asked of ranges of which no rule says anything else ([`crate::rules`]).
+    /// Returns the default zone configuration ([`crate::rules`]).
     pub fn terms(&self) -> Arc<Terms> {
         self.sender.routing().terms()
     }
 
-    /// Since when the oldest transaction runs that began here, if any does.
+    /// Returns the start timestamp of this gateway's oldest running transaction.
     pub(crate) fn oldest_running(&self) -> Option<Timestamp> {
         self.sender.running.oldest()
     }
 
-    /// Finishes what a transaction has left that has ended, as its record says, and whose gateway is gone.
+    /// Cleans up a finalized transaction whose gateway is gone.
     pub(crate) async fn clean_up(&self, anchor: Bytes, id: Bytes, record: TxnRecord) {
-        // Dropped with the node: others find it again.
+        // If the node stops first, another node will find the record.
         let _ = Unresolved::of_record(anchor, id, record).spawn(&self.sender).await;
     }
 
@@ -203,8 +201,8 @@ impl Db {
         deadline.is_some_and(|deadline| self.sender.env.clock.monotonic() >= deadline)
     }
 
-    /// From half to all of 2 ms, doubled with every restart up to half a second: two transactions that collide
-    /// must not meet again.
+    /// Sleeps for 1 to 2 ms, doubling per restart up to 500 ms. The jitter keeps conflicting
+    /// transactions from colliding again.
     async fn pause(&self, restarts: u32) {
         let longest = (1_000u64 << restarts.min(20)).min(500_000);
         let micros = longest / 2 + self.sender.env.rng.below(longest / 2 + 1);

@@ -1,28 +1,32 @@
-//! Feeds: what is committed in a span, in the order of the commits.
+//! Change feeds: a span's committed changes in commit order.
 //!
-//! Promise: [`Feed::next`] gives out changes, and a *resolved* timestamp. All changes up to there have been given out, in the order of their
-//! commit timestamps, and nothing will ever be committed there any more. Whoever subscribes again from a resolved timestamp goes on from
-//! exactly there, on any gateway, whatever has become of ranges and leases meanwhile.
+//! [`Feed::next`] returns changes and a *resolved* timestamp. All changes up to it have been
+//! delivered in timestamp order, and no more can commit at or below it. A new subscription from a
+//! resolved timestamp resumes exactly there, on any gateway, regardless of range and lease changes.
 //!
 //! ```text
 //!            resolved                     present
-//!  ─── given out ──┼── c1 ── c2 ────── c3 ──┼──▶ time        read as a scan reads: nobody writes beneath it any more (F1 of
-//!                  └──── the next portion ──┘                `server::command::changes`), and who has laid an intent is waited for
+//!  ─── delivered ──┼── c1 ── c2 ────── c3 ──┼──▶ time
+//!                  └──── the next batch ────┘
 //! ```
 //!
-//! Flow: as long as nothing happens, the lease holders are asked to answer when something does. Then all ranges are read at one time. A
-//! feed of one range needs one request for both.
+//! A batch is read like a scan: it waits for intents and prevents writes below its timestamp
+//! (F1 of `server::command::changes`). An idle feed long-polls the leaseholders, then reads all
+//! ranges at one timestamp. On a single range, one request does both.
 //!
-//! - D1. `resolved` moves when everything up to there has been given out, and never else: a call that is dropped has done nothing.
-//! - D2. What is too much for one portion is divided by time. What was committed at one moment alone may still be too much: then it is
-//!   given out in parts, by key, and resolved with the last one. Whoever begins anew meanwhile gets all of it again.
+//! - D1. `resolved` advances only when all changes up to it are returned, so a cancelled call has
+//!   no effect.
+//! - D2. An oversized batch is split by timestamp. If one timestamp is still too large, its changes
+//!   are delivered in parts by key and resolved with the last part. A subscriber that restarts in
+//!   between receives all parts again.
 //!
-//! Hazards: a transaction that has laid an intent and does not end holds the feed up, as it does readers. Reads at the present make
-//! writers of long transactions move in time, as every reader does; a feed that stays some seconds behind
-//! ([`FeedOptions::behind`]) does not, and any replica serves it. What was collected as garbage is not given out any more: who comes back
-//! after longer than the garbage age gets [`TxnError::TooOld`].
+//! Hazards: an open transaction's intent stalls the feed, as it does readers. Reading at the
+//! present pushes long-running writers. A feed that lags by a few seconds ([`FeedOptions::behind`])
+//! does not, and any replica can serve it. A subscriber that returns after more than the GC age
+//! gets [`TxnError::TooOld`].
 //!
-//! Not done: to send changes as they are applied. Each portion looks at the newest version of every key of the span.
+//! Not implemented: pushing changes as they apply. Each batch scans the newest version of every key
+//! in the span.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,70 +44,71 @@ use crate::api::{
 use crate::coordinator::sender::{FanOutDeadline, Sender, request};
 use crate::coordinator::{TxnError, new_id};
 
-/// Changes of a portion, about: with their values they are in memory.
+/// Approximate memory limit for one batch of changes.
 const PORTION_BYTES: usize = 16 << 20;
-/// Ranges that are asked to say when something happens. A feed of more looks by itself.
+/// Maximum ranges to long-poll. A wider feed polls periodically.
 const WATCHED_MAX: usize = 16;
-/// Longest pause between two resolved timestamps on which nothing has happened.
+/// Maximum interval between resolved timestamps of an idle feed.
 const QUIET: Duration = Duration::from_secs(1);
-/// Pause between two looks of a feed whom nobody tells.
+/// Poll interval of a feed that does not long-poll.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// How a feed is to be read.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FeedOptions {
-    /// So far behind the present. Zero: changes come as soon as they are committed. From some seconds on no writer notices the
-    /// feed ([`crate::db::Db::closed_here`]).
+    /// Lag behind the present. With zero, changes arrive as they commit. With a few seconds, the
+    /// feed does not affect writers ([`crate::db::Db::closed_here`]).
     pub behind: Duration,
 }
 
-/// A portion of a feed.
+/// A batch of changes from a feed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Portion {
-    /// In the order of their commits; of one commit, by key.
+    /// Ordered by commit timestamp, then key.
     pub changes: Vec<Change>,
-    /// Everything up to here has been given out. That of the portion before, if this is a part of a large commit.
+    /// All changes up to this timestamp have been delivered. Unchanged until the last part of a
+    /// large commit.
     pub resolved: Timestamp,
 }
 
-/// A subscription to what is committed in a span.
+/// A subscription to a span's committed changes.
 pub struct Feed {
     sender: Sender,
-    /// As readers are known by.
+    /// The transaction ID used for the feed's reads.
     id: Bytes,
     options: FeedOptions,
     span: Span,
     resolved: Timestamp,
-    /// A commit that is given out in parts: when it was, and where the next one begins.
+    /// The timestamp and resume key of a commit that is being delivered in parts.
     part: Option<(Timestamp, Bytes)>,
 }
 
-/// Changes, and what is left of the spans that were asked about.
+/// Changes, and the unread remainders of the requested spans.
 type Changed = (Vec<Change>, Vec<Span>);
 
-/// What was found of a span.
+/// The result for one span.
 struct Found {
     changes: Vec<Change>,
-    /// What is left of the span.
+    /// The unread remainder.
     rest: Option<Span>,
 }
 
 impl Feed {
     pub(crate) fn new(sender: Sender, span: Span, from: Timestamp, options: FeedOptions) -> Self {
-        // Of the beginning of time there is nothing to read.
+        // Nothing is committed at timestamp zero.
         let resolved = from.max(Timestamp::from_raw(1));
         let id = new_id(&sender.env);
         Feed { sender, id, options, span, resolved, part: None }
     }
 
-    /// Everything up to here has been given out.
+    /// Returns the timestamp up to which all changes have been delivered.
     pub fn resolved(&self) -> Timestamp {
         self.resolved
     }
 
-    /// The next changes, as soon as there are some; after a second without any, a resolved timestamp alone. Whatever error
-    /// comes, it may be called again, and nothing is lost or given out twice; after [`TxnError::TooOld`] it fails again. May be dropped
-    /// at any await.
+    /// Waits for the next changes, or returns only a resolved timestamp after an idle second.
+    /// Cancel-safe. Calling it again after an error loses and repeats nothing, but
+    /// [`TxnError::TooOld`] is permanent.
     pub async fn next(&mut self) -> Result<Portion, TxnError> {
         if let Some((ts, start)) = self.part.clone() {
             return self.next_part(ts, start).await;
@@ -118,8 +123,8 @@ impl Feed {
         }
     }
 
-    /// All that was committed up to a time at or before the present; or a portion of it, if that is much. Nothing is committed later
-    /// at or before its resolved timestamp. Otherwise as [`Feed::next`].
+    /// Like [`Feed::next`], but reads up to `to`, which must not be in the future. Returns only the
+    /// first batch if there are many changes.
     pub async fn catch_up(&mut self, to: Timestamp) -> Result<Portion, TxnError> {
         match self.part.clone() {
             Some((ts, start)) => self.next_part(ts, start).await,
@@ -127,14 +132,14 @@ impl Feed {
         }
     }
 
-    /// What lies before a key is nobody's concern from here on: it need not be looked at. Never goes back.
+    /// Stops tracking keys before `start`. The start never moves back.
     pub fn skip_to(&mut self, start: Bytes) {
         if self.span.start < start && start < self.span.end {
             self.span.start = start;
         }
     }
 
-    /// Waits until something may have happened, but not for long, and reads up to there.
+    /// Waits briefly for possible changes, then reads them.
     async fn look(&mut self) -> Result<Portion, TxnError> {
         let clock = self.sender.env.clock.clone();
         if !self.options.behind.is_zero() {
@@ -144,7 +149,7 @@ impl Feed {
         }
         let ranges = self.ranges().await?;
         if let [range] = &ranges[..] {
-            // A lease holder that has all of the span says up to which time it has looked, too.
+            // With one range, the response's read timestamp can serve as the resolved timestamp.
             let (found, to) = self.hear(range, self.span.clone()).await?;
             return match found.rest {
                 None => Ok(self.give(found.changes, to)),
@@ -164,7 +169,7 @@ impl Feed {
             let mut waits: Vec<_> = waits.collect();
             while !waits.is_empty() {
                 let (heard, _, others) = select_all(waits).await;
-                // That somebody could not be asked is found out when everything is read.
+                // The full read below reports any errors.
                 if heard.is_ok_and(|(found, _)| found.changes.is_empty() && found.rest.is_none()) {
                     waits = others;
                     continue;
@@ -175,7 +180,7 @@ impl Feed {
         self.read_to(clock.now()).await
     }
 
-    /// The ranges that have keys of the span, but no more than are watched and one.
+    /// Returns the span's ranges, at most `WATCHED_MAX + 1`.
     async fn ranges(&self) -> Result<Vec<RangeDescriptor>, TxnError> {
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let (mut ranges, mut next) = (Vec::new(), self.span.start.clone());
@@ -187,7 +192,7 @@ impl Feed {
         Ok(ranges)
     }
 
-    /// What a range has had since the last resolved timestamp, as soon as there is something; and up to which time.
+    /// Long-polls a range for changes since `resolved`. Also returns the timestamp that it read at.
     async fn hear(
         &self,
         range: &RangeDescriptor,
@@ -200,7 +205,7 @@ impl Feed {
         let deadline = sender.deadline_in(sender.config.op_timeout);
         let answer = match sender.send(range.clone(), batch, true, deadline).await {
             Ok(answer) => answer.response,
-            // It is looked up anew where everything is read.
+            // The full read looks the range up again.
             Err(SendError::Moved) => {
                 let found = Found { changes: Vec::new(), rest: Some(span) };
                 return Ok((found, sender.env.clock.now()));
@@ -210,12 +215,12 @@ impl Feed {
         let to = Timestamp::from_raw(answer.read_ts);
         match found_in(answer, std::slice::from_ref(&span))? {
             Some((changes, mut rest)) => Ok((Found { changes, rest: rest.pop() }, to)),
-            // Others are in the way: they are waited for where everything is read.
+            // Blocked by intents. The full read waits for them.
             None => Ok((Found { changes: Vec::new(), rest: Some(span) }, sender.env.clock.now())),
         }
     }
 
-    /// All changes up to a time, or up to an earlier one if these are too many.
+    /// Returns the changes up to `to`, or up to an earlier timestamp if there are too many.
     async fn read_to(&mut self, to: Timestamp) -> Result<Portion, TxnError> {
         let mut to = to.max(self.resolved);
         loop {
@@ -236,7 +241,7 @@ impl Feed {
         }
     }
 
-    /// By D1, at once and at the end.
+    /// Advances `resolved`. Must be the last step, with no await after it (D1).
     fn give(&mut self, mut changes: Vec<Change>, resolved: Timestamp) -> Portion {
         changes.sort_by(|a, b| (a.ts, &a.key).cmp(&(b.ts, &b.key)));
         self.resolved = self.resolved.max(resolved);
@@ -271,7 +276,7 @@ impl Feed {
         while let Some(first) = rest.first().cloned()
             && changes.is_empty()
         {
-            // One range after the other: the parts come in the order of the keys.
+            // Read ranges sequentially, so that parts arrive in key order.
             let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
             let range = self.sender.lookup(&first.start, deadline).await;
             let range = range.map_err(TxnError::from_send)?;
@@ -288,8 +293,8 @@ impl Feed {
         })
     }
 
-    /// What was committed in spans up to a time, as far as one answer of each range goes; and what is left of them. None: a key
-    /// was changed too often.
+    /// Fetches one response per range with changes up to `to`, and the unread remainders. Returns
+    /// `None` if one key has too many versions.
     async fn ask(&self, spans: Vec<Span>, to: Timestamp) -> Result<Option<Changed>, TxnError> {
         let bound = FanOutDeadline { each: self.sender.config.op_timeout, end: Duration::MAX };
         let batch_of = |spans: &[Span]| {
@@ -342,7 +347,7 @@ impl Feed {
     }
 }
 
-/// The changes in an answer, and what is left of its spans. None: others are in the way still.
+/// Extracts the changes and unread remainders from a response. Returns `None` for `Waiting`.
 fn found_in(answer: BatchResponse, spans: &[Span]) -> Result<Option<Changed>, TxnError> {
     match &answer.error {
         Some(error) if error.kind == ErrorKind::Waiting as i32 => return Ok(None),

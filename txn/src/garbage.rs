@@ -1,21 +1,23 @@
-//! When garbage goes: the queue of a lease holder, and what holds it up.
+//! Schedules MVCC garbage collection on leaseholders.
 //!
-//! An old version is garbage once nobody reads as of so long ago any more: for how long it is kept says the range's rule ([`crate::rules`]),
-//! or the node. Flow, every few seconds:
+//! Old versions are kept for the GC age from the range's zone configuration ([`crate::rules`]) or
+//! the node's default. Periodically:
 //!
-//! 1. Each gateway says since when its oldest transaction runs, if that is long: a *protection*, a key in the system range with a time at
-//!    which it ends by itself.
-//! 2. Each lease holder looks which of its ranges have old versions. For those it reads the protections, and raises
-//!    the range's floor to the garbage age before now, or below all that is protected. Then it collects what lies beneath
-//!    ([`Server::collect`]).
-//! 3. Intents and records that nobody has touched for long belong to transactions whose gateways are gone. They are cleaned up after as
-//!    their gateways would have. A range that had none is looked at again when something has happened there.
+//! 1. Each gateway with a long-running transaction publishes its oldest timestamp as a
+//!    *protection*: an expiring entry in the system range.
+//! 2. Each leaseholder finds its ranges with old versions and reads the protections. It raises
+//!    their GC threshold (`floor`) to the GC age before now, but below all protections, and then
+//!    collects ([`Server::collect`]).
+//! 3. It cleans up long-inactive intents and records, whose gateways are gone. A range without any
+//!    is rechecked only after it applies new commands.
 //!
-//! - P1. The floor comes first: whoever would miss what is collected is refused from then on (I6 of `kv::seam`, 72000 to clients).
-//! - P2. A transaction's protection is there before the floor could come to it: it is made at a quarter of the age, and read
-//!   right before a floor is raised. If it could not be made, P1 holds nevertheless.
+//! - P1. The GC threshold is raised before collection, so reads that would miss data are refused
+//!   (I6 of `kv::seam`, SQLSTATE 72000).
+//! - P2. A protection exists before the threshold can reach it: it is written at a quarter of the
+//!   GC age and read just before a threshold is raised. P1 holds even if that write fails.
 //!
-//! What it costs: a range is gone through when old versions are an eighth of it, and eight times an age at most; with fewer, once in four.
+//! Cost: a range with at least an eighth of old versions is scanned at most eight times per GC age.
+//! With fewer, it is scanned once every four GC ages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,30 +33,30 @@ use kv::seam::{HeldRange, Ranges};
 use crate::db::{Db, TxnError, TxnOptions};
 use crate::server::Server;
 
-/// The protections: the span of the system range that is the transaction layer's own.
+/// The span of the system range that stores protections.
 const PROTECTIONS: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 1], [SYSTEM_PREFIX, 2]];
 const VERSION: u8 = 1;
 /// More gateways than any cluster has.
 const PROTECTIONS_MAX: usize = 100_000;
 
-/// When garbage goes.
+/// Garbage collection settings.
 #[derive(Clone, Debug)]
 pub struct GarbageConfig {
-    /// So long ago anybody may read, where no rule says anything else.
+    /// How long old versions stay readable, unless a zone configuration overrides it.
     pub age: Duration,
-    /// After so long without a sign of life, what a transaction has left is cleaned up. More than an abandoned one may
-    /// take until others give it up.
+    /// Inactivity after which a transaction's intents and record are cleaned up. Longer than
+    /// `TXN_EXPIRY`.
     pub abandoned_after: Duration,
 }
 
 impl GarbageConfig {
-    /// With this age.
+    /// Returns the default settings with the given GC age.
     pub fn with_age(age: Duration) -> Self {
         GarbageConfig { age, abandoned_after: Duration::from_secs(60) }
     }
 }
 
-/// Pause between two looks: little beside the shortest age that there is.
+/// Returns the interval between passes: a small fraction of the shortest GC age.
 fn interval(shortest: Duration) -> Duration {
     (shortest / 16).clamp(Duration::from_millis(500), Duration::from_secs(60))
 }
@@ -66,15 +68,15 @@ impl Default for GarbageConfig {
     }
 }
 
-/// A node's queue of garbage.
+/// A node's garbage collector.
 pub struct Collector {
-    /// The node's injected world.
+    /// The node's environment.
     pub env: Env,
-    /// Its settings.
+    /// The GC settings.
     pub config: GarbageConfig,
-    /// The ranges that it may hold.
+    /// The node's ranges.
     pub ranges: Arc<dyn Ranges>,
-    /// Who evaluates on them.
+    /// The node's transaction server.
     pub server: Arc<Server>,
     /// The gateway whose transactions are protected.
     pub db: Db,
@@ -84,7 +86,7 @@ impl Collector {
     /// Collects for as long as the node lives.
     pub async fn run(self) {
         let (mut protection, mut shortest) = (None, self.config.age);
-        // Ranges in which transactions have left nothing, and what was applied then.
+        // Ranges without intents or records, and their applied index when checked.
         let mut clean: BTreeMap<RangeId, u64> = BTreeMap::new();
         loop {
             self.env.clock.sleep(interval(shortest)).await;
@@ -101,7 +103,7 @@ impl Collector {
                     clean.insert(id, index);
                 }
             }
-            // Without them nobody knows what is kept for longer than elsewhere.
+            // Without the zone configurations, the ranges' GC ages are unknown.
             let Some(rules) = rules else { continue };
             let age = |range: &HeldRange| {
                 rules.garbage_age(&range.descriptor.start, &range.descriptor.end, self.config.age)
@@ -113,7 +115,7 @@ impl Collector {
                 is_due(range, target, age).then_some(target)
             };
             if held.iter().any(|range| due(range, None).is_some()) {
-                // Without an answer nothing is known to be garbage.
+                // Collecting is unsafe without the protections.
                 let Ok(protected) = self.protected(now).await else { continue };
                 for range in &held {
                     if let Some(target) = due(range, protected) {
@@ -127,21 +129,22 @@ impl Collector {
     async fn collect(&self, range: &HeldRange, target: Timestamp) {
         let id = range.descriptor.id();
         if self.ranges.raise_floor(id, target).await.is_err() {
-            // It has another holder now.
+            // The lease has moved.
             return;
         }
         match self.server.collect(&range.descriptor).await {
             Ok(0) => {}
             Ok(bytes) => tracing::info!(range = %id, bytes, "garbage was collected"),
-            // The next look begins anew.
+            // The next pass starts over.
             Err(refusal) => tracing::debug!(range = %id, why = refusal.message, "not collected"),
         }
     }
 
-    /// What transactions have left whose gateways are gone. True: none has left anything, gone or not.
+    /// Cleans up abandoned transactions. Returns true if the range has no intents or records at
+    /// all.
     async fn clean_up(&self, range: &HeldRange, now: Timestamp) -> bool {
         let before = now.saturating_sub(self.config.abandoned_after);
-        // What is left this time is found the next time.
+        // The next pass finds any leftovers.
         let resolved = self.server.resolve_abandoned(&range.descriptor, before).await;
         let Ok((records, has_none)) = self.server.old_records(&range.descriptor, before).await
         else {
@@ -153,8 +156,8 @@ impl Collector {
         has_none && resolved == Ok(true)
     }
 
-    /// Makes, renews or removes this gateway's protection, if it is not as it should be. Says which there is. `age` is the
-    /// shortest anywhere: nobody knows what a transaction reads next.
+    /// Creates, renews or removes this gateway's protection as needed, and returns it. `age` is the
+    /// shortest GC age of all ranges, since a transaction may read any of them.
     async fn protect(
         &self,
         now: Timestamp,
@@ -186,11 +189,11 @@ impl Collector {
                 })
             })
             .await;
-        // What is not known to be written is written again.
+        // After a failed write, return a placeholder that forces a rewrite.
         if written.is_ok() { new } else { Some(Protection::default()) }
     }
 
-    /// The earliest time that anybody has protected.
+    /// Returns the earliest protected timestamp in the cluster.
     async fn protected(&self, now: Timestamp) -> Result<Option<Timestamp>, TxnError> {
         let [start, end] = PROTECTIONS.map(|bound| Bytes::copy_from_slice(&bound));
         let rows = self
@@ -203,14 +206,14 @@ impl Collector {
         let own = self.db.oldest_running();
         let others = rows.into_iter().filter_map(|row| match Protection::decode(row.value) {
             Some(other) => (now < other.until).then_some(other.ts),
-            // Of a later build: who knows.
+            // Unknown format from a newer build: protect everything.
             None => Some(Timestamp::ZERO),
         });
         Ok(others.chain(own).min())
     }
 }
 
-/// Is a range worth to be gone through, if everything up to `target` is garbage?
+/// Returns whether a range is worth collecting up to `target`.
 fn is_due(range: &HeldRange, target: Timestamp, age: Duration) -> bool {
     let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
     let behind_ms = target.wall_ms().saturating_sub(range.floor.wall_ms());
@@ -220,7 +223,7 @@ fn is_due(range: &HeldRange, target: Timestamp, age: Duration) -> bool {
     has_garbage && behind_ms > pause_ms
 }
 
-/// A gateway may read as of `ts` or later, and that is to be heeded for a while.
+/// Protects a gateway's reads at or above `ts`. Expires at `until`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Protection {
     ts: Timestamp,
@@ -228,7 +231,7 @@ struct Protection {
 }
 
 impl Protection {
-    /// A version, and both times.
+    /// Encodes a version byte and both timestamps.
     fn encode(&self) -> Bytes {
         let mut value = BytesMut::with_capacity(17);
         value.put_u8(VERSION);

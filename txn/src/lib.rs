@@ -1,22 +1,24 @@
-//! txn: time and isolation. Multi-version data and serializable transactions over kv.
+//! txn: MVCC storage and serializable transactions on top of kv.
 //!
-//! The modules in reading order, which is the order of use: each uses those above it alone.
+//! The modules in reading order, each using only those before it:
 //!
-//! - Locks, which are places where threads are exchanged in tests: `sync`.
-//! - What gateways and lease holders say to each other: [`rows`], [`api`].
+//! - Mutexes that act as thread switch points in tests: `sync`.
+//! - Messages between gateways and leaseholders: [`rows`], [`api`].
 //! - The events that the simulator checks: [`observer`].
-//! - What a lease holder keeps in memory ([`concurrency`]: latches, locks, the timestamp cache) and what it keeps in the
-//!   range ([`mvcc`]: versions, intents, records).
-//! - The gateway's side: one transaction ([`coordinator`]), what others commit ([`feed`]), and how one is begun ([`db`]).
-//! - The lease holder's side: the [`server`] evaluates batches. The two sides know each other by [`api`] alone.
-//! - What a node does with both by itself: it hears of the [`rules`] that are asked of ranges, and collects [`garbage`].
+//! - A leaseholder's in-memory state ([`concurrency`]: latches, locks, the timestamp cache) and
+//!   stored state ([`mvcc`]: versions, intents, records).
+//! - The gateway side: transactions ([`coordinator`]), change feeds ([`feed`]) and the entry point
+//!   ([`db`]).
+//! - The leaseholder side: the [`server`] evaluates batches. The two sides communicate only through
+//!   [`api`].
+//! - Background tasks that load zone configurations ([`rules`]) and collect [`garbage`].
 //!
-//! One conflict, from its beginning to its end. A and B both want to write key k. A's `put` comes to the lease holder
-//! first: it latches k, lays an intent, and A goes on. B's `put` finds the intent, lets go of its latch, and waits in the lock
-//! table; when A gives no sign of life, B pushes A's record. A commits: its record says so, which is the moment from which
-//! everybody sees its writes; then its intents become versions, and k is free. B evaluates again and finds a version above
-//! its read timestamp: it moves its reads up if nothing that it has read has changed since (a refresh), and starts anew if
-//! something has. Nobody has read what is not committed, and B's write stands above A's.
+//! An example conflict: A and B both write key k. A's `put` reaches the leaseholder first, latches
+//! k and writes an intent. B's `put` finds the intent, releases its latch and waits in the lock
+//! table, pushing A's record in case A is abandoned. A commits its record, which makes its writes
+//! visible. Its intents are then resolved into versions, which frees k. B is evaluated again and
+//! finds a version above its read timestamp. It refreshes if its earlier reads are unchanged, and
+//! restarts otherwise. No uncommitted data was read, and B's write is above A's.
 
 mod sync;
 
@@ -46,7 +48,7 @@ pub mod testing;
 #[cfg(test)]
 mod scripts;
 
-/// The node's injected world and its time, for crates that know no other part of kv.
+/// Re-exports of the node's clock and environment, for crates that use nothing else from kv.
 pub use kv::clock::{Clock, Timestamp};
 pub use kv::env::Env;
 pub use kv::mutant::Mutant;

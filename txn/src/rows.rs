@@ -1,7 +1,8 @@
-//! Rows: keys with their values, one behind the other in one buffer. What a scan finds stays in it all the way from the
-//! engine to whoever asked: a row by itself costs no allocation, and nobody is counted as its owner.
+//! Key-value pairs packed into one buffer. Scan results keep this form from the engine to the
+//! caller, with no allocation or reference count per row.
 //!
-//! A row is the lengths of its key and its value (four bytes each, the least first), then both.
+//! Each row consists of the key length and value length (little-endian `u32`), the key and the
+//! value.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -18,7 +19,7 @@ pub struct Row {
     pub value: Bytes,
 }
 
-/// Rows that are complete. Cheap to clone.
+/// A finished sequence of packed rows. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rows {
     packed: Bytes,
@@ -27,7 +28,7 @@ pub struct Rows {
 }
 
 impl Rows {
-    /// Rows as they were packed; none if they were not.
+    /// Validates packed rows. Returns `None` if they are malformed.
     pub fn unpack(packed: Bytes) -> Option<Rows> {
         let (mut at, mut len, mut last) = (0, 0, 0);
         while at < packed.len() {
@@ -54,7 +55,7 @@ impl Rows {
         self.len == 0
     }
 
-    /// How much memory they take.
+    /// Returns the packed size in bytes.
     pub fn bytes(&self) -> usize {
         self.packed.len()
     }
@@ -69,7 +70,7 @@ impl Rows {
         Iter(self.packed.get(self.last..)?).next().map(|(key, _)| key)
     }
 
-    /// The first rows, `count` at most, taken out.
+    /// Removes and returns the first `count` rows, or all if there are fewer.
     pub fn take(&mut self, count: usize) -> Rows {
         if count >= self.len {
             return std::mem::take(self);
@@ -80,12 +81,12 @@ impl Rows {
             end += HEAD + key.len() + value.len();
         }
         self.len -= count;
-        // Of what is left, the last row is the same.
+        // The remainder keeps the same last row at a smaller offset.
         self.last -= end;
         Rows { packed: self.packed.split_to(end), len: count, last }
     }
 
-    /// Every row by itself; all share the buffer.
+    /// Returns individual rows that share the buffer.
     pub fn to_vec(&self) -> Vec<Row> {
         let own = |part: &[u8]| self.packed.slice_ref(part);
         self.iter().map(|(key, value)| Row { key: own(key), value: own(value) }).collect()
@@ -102,7 +103,7 @@ impl<K: AsRef<[u8]>, V: AsRef<[u8]>> FromIterator<(K, V)> for Rows {
     }
 }
 
-/// Takes rows one by one.
+/// Builds packed rows incrementally.
 #[derive(Debug, Default)]
 pub struct RowsBuilder {
     packed: BytesMut,
@@ -111,7 +112,7 @@ pub struct RowsBuilder {
 }
 
 impl RowsBuilder {
-    /// Adds a row behind the others. Both parts are below 4 GiB (`MAX_KEY_BYTES`, `MAX_VALUE_BYTES`).
+    /// Appends a row. Key and value are below 4 GiB (`MAX_KEY_BYTES`, `MAX_VALUE_BYTES`).
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
         self.last = self.packed.len();
         self.len += 1;
@@ -122,7 +123,7 @@ impl RowsBuilder {
         self.packed.put_slice(value);
     }
 
-    /// Adds all of some rows.
+    /// Appends `rows`.
     pub fn append(&mut self, rows: Rows) {
         if rows.is_empty() {
             return;
@@ -130,7 +131,7 @@ impl RowsBuilder {
         self.last = self.packed.len() + rows.last;
         self.len += rows.len;
         match self.packed.is_empty() {
-            // As a whole, if nobody else has them.
+            // Reuses the buffer if it is not shared.
             true => self.packed = rows.packed.into(),
             false => self.packed.extend_from_slice(&rows.packed),
         }
@@ -151,7 +152,7 @@ impl RowsBuilder {
         Iter(&self.packed)
     }
 
-    /// Drops the rows of some keys.
+    /// Keeps only the rows whose key satisfies `keep`.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8]) -> bool) {
         let kept: Rows = self.iter().filter(|(key, _)| keep(key)).collect();
         (self.len, self.last) = (kept.len, kept.last);

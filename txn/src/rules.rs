@@ -1,12 +1,13 @@
-//! What is asked of the ranges of some keys (`kv::placement::rules`): how the rules are kept, and how every node hears of them.
+//! Stores zone configurations (`kv::placement::rules`) and distributes them to all nodes.
 //!
-//! A rule is a row of the system range, under the first key of its span. Whoever changes one does so in a transaction of theirs,
-//! and changes a *mark* with it. Every node looks at the mark every other second, and reads all rules when it is another.
+//! Each rule is a row in the system range, keyed by the start of its span. A transaction that
+//! changes a rule also increments a version counter, the *mark*. Every node polls the mark every
+//! two seconds and reloads all rules when it changes.
 //!
-//! - G1. The mark goes with the rules, in one transaction: who has read the mark and then all rules has those of the mark, or
-//!   later ones.
-//! - G2. A node that cannot read goes on by what it knew. One that has read nothing yet lets nothing be moved and nothing be
-//!   collected ([`Ranges::rules`]).
+//! - G1. The mark and the rules change in one transaction, so rules read after a mark are at least
+//!   as new as that mark.
+//! - G2. A node that cannot read keeps its previous rules. Until its first read, it neither moves
+//!   replicas nor collects garbage ([`Ranges::rules`]).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,13 +23,13 @@ use prost::Message;
 
 use crate::db::{Db, Txn, TxnError, TxnOptions};
 
-/// The rules: a part of the system range that is the transaction layer's own.
+/// The span of the system range that stores the rules.
 const RULES: [[u8; 2]; 2] = [[SYSTEM_PREFIX, 2], [SYSTEM_PREFIX, 3]];
 const MARK: [u8; 2] = [SYSTEM_PREFIX, 3];
 const VERSION: u8 = 1;
-/// Between two looks at the mark.
+/// Poll interval for the mark.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The same as long as nothing is known.
+/// Poll interval until the first successful read.
 const HURRY: Duration = Duration::from_millis(200);
 
 /// A rule with its half-open span.
@@ -43,7 +44,7 @@ struct Row {
     rule: Option<Rule>,
 }
 
-/// Another one after each change.
+/// The version of the rule set.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 struct Mark {
     #[prost(uint64, tag = "1")]
@@ -90,7 +91,8 @@ impl Txn {
         Ok(row.as_ref().map(decode::<Row>).transpose()?.map(|row| row.rule.unwrap_or_default()))
     }
 
-    /// From the commit on this is the rule of a half-open span, or there is none. Of spans that begin alike one can have a rule.
+    /// Sets or removes the rule of a half-open span, effective at commit. There is at most one rule
+    /// per start key.
     ///
     /// # Errors
     /// [`TxnError::TooLarge`] beyond [`RULES_MAX`] rules.
@@ -114,7 +116,7 @@ impl Txn {
         }
     }
 
-    /// Forgets the rules of all spans that begin in a half-open one: there is nothing any more that they are about.
+    /// Removes the rules that start within a half-open span whose data is gone.
     pub async fn forget_rules(&mut self, within: Range<Bytes>) -> Result<(), TxnError> {
         for (span, _) in self.rules(within).await? {
             self.set_rule(span, None).await?;
@@ -134,13 +136,13 @@ impl Txn {
     }
 }
 
-/// A node's ear for rules.
+/// Polls the zone configurations for one node.
 pub struct Listener {
-    /// The node's injected world.
+    /// The node's environment.
     pub env: Env,
-    /// Who goes by the rules.
+    /// Receives the rules.
     pub ranges: Arc<dyn Ranges>,
-    /// Who reads them.
+    /// The gateway used to read them.
     pub db: Db,
 }
 
@@ -155,14 +157,14 @@ impl Listener {
                     known = Some(mark);
                 }
                 Ok(None) => {}
-                // By G2.
+                // Keep the previous rules (G2).
                 Err(error) => tracing::debug!(%error, "the rules of placement are as they were"),
             }
             self.env.clock.pace(if known.is_some() { INTERVAL } else { HURRY }).await;
         }
     }
 
-    /// All rules with their mark, if that is another.
+    /// Returns the mark and all rules if the mark differs from `known`.
     async fn news(&self, known: Option<Mark>) -> Result<Option<(Mark, Vec<SpanRule>)>, TxnError> {
         let mut txn = self.db.begin(TxnOptions::default());
         let mark = txn.get(Bytes::from_static(&MARK)).await?;
@@ -170,7 +172,7 @@ impl Listener {
         if known == Some(mark) {
             return Ok(None);
         }
-        // By G1 without a commit: what is read now is of the mark, or newer and read again.
+        // No commit is needed: the rules match the mark, or are newer and will be reloaded (G1).
         let rules = match mark.rules {
             0 => Vec::new(),
             _ => txn.rules(Bytes::new()..Bytes::from_static(&[0xff])).await?,

@@ -1,7 +1,8 @@
-//! Locks for what threads share: the standard library's.
+//! Mutexes for shared state: the standard library's, except in this crate's tests.
 //!
-//! In this crate's own tests each lock is also a place at which another thread may go on, if a test asks for that (`in_orders`). Nothing
-//! in memory is shared without a lock here, so that other orders make no difference. A simulated seed has one thread, and shows none of them.
+//! Under `in_orders`, each lock acquisition is also a thread switch point. State here is shared
+//! only through locks, so other switch points would add nothing. The simulator is single-threaded
+//! and exercises none of these interleavings.
 
 #[cfg(not(test))]
 pub(crate) use std::sync::{Mutex, MutexGuard};

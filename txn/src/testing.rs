@@ -1,7 +1,6 @@
-//! A cluster of one node for the tests of this crate and of those above it, where each needs transactions and
-//! nothing beneath them: [`Ranges`] and [`Routing`] over a map in memory, without Raft,
-//! on tokio's paused clock. Batches apply at once or after a delay, leases change hands on demand, and answers
-//! get lost or requests repeated when a test says so.
+//! A single-node test cluster for this crate and those above it. It implements [`Ranges`] and
+//! [`Routing`] over an in-memory map, without Raft, on tokio's paused clock. Tests can delay
+//! application, change leases, drop responses and duplicate requests.
 
 #![allow(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 #![allow(clippy::unwrap_used, reason = "test support: a broken promise must stop the test")]
@@ -147,7 +146,7 @@ impl Engine for TestEngine {
     }
 }
 
-/// What becomes of the next proposals.
+/// An injected proposal outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// Applied, and reported as unknown.
@@ -158,32 +157,32 @@ pub enum Fate {
     Rejected,
 }
 
-/// What happens to the next batches whose last request is of a kind.
+/// A fault to inject into the next batches that end with a given request kind.
 pub struct Meeting {
     /// The kind: see [`kind_of`].
     pub request: String,
-    /// What happens.
+    /// The fault.
     pub fate: Way,
-    /// To so many of them.
+    /// The number of batches affected.
     pub times: u64,
 }
 
-/// What may happen to a batch on its way through [`Routing::send`].
+/// A fault in [`Routing::send`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// It does not arrive, and its sender does not know that.
+    /// The batch is lost, and the sender gets an unknown outcome.
     Lost,
-    /// It is executed, and its sender does not know that.
+    /// The batch executes, but the sender gets an unknown outcome.
     Unanswered,
-    /// It does not arrive, and its sender knows that.
+    /// The batch is not delivered, and the sender knows it.
     Unreachable,
     /// No answer ever comes.
     Silent,
     /// Its server refuses it.
     Refused(ErrorKind),
-    /// The range is cut at this key before it arrives.
+    /// The range splits at this key before the batch arrives.
     Cut(Bytes),
-    /// It arrives so many milliseconds later.
+    /// The batch is delayed by this many milliseconds.
     Late(u64),
 }
 
@@ -230,7 +229,7 @@ fn kind_of(batch: &BatchRequest) -> &'static str {
     }
 }
 
-/// Tasks that a crash drops, with everything that would be started later.
+/// A task scope that can simulate a crash.
 #[derive(Default)]
 pub struct Mortal {
     tasks: Mutex<Vec<AbortHandle>>,
@@ -246,7 +245,7 @@ impl TaskScope for Mortal {
 }
 
 impl Mortal {
-    /// Drops them.
+    /// Aborts all tasks and ignores later spawns.
     pub fn crash(&self) {
         self.dead.store(true, Ordering::Relaxed);
         for task in self.tasks.lock().expect("no panic").drain(..) {
@@ -257,21 +256,21 @@ impl Mortal {
 
 /// One node with a server and one or more ranges. Everything happens in this process.
 pub struct LocalCluster {
-    /// The node's injected world.
+    /// The node's environment.
     pub env: Env,
-    /// What is stored.
+    /// The storage engine.
     pub engine: Arc<TestEngine>,
-    /// What is said of spans of keys, of all ranges.
+    /// The range tombstones of all ranges.
     spans: Arc<Mutex<Arc<SpanEntries>>>,
     ranges: Mutex<Vec<(RangeDescriptor, Lease)>>,
-    /// Who evaluates, of all ranges; and their floor.
+    /// Tracks evaluations and the GC threshold for all ranges.
     tracker: Arc<Tracker>,
     server: OnceLock<Arc<Server>>,
     /// Another node, which serves the second range.
     second: OnceLock<Arc<LocalCluster>>,
     /// On the second node: the first.
     first: OnceLock<Arc<LocalCluster>>,
-    /// What the versions of all ranges take.
+    /// The total size of all ranges' versions.
     size: Arc<Mutex<Size>>,
     rules: Mutex<Arc<SpanRules>>,
     /// How many batches were applied.
@@ -286,7 +285,8 @@ pub struct LocalCluster {
 }
 
 impl LocalCluster {
-    /// A cluster with one range over all keys from `\x01` to `\xff`. Call within a tokio runtime with paused time.
+    /// Creates a cluster with one range from `\x01` to `\xff`. Call within a tokio runtime with
+    /// paused time.
     pub fn new() -> Arc<LocalCluster> {
         Self::build(&[], None)
     }
@@ -301,16 +301,16 @@ impl LocalCluster {
         Self::build(&[], Some(mutant))
     }
 
-    /// Two nodes with a range each, cut at the key: what one's server sends to the other's range gets there. The first one
-    /// sends as a gateway does.
+    /// Creates two connected nodes with one range each, split at `split`. Returns the first, which
+    /// acts as the gateway.
     pub fn pair(split: &str) -> Arc<LocalCluster> {
         Self::pair_with(split, None)
     }
 
-    /// The same, perhaps with a deliberate bug.
+    /// Like `pair`, with an optional deliberate bug.
     pub fn pair_with(split: &str, mutant: Option<Mutant>) -> Arc<LocalCluster> {
         let (first, second) = (Self::build(&[split], mutant), Self::build(&[split], mutant));
-        // The second knows itself as the second; the circle lives as long as the test.
+        // The second node refers to itself. The reference cycle lasts for the whole test.
         assert!(second.second.set(second.clone()).is_ok() && first.second.set(second).is_ok());
         let back = first.second.get().expect("just set");
         assert!(back.first.set(first.clone()).is_ok());
@@ -330,7 +330,7 @@ impl LocalCluster {
         Self::within((time, Arc::new(TestTasks), mutant), splits, Memory::default())
     }
 
-    /// A cluster in a world of its own: its time, its tasks, and a deliberate bug.
+    /// Creates a cluster with a custom clock, task scope and optional deliberate bug.
     pub fn within(
         (time, tasks, mutant): (Arc<dyn TimeSource>, Arc<dyn TaskScope>, Option<Mutant>),
         splits: &[&str],
@@ -413,32 +413,32 @@ impl LocalCluster {
         self.apply_delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// From now on batches are answered as certain before they apply.
+    /// Acknowledges subsequent batches before they apply.
     pub fn answer_first(&self) {
         self.answers_first.store(true, Ordering::Relaxed);
     }
 
-    /// The next proposal ends like this. Repeated calls queue up.
+    /// Injects an outcome for the next proposal. Repeated calls queue up.
     pub fn next_proposal(&self, fate: Fate) {
         self.fates.lock().unwrap().push(fate);
     }
 
-    /// The next `count` answers on the way through [`Routing::send`] get lost; the requests are executed.
+    /// Drops the next `count` responses in [`Routing::send`]. The requests still execute.
     pub fn lose_answers(&self, count: u64) {
         self.lose_answers.store(count, Ordering::Relaxed);
     }
 
-    /// From now on every request through [`Routing::send`] is executed twice, one after the other.
+    /// Makes [`Routing::send`] execute every subsequent request twice in a row.
     pub fn deliver_twice(&self) {
         self.deliver_twice.store(true, Ordering::Relaxed);
     }
 
-    /// Something happens to batches on their way through [`Routing::send`]. What was said first comes first.
+    /// Injects a fault into [`Routing::send`]. Faults apply in the order added.
     pub fn meet(&self, meeting: Meeting) {
         self.meetings.lock().unwrap().push(meeting);
     }
 
-    /// What happens to this one.
+    /// Takes the next fault that matches this batch.
     fn met(&self, batch: &BatchRequest) -> Option<Way> {
         let mut meetings = self.meetings.lock().unwrap();
         let kind = kind_of(batch);
@@ -453,22 +453,22 @@ impl LocalCluster {
         self.sent.lock().unwrap().clone()
     }
 
-    /// The lease of a key's range passes to another node and back: memory of locks and reads is void.
+    /// Moves the lease of a key's range away and back, which discards in-memory locks and reads.
     pub fn change_lease(&self, key: &[u8]) {
         self.begin_lease(key, 2);
     }
 
-    /// The lease of a key's range is handed over: what was served under it.
+    /// Returns the read summary for transferring the lease of a key's range.
     pub async fn hand_over(&self, key: &[u8]) -> ReadSummary {
         self.server().hand_over(&self.range_of(key)).await.summary
     }
 
-    /// The lease of a key's range is this node's from now on, by hand-over.
+    /// Receives the lease of a key's range by transfer.
     pub fn take_over(&self, key: &[u8], summary: ReadSummary) {
         self.begin_lease_with(key, 1, Some(summary));
     }
 
-    /// A key's range becomes a part of its left neighbour, whose holder has not served it until now.
+    /// Merges a key's range, as if served by another node, into its left neighbour.
     pub fn merge(&self, key: &[u8]) {
         let (merged, right) = {
             let mut ranges = self.ranges.lock().unwrap();
@@ -507,18 +507,18 @@ impl LocalCluster {
         server.on_event(&RangeEvent::LeaseAcquired { descriptor, lease, summary });
     }
 
-    /// Nothing is written at or below `ts` any more.
+    /// Advances the closed timestamp to `ts`.
     pub fn close(&self, ts: Timestamp) {
         self.tracker.learn(ts);
     }
 
-    /// Nobody reads at or below `ts` any more.
+    /// Raises the GC threshold to `ts`.
     pub fn keep_since(&self, ts: Timestamp) {
         self.tracker.learn(ts);
         self.tracker.raise_floor(ts);
     }
 
-    /// Cuts the range of a key there.
+    /// Splits a range at `key`.
     pub fn split(&self, key: &str) {
         self.split_at(Bytes::copy_from_slice(key.as_bytes()));
     }
@@ -566,7 +566,7 @@ impl LocalCluster {
     }
 }
 
-/// What arrives of a message that is sent to another node.
+/// Encodes and decodes a message, as the network would.
 fn sent<M: Message + Default>(message: &M) -> M {
     M::decode(Bytes::from(message.encode_to_vec())).expect("what is encoded can be decoded")
 }
@@ -732,7 +732,7 @@ impl Ranges for LocalCluster {
         let clock = self.env.clock.clone();
         let task = async move {
             clock.sleep(delay).await;
-            // Applied even if nobody waits for it.
+            // The batch applies even if the receiver was dropped.
             let _ = done.send(apply());
         };
         self.env.tasks.spawn("apply", task.boxed());
@@ -757,7 +757,7 @@ impl Routing<Batches> for LocalCluster {
 
     fn status(&self, key: Bytes) -> BoxFuture<'static, Result<RangeStatus, SendError>> {
         let descriptor = self.range_of(&key);
-        // What the versions take is known of all ranges together.
+        // Sizes are not tracked per range.
         async move { Ok(RangeStatus { descriptor, bytes: 0, lease_holder: 1 }) }.boxed()
     }
 

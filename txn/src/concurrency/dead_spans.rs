@@ -1,19 +1,19 @@
-//! Spans of keys in which nothing is left: what was deleted lately, and is not collected yet.
+//! A cache of dead spans: runs of deleted keys that have not been garbage-collected yet.
 //!
-//! Whoever takes the first row of a queue passes over all that were taken before, until their garbage is collected; and then over what
-//! the engine has left of them, until it has compacted that. So a scan that has passed over many deleted keys in a row says so
-//! here, and the next one begins behind them.
+//! A scan for the head of a queue table passes over all deleted rows until GC removes them, and
+//! then over the engine's tombstones until compaction. A scan that meets a long run of deleted keys
+//! records it here, so that later scans skip it.
 //!
-//! - D1. Nothing in a dead span has an intent, and whatever is stored there is deleted as of the span's timestamp.
-//! - D2. Who says so has the span latched, and whoever writes a key takes it out before its latch is gone. So what is known is true
-//!   of the snapshot of everybody who has the span latched.
-//! - D3. Of what was written under others' leases nothing is known: a lease begins without dead spans.
+//! - D1. A dead span contains no intents, and all its keys are deleted as of its timestamp.
+//! - D2. A scan records a span under its latch, and a writer removes its key before releasing its
+//!   latch. The cache is thus accurate for the snapshot of any request that has latched the span.
+//! - D3. A lease starts without dead spans, because writes under other leases are not tracked.
 //!
-//! A reader of the past sees what was deleted since. So spans one behind the other are joined only once all of their deletions are
-//! older than the time that lies between them: a reader who is late by a second passes over what was deleted in the last two
-//! or three, and a queue has a span for each doubling of the time.
+//! A read at an older timestamp still sees rows deleted since. Adjacent spans are therefore merged
+//! only when their deletions are older than the time between them. A reader one second behind
+//! passes over two or three seconds of deletions, and a queue has one span per doubling of age.
 //!
-//! Bounds: so many spans, with keys of so many bytes; beyond, all is forgotten and found again.
+//! The number of spans and their key size are bounded. A full cache is cleared.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -27,7 +27,7 @@ use crate::sync::{Mutex, MutexGuard};
 const SPANS_MAX: usize = 4_096;
 const KEY_BYTES_MAX: usize = 1 << 10;
 
-/// A span in which nothing is left.
+/// A span that contains only deleted keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadSpan {
     /// First key.
@@ -45,13 +45,13 @@ pub struct DeadSpans(Mutex<Spans>);
 /// By start, disjoint.
 type Spans = BTreeMap<Bytes, Dead>;
 
-/// What is known of a span.
+/// The end and timestamps of a dead span.
 #[derive(Clone, Debug)]
 struct Dead {
     end: Bytes,
     /// As [`DeadSpan::ts`].
     ts: Timestamp,
-    /// The same of the oldest of those that were joined.
+    /// The oldest `ts` among the spans merged into this one.
     since: Timestamp,
 }
 
@@ -60,7 +60,7 @@ impl DeadSpans {
         self.0.lock().expect("no panic under this lock")
     }
 
-    /// The parts of a half-open span in which a read at `ts` finds nothing: ascending, none next to another.
+    /// Returns the parts of a half-open span that are dead at `ts`, ascending and non-adjacent.
     pub fn within(&self, (start, end): (&[u8], &[u8]), ts: Timestamp) -> Vec<(Bytes, Bytes)> {
         let spans = self.spans();
         let mut found: Vec<(Bytes, Bytes)> = Vec::new();
@@ -78,7 +78,7 @@ impl DeadSpans {
         found
     }
 
-    /// Takes note of what a scan has found, at the time `now`.
+    /// Records a dead span that a scan found at `now`.
     pub fn add(&self, DeadSpan { start, end, ts }: DeadSpan, now: Timestamp) {
         if start >= end || start.len().max(end.len()) > KEY_BYTES_MAX {
             return;
@@ -90,7 +90,7 @@ impl DeadSpans {
         cut(&mut spans, &start, &end);
         let mut next = start.clone();
         spans.insert(start, Dead { end, ts, since: ts });
-        // All those that it continues: they have grown older since they were joined last.
+        // Revisit the adjacent preceding spans, which may now be old enough to merge.
         while let Some((start, before)) = spans.range::<Bytes, _>(..&next).next_back()
             && before.end == next
         {
@@ -105,7 +105,7 @@ impl DeadSpans {
         }
     }
 
-    /// These keys are written.
+    /// Removes written keys from the dead spans.
     pub fn revive<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
         let mut spans = self.spans();
         if spans.is_empty() {
@@ -114,7 +114,7 @@ impl DeadSpans {
         keys.for_each(|key| cut(&mut spans, key, &keys::successor(key)));
     }
 
-    /// Nothing is known of a half-open span any more.
+    /// Removes a half-open span from the cache.
     pub fn forget(&self, start: &[u8], end: &[u8]) {
         cut(&mut self.spans(), start, end);
     }
@@ -135,7 +135,7 @@ fn overlapping<'s>(
         .take_while(move |(from, _)| &from[..] < end)
 }
 
-/// Takes the half-open span out of them.
+/// Subtracts a half-open span from `spans`.
 fn cut(spans: &mut Spans, start: &[u8], end: &[u8]) {
     let found: Vec<_> =
         overlapping(spans, start, end).map(|(from, dead)| (from.clone(), dead.clone())).collect();
@@ -150,7 +150,7 @@ fn cut(spans: &mut Spans, start: &[u8], end: &[u8]) {
     }
 }
 
-/// What is left of half-open spans, ascending, without those in `dead`, ascending too.
+/// Subtracts `dead` from `spans`. Both are ascending half-open spans.
 pub fn without(spans: Vec<(Bytes, Bytes)>, dead: &[(Bytes, Bytes)]) -> Vec<(Bytes, Bytes)> {
     if dead.is_empty() {
         return spans;
@@ -188,7 +188,7 @@ mod tests {
         Timestamp::from_raw(ms << 22)
     }
 
-    /// What is known of each key, beside a table of keys.
+    /// Compares the cache with a per-key model.
     #[test]
     fn of_each_key_it_is_known_what_was_said_last_or_less() {
         for seed in 0..300 {
@@ -219,7 +219,7 @@ mod tests {
                 for n in start..end {
                     let is_found = found.iter().any(|(from, to)| *from <= key(n) && key(n) < *to);
                     let said = model[n as usize];
-                    // Joined with a younger one it may be lost, and only then.
+                    // A span may be missed only if it was merged with a newer one.
                     assert!(!is_found || said.is_some_and(|ts| ts <= by), "seed {seed} {n} {by}");
                     assert!(is_found || said.is_none() || by < at(now), "seed {seed}, key {n}");
                 }
@@ -243,7 +243,7 @@ mod tests {
             dead.add(DeadSpan { start: name(n), end: name(n + 1), ts: at(n) }, at(n));
             assert!(dead.spans().len() < 40);
         }
-        // Who is late by a hundred deletions passes over a few hundred at most.
+        // A reader 100 deletions behind passes over at most a few hundred.
         let found = dead.within((&name(0), &name(30_000)), at(19_900));
         assert_eq!(found.len(), 1);
         assert!(found[0].0 == name(1) && found[0].1 >= name(19_700), "{found:?}");

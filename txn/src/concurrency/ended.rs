@@ -1,8 +1,8 @@
-//! Transactions that are over, and locks that others have given back, for requests of theirs that come late.
+//! Remembers recently finished transactions and released lock numbers, to detect late requests.
 //!
-//! A request may be served after its transaction has ended: its client has gone away, or a repetition was quicker. A lock
-//! that it took then would be nobody's, and others would have to find that out. Best effort: what is forgotten is found
-//! out so.
+//! A request may arrive after its transaction has ended, because the client left or a retry
+//! overtook it. A lock taken then would be orphaned. This is best effort: waiters detect any
+//! remaining orphans by pushing.
 
 use std::collections::VecDeque;
 
@@ -12,9 +12,9 @@ use super::key::Key;
 use super::shards::{SHARDS, Shards};
 use crate::api::LockNumbers;
 
-/// About so many are remembered: the last seconds, under load.
+/// Approximate number of entries: a few seconds' worth under load.
 const CAPACITY: usize = 20_000;
-/// Numbers of locks that are remembered at a time.
+/// Maximum lock numbers recorded per call.
 const MAX_NUMBERS: usize = 64;
 
 fn numbered(txn_id: &[u8], number: u32) -> Vec<u8> {
@@ -38,7 +38,7 @@ impl State {
 }
 
 impl Ended {
-    /// The transaction is over, however it ended.
+    /// Records that a transaction has committed or aborted.
     pub fn add(&self, txn_id: &[u8]) {
         let mut state = self.0.of(txn_id);
         let id = Key::new(txn_id);
@@ -55,14 +55,14 @@ impl Ended {
         }
     }
 
-    /// The transaction goes on, without the locks that it has taken with these numbers. Of many numbers the first count.
+    /// Records lock numbers that a running transaction has released, up to `MAX_NUMBERS`.
     pub fn add_numbers(&self, txn_id: &[u8], numbers: LockNumbers) {
         (numbers.first..=numbers.last)
             .take(MAX_NUMBERS)
             .for_each(|n| self.add(&numbered(txn_id, n)));
     }
 
-    /// Is it known that the transaction does not want locks with this number any more?
+    /// Returns whether the transaction is known to have released this lock number.
     pub fn has_number(&self, txn_id: &[u8], number: u32) -> bool {
         number > 0 && self.has(&numbered(txn_id, number))
     }

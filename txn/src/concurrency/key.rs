@@ -1,6 +1,6 @@
-//! Keys of maps with many entries: where they differ early, as most do, they are compared without a look elsewhere in memory.
+//! Map keys with an inline prefix, so that most comparisons follow no pointer.
 //!
-//! A key is copied: nothing of the frame that it came in stays in memory for it.
+//! Keys are copied, so they do not keep the request's frame alive.
 
 use std::cmp::Ordering;
 
@@ -17,9 +17,9 @@ const MIX: [u64; 2] = [0x9e37_79b9_7f4a_7c15, 0x6a09_e667_f3bc_c909];
 /// A key, ordered as its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Key {
-    /// The first bytes, with zeros behind a shorter key: ordered as the bytes are, but for zeros at the end.
+    /// The first bytes, zero-padded. Preserves byte order except for trailing zeros.
     head: [u64; 2],
-    /// How many of them are the key's; one more when there is a rest.
+    /// Bytes used in `head`, plus one if `rest` is not empty.
     len: u8,
     rest: Box<[u8]>,
 }
@@ -40,9 +40,9 @@ impl Key {
         }
     }
 
-    /// The same for equal keys, in every run.
+    /// Returns a hash that is stable across runs.
     pub(super) fn hash(&self) -> u64 {
-        // Short keys of one table differ in their last bytes alone: both halves are mixed into all bits.
+        // Short keys of a table differ only in their last bytes, so mix both halves into all bits.
         let [a, b] = self.head;
         let mixed =
             (a ^ MIX[0]).wrapping_mul(MIX[1]) ^ (b ^ MIX[1]).wrapping_mul(MIX[0]).rotate_left(32);
@@ -54,7 +54,7 @@ impl Key {
         mixed ^ (mixed >> 29)
     }
 
-    /// Its bytes.
+    /// Returns the full key.
     pub(super) fn to_bytes(&self) -> Bytes {
         let head = self.head.map(u64::to_be_bytes).concat();
         let first = usize::from(self.len).min(HEAD);
@@ -64,7 +64,7 @@ impl Key {
 
 impl Ord for Key {
     fn cmp(&self, other: &Self) -> Ordering {
-        // Of two with the same head, the one with fewer bytes there is the other's beginning.
+        // With equal heads, the shorter key is a prefix of the other.
         (self.head, self.len).cmp(&(other.head, other.len)).then_with(|| self.rest.cmp(&other.rest))
     }
 }

@@ -1,17 +1,18 @@
-//! Latches: what may be evaluated at the same time.
+//! Latches: while a latch is held, no conflicting request is evaluated or applied.
 //!
-//! Promise: between acquisition and release of a latch no conflicting request is evaluated or applied.
+//! Two requests conflict if their spans overlap and one of these is written. (Reads below a write's
+//! timestamp could proceed, but that timestamp is known only after evaluation.) A request takes all
+//! its latches at once and waits for all earlier conflicting requests, which rules out starvation
+//! and deadlock.
 //!
-//! Two requests conflict when spans of theirs overlap of which one is written. (Reads below a write's timestamp
-//! could pass, but that timestamp is known only after evaluation.) A request waits for all conflicting ones
-//! that came before it, so nobody starves and there is no cycle. A request takes all its latches at once.
+//! - I1. Dropping the guard or the acquiring future releases the latches: a request may be
+//!   cancelled at any await.
+//! - I2. A request enters all its shards while holding all their locks, so two requests have the
+//!   same order in every shard. The later one counts the earlier one once, in their first common
+//!   shard.
 //!
-//! - I1. Dropping the guard, or the acquiring future, releases: requests may vanish at any await.
-//! - I2. A request is entered into all shards of its spans while it holds all of them, so two requests are in the same order wherever they
-//!   meet. The later one counts the earlier one once: in the first shard that they have in common.
-//!
-//! A bulk load has thousands of spans in a request and several requests on their way: whether two of them conflict is
-//! found by walking both in order, never by comparing all pairs.
+//! Bulk loads send concurrent requests with thousands of spans each, so conflict checks walk sorted
+//! lists instead of comparing all pairs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -54,7 +55,7 @@ struct Request {
 }
 
 impl Request {
-    /// True iff the two conflict, and that is counted in this shard: I2.
+    /// Returns whether the requests conflict and this is their first common shard (I2).
     fn conflicts_in(&self, other: &Request, shard: usize) -> bool {
         self.shards.meets_first_in(other.shards, shard) && self.spans.conflicts(&other.spans)
     }
@@ -82,7 +83,7 @@ impl Latches {
         guard
     }
 
-    /// True iff somebody who is there already writes the key, or waits to do so.
+    /// Returns whether any request holds or awaits a write latch on the key.
     pub(crate) fn is_written(&self, key: &[u8]) -> bool {
         self.0.of(key).iter().any(|request| {
             let writes = &request.spans.writes;
@@ -91,7 +92,8 @@ impl Latches {
         })
     }
 
-    /// The smallest span over all write latches, held or waited for, that overlap a half-open span. It may reach beyond that.
+    /// Returns the smallest span that covers all held or awaited write latches overlapping
+    /// `[start, end)`. It may extend beyond these bounds.
     pub(crate) fn written_within(&self, start: &[u8], end: &[u8]) -> Option<(Bytes, Bytes)> {
         let mut cover: Option<(Bytes, Bytes)> = None;
         for requests in self.0.each(ShardSet::of_span(start, end)) {
@@ -179,7 +181,7 @@ impl Footprint {
     }
 }
 
-/// Both ascend and have no overlaps within. Skips by bisection whatever lies before the other's next span.
+/// Returns whether two ascending lists of disjoint spans overlap, skipping by binary search.
 fn overlap(mut a: &[(Bytes, Bytes)], mut b: &[(Bytes, Bytes)]) -> bool {
     while let (Some(first), Some(other)) = (a.first(), b.first()) {
         if first.1 <= other.0 {
@@ -212,7 +214,7 @@ mod tests {
         let shared = latches.acquire(span("b", "d", false)).now_or_never().unwrap();
         let mut write = Box::pin(latches.acquire(span("b", "b\0", true)));
         assert!(write.as_mut().now_or_never().is_none());
-        // First come, first served: a later read does not pass the waiting write, one elsewhere does.
+        // A later read does not overtake the waiting write, but a request for other keys does.
         let mut late = Box::pin(latches.acquire(span("a", "c", false)));
         assert!(late.as_mut().now_or_never().is_none());
         assert!(latches.acquire(span("x", "y", true)).now_or_never().is_some());

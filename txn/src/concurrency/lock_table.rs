@@ -1,32 +1,34 @@
-//! The lock table: who waits for whom.
+//! The lock table: lock holders and wait queues per key.
 //!
-//! Promise: requests whose locks conflict get a key one after the other, in the order of their arrival; a plain
-//! reader waits only for intents. What is in here is best effort but for I7, and vanishes when the node does: serializability
-//! rests on intents, timestamp cache and refreshes, fairness alone on this. A lease that is handed over takes it along
-//! ([`handed_over`]).
+//! Conflicting requests acquire a key in arrival order. Non-locking readers wait only for intents.
+//! Except for replicated locks (I7), the table is best effort and lost on a crash. It provides
+//! fairness, while serializability rests on intents, the timestamp cache and refreshes. Lease
+//! transfers carry the locks along ([`handed_over`]).
 //!
-//! A key has holders whose locks do not conflict: transactions that took a lock in a locking read (known only here), or
-//! one whose intent was met during an evaluation (the truth is in the lock space). A request that is in the way of
-//! another holds a [`Place`] in the key's queue until it is done, and only a place without an earlier one that conflicts
-//! is admitted.
+//! A key has compatible holders: transactions that made a locking read (known only here), or one
+//! whose intent an evaluation discovered (the lock space is authoritative). A blocked request keeps
+//! a [`Place`] in the key's queue until it finishes, and is admitted only if no earlier entry
+//! conflicts.
 //!
-//! - I1. A holder is entered under a latch on its key, and so is its removal by resolution: no stale intent
-//!   is entered after the intent is gone.
-//! - I2. A request holds one place at a time: requests never wait for each other in a circle. (Transactions may,
-//!   through the locks that they hold; see [`super::Waits`].)
-//! - I3. Whatever changes at a key, whoever can go on then is woken.
-//! - I4. A request that comes again with its earlier number has its earlier place, ahead of all that came since.
-//! - I5. A lock has the numbers of the savepoints under which it was taken. Going back releases it if no other is left:
-//!   a lock that is taken again has a new number, so a late release does it no harm.
-//! - I6. Of two transactions whose locks on a key exclude one another, one at most has its lock, as long as this node has the lease.
-//! - I7. Locks that their range knows, too, are here from when it serves under a lease until they are released
-//!   ([`replicated`]). They are more than fairness: nobody finds them anywhere else.
-//! - I8. At any key a request that has a place comes before those that have later ones. So the earliest of all waits for holders alone:
-//!   requests for several free keys do not make way for each other for ever.
+//! - I1. Holders are added and resolved under the key's latch, so an intent is never added after
+//!   its resolution.
+//! - I2. A request has one queue position at a time, so requests cannot deadlock. (Transactions
+//!   can, through their locks; see [`super::Waits`].)
+//! - I3. Every change to a key wakes the waiters that can proceed.
+//! - I4. A request resent with its ticket number regains its position, ahead of later arrivals.
+//! - I5. A lock carries the numbers of the savepoints under which it was taken, and a rollback
+//!   releases it when none remains. A reacquired lock has a new number, so a late release cannot
+//!   affect it.
+//! - I6. While this node holds the lease, two transactions never hold conflicting locks on a key.
+//! - I7. Replicated locks stay in the table from the time the range serves under a lease until
+//!   their release ([`replicated`]). Correctness depends on this, because requests check for them
+//!   nowhere else.
+//! - I8. Queue positions have one order across all keys. The earliest request thus waits only for
+//!   holders, and requests for several free keys cannot livelock.
 //!
-//! Bounds: so many keys, beyond which locks of locking reads are not remembered, or refused if they are to be replicated;
-//! those of an intent push out everything else that nobody waits for; waiters as many as there are requests; so many numbers
-//! of a lock.
+//! The number of keys is bounded. A full table does not record unreplicated locks and refuses
+//! replicated ones, and a discovered intent evicts unreplicated entries without waiters. Each
+//! request adds at most one waiter, and each lock has a bounded list of numbers.
 
 mod handed_over;
 mod replicated;
@@ -45,14 +47,15 @@ use super::shards::{SHARDS, ShardSet, Shards};
 use crate::api::{LockNumbers, LockStrength, TxnMeta};
 use crate::sync::MutexGuard;
 
-/// At most about so many keys are remembered in a shard.
+/// Approximate maximum number of keys per shard.
 const MAX_KEYS: usize = 104_000 / SHARDS;
-/// Numbers of one lock that are told apart. Beyond, it is released only with the transaction, or a little early.
+/// Maximum savepoint numbers per lock. Beyond this, a lock is released only when the transaction
+/// ends, or slightly early.
 const MAX_NUMBERS: usize = 16;
-/// Earlier requests that one is known to wait for.
+/// Maximum number of earlier waiters reported as blocking a request.
 const MAX_BEFORE: usize = 16;
 
-/// A transaction that has a key.
+/// A transaction that holds a lock or intent on a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Holder {
     /// The transaction.
@@ -63,7 +66,7 @@ pub struct Holder {
     pub intent: bool,
     /// Locks of locking reads, with their savepoints' numbers, ascending.
     locks: Vec<(u32, LockStrength)>,
-    /// What the range has of them, if it has any.
+    /// The replicated state of `locks`, if any.
     replicated: Option<Vec<(u32, LockStrength)>>,
 }
 
@@ -85,7 +88,7 @@ pub struct LockTable(Arc<Table>);
 
 #[derive(Debug, Default)]
 struct Table {
-    /// Places that were given out: in one order for all shards, by I8.
+    /// Counter for queue positions, which have one order across shards (I8).
     places: AtomicU64,
     shards: Shards<State>,
 }
@@ -94,7 +97,7 @@ struct Table {
 #[derive(Debug, Default)]
 struct State {
     keys: BTreeMap<Bytes, KeyState>,
-    /// By connection and the second of their numbers: a place's key, and its whole number.
+    /// Maps a connection and the unique part of a position to the key and the full position.
     places: BTreeMap<(i32, u64), (Bytes, (u64, u64))>,
 }
 
@@ -102,7 +105,7 @@ struct State {
 struct KeyState {
     /// One for each transaction.
     holders: Vec<Holder>,
-    /// Locking requests by order of arrival; the second number tells a request from its own repetition.
+    /// Locking requests in arrival order. The second number distinguishes resends of a request.
     queue: BTreeMap<(u64, u64), Waiter>,
     /// Plain readers that wait for an intent, likewise.
     readers: BTreeMap<(u64, u64), Option<oneshot::Sender<()>>>,
@@ -123,7 +126,7 @@ pub struct Place {
     number: (u64, u64),
     /// See [`TxnMeta::connection`].
     connection: i32,
-    /// None: among the readers.
+    /// `None` for a non-locking reader.
     strength: Option<LockStrength>,
 }
 
@@ -133,12 +136,12 @@ impl Place {
         &self.key
     }
 
-    /// The lock that is waited for; none is a reader's.
+    /// Returns the requested strength, or `None` for a non-locking reader.
     pub fn strength(&self) -> Option<LockStrength> {
         self.strength
     }
 
-    /// To come again with.
+    /// Returns the ticket number with which a resent request regains this position.
     pub fn number(&self) -> u64 {
         self.number.0
     }
@@ -149,11 +152,12 @@ impl Place {
 pub struct Blocked {
     /// Completes when it is worth another try.
     pub wake: oneshot::Receiver<()>,
-    /// Who is in the way; none if only earlier requests are.
+    /// Conflicting holders. Empty if only earlier waiters block the request.
     pub holders: Vec<Holder>,
-    /// Whose earlier requests are in the way, where they wait for holders that this one would not mind: it waits for those by way of them.
+    /// Earlier conflicting waiters that are blocked by holders compatible with this request. The
+    /// request waits for those holders indirectly.
     pub before: Vec<TxnMeta>,
-    /// Those of them that no earlier request waits for: it is this one that asks about them.
+    /// The holders that this request must push, because no earlier request waits for them.
     pub asks: Vec<Holder>,
 }
 
@@ -162,12 +166,13 @@ impl LockTable {
         f(&mut self.0.shards.of(key))
     }
 
-    /// The shards that may have keys of a span, one after the other: whoever needs them to stand still has the span's latch.
+    /// Locks the span's shards one at a time. A stable view requires the span's latch.
     fn shards(&self, start: &[u8], end: &[u8]) -> impl Iterator<Item = MutexGuard<'_, State>> {
         self.0.shards.each(ShardSet::of_span(start, end))
     }
 
-    /// May a request of `txn_id` lock the key now? `place` is the request's, if it has one, at whichever key (I8).
+    /// Returns whether `txn_id` may lock the key now. `place` is the request's queue position,
+    /// which counts at any key (I8).
     pub fn admits(
         &self,
         key: &[u8],
@@ -179,7 +184,7 @@ impl LockTable {
         self.with(key, |state| state.keys.get(key).is_none_or(|k| k.admits(txn_id, strength, own)))
     }
 
-    /// The first key of the span that a request of `txn_id` may not lock now. As [`LockTable::admits`].
+    /// Returns the span's first key that `txn_id` may not lock now. See [`LockTable::admits`].
     pub fn first_refused(
         &self,
         (start, end): (&Bytes, &Bytes),
@@ -199,13 +204,13 @@ impl LockTable {
         first.min()
     }
 
-    /// True iff nobody has a lock in the span or waits for one.
+    /// Returns whether the span has no holders or waiters.
     pub fn has_nothing(&self, start: &Bytes, end: &Bytes) -> bool {
         self.shards(start, end)
             .all(|state| state.keys.range::<Bytes, _>(start..end).next().is_none())
     }
 
-    /// Enters the queue of a key, or its readers: at the end, or where the request was before (I4).
+    /// Joins a key's queue or its readers, at the end or at the request's earlier position (I4).
     pub fn enqueue(
         &self,
         key: &Bytes,
@@ -216,7 +221,7 @@ impl LockTable {
         let key = Bytes::copy_from_slice(key);
         let number = self.with(&key, |state| {
             let next = self.0.places.fetch_add(1, Ordering::Relaxed) + 1;
-            // A number of another node's table may be any.
+            // A ticket from another node's table may have any value.
             let number = (earlier.unwrap_or(next).min(next), next);
             let entry = state.keys.entry(key.clone()).or_default();
             match strength {
@@ -232,7 +237,7 @@ impl LockTable {
         Place { table: self.clone(), key, number, connection: txn.connection, strength }
     }
 
-    /// What a request waits for. `None`: it may try again at once.
+    /// Returns the request's blockers, or `None` if it may retry immediately.
     pub fn block(&self, place: &Place, txn_id: &[u8]) -> Option<Blocked> {
         self.with(&place.key, |state| {
             let key = state.keys.get_mut(&place.key)?;
@@ -263,7 +268,8 @@ impl LockTable {
         })
     }
 
-    /// The connections for which requests of this one wait, for people: those that have what it wants, or come before it.
+    /// Returns the connections that block `connection` as holders or earlier waiters, for
+    /// diagnostics.
     pub fn blockers(&self, connection: i32) -> BTreeSet<i32> {
         let mut blockers = BTreeSet::new();
         for state in self.0.shards.each(ShardSet::ALL) {
@@ -289,7 +295,7 @@ impl LockTable {
         blockers
     }
 
-    /// For which holders a transaction waits in a key's queue.
+    /// Returns the holders that a transaction waits for in a key's queue.
     pub fn awaited(&self, txn_id: &[u8], key: &[u8]) -> Vec<TxnMeta> {
         self.with(key, |state| {
             let Some(key) = state.keys.get(key) else { return Vec::new() };
@@ -299,15 +305,15 @@ impl LockTable {
         })
     }
 
-    /// Who keeps a request without a place from locking the key.
+    /// Returns the holders that conflict with the requested lock.
     pub fn in_the_way(&self, key: &[u8], txn_id: &[u8], strength: LockStrength) -> Vec<Holder> {
         self.with(key, |state| {
             state.keys.get(key).map_or(Vec::new(), |key| key.in_the_way(txn_id, strength))
         })
     }
 
-    /// A locking read of `txn`, which is [`owned`], got the key. Call under its latch, after [`LockTable::admits`]. True if
-    /// it had no lock there before.
+    /// Records a lock for `txn`, which must be [`owned`]. Call under the key's latch, after
+    /// [`LockTable::admits`]. Returns true if `txn` held no lock there before.
     pub fn acquire(
         &self,
         key: &Bytes,
@@ -317,7 +323,7 @@ impl LockTable {
     ) -> bool {
         self.with(key, |state| {
             let full = state.keys.len() >= MAX_KEYS;
-            // Not remembered: the next one to write is not held up, and this transaction's refresh tells.
+            // An unrecorded lock does not block writers. This transaction's refresh detects them.
             if full && !state.keys.contains_key(key) {
                 return true;
             }
@@ -357,8 +363,8 @@ impl LockTable {
         });
     }
 
-    /// The transaction has nothing on the key any more, but for what its range has. Its requests that wait there are woken,
-    /// too.
+    /// Releases the transaction's locks on the key unless they are replicated. Also wakes its own
+    /// waiting requests.
     pub fn release(&self, key: &Bytes, txn_id: &[u8]) {
         self.with(key, |state| {
             if let Some(entry) = state.keys.get_mut(key) {
@@ -369,7 +375,7 @@ impl LockTable {
         });
     }
 
-    /// The transaction has gone back to a savepoint: what it locked since is free (I5).
+    /// Releases the locks taken since a savepoint (I5).
     pub fn roll_back(&self, key: &Bytes, txn_id: &[u8], numbers: LockNumbers) {
         self.with(key, |state| {
             if let Some(entry) = state.keys.get_mut(key) {
@@ -378,7 +384,7 @@ impl LockTable {
                         return true;
                     }
                     holder.locks.retain(|(n, _)| !(numbers.first..=numbers.last).contains(n));
-                    // The range has been told before.
+                    // The replicated state has already been updated.
                     let left = Some(&holder.locks).filter(|locks| !locks.is_empty());
                     holder.replicated = holder.replicated.take().and_then(|_| left.cloned());
                     holder.intent || !holder.locks.is_empty()
@@ -388,7 +394,7 @@ impl LockTable {
         });
     }
 
-    /// The transaction has nothing in the span any more.
+    /// Releases the transaction's locks in a span.
     pub fn release_span(&self, start: &Bytes, end: &Bytes, txn_id: &[u8]) {
         self.shards(start, end).for_each(|mut state| {
             let has = |k: &KeyState| k.holders.iter().any(|holder| holder.txn.id == txn_id);
@@ -404,8 +410,8 @@ impl LockTable {
         });
     }
 
-    /// This node no longer decides over the span: forgets its holders, wakes everybody. They are refused when
-    /// they try again.
+    /// Drops the holders of a span that this node no longer serves and wakes all waiters, whose
+    /// retries are then refused.
     pub fn clear(&self, start: &Bytes, end: &Bytes) {
         self.shards(start, end).for_each(|mut state| {
             let keys: Vec<Bytes> =
@@ -436,7 +442,7 @@ impl Holder {
         let at = self.locks.partition_point(|(n, _)| *n < number);
         match self.locks.get_mut(at) {
             Some((n, held)) if *n == number => {
-                // FOR SHARE and FOR NO KEY UPDATE together keep out what FOR UPDATE does, but for FOR KEY SHARE.
+                // Keep the stronger lock, whose conflicts include those of the weaker one.
                 *held = (*held).min(strength);
             }
             _ => self.locks.insert(at, (number, strength)),
@@ -461,7 +467,7 @@ impl KeyState {
 
     /// See [`Blocked::before`].
     fn before(&self, txn_id: &[u8], strength: LockStrength, own: (u64, u64)) -> Vec<TxnMeta> {
-        // Whoever has a lock waits for holders alone.
+        // An existing holder waits only for other holders.
         if self.holders.iter().any(|holder| holder.txn.id == txn_id) {
             return Vec::new();
         }
@@ -471,7 +477,7 @@ impl KeyState {
             others.any(|holder| holder.conflicts(waiter.strength))
         };
         let earlier = self.queue.range(..own).map(|(_, earlier)| earlier);
-        // What it has asked for before, and given up, is still there for a moment.
+        // The transaction's own cancelled requests may still be queued.
         let others = earlier.filter(|other| other.txn.id != txn_id);
         let earlier = others.filter(|other| other.strength.conflicts(strength) && minds(other));
         earlier.take(MAX_BEFORE).map(|other| other.txn.clone()).collect()
@@ -486,7 +492,7 @@ impl KeyState {
                 false => {}
             }
         }
-        // Whoever has a lock does not queue for it, nor for a stronger one.
+        // An existing holder bypasses the queue, even to upgrade its lock.
         is_holder
             || self
                 .queue
@@ -501,7 +507,7 @@ impl KeyState {
         }
     }
 
-    /// Wakes those who would be admitted.
+    /// Wakes the waiters that would be admitted.
     fn wake_admitted(&mut self) {
         // The strongest lock that an earlier request waits for.
         let mut earlier: Option<LockStrength> = None;
@@ -525,7 +531,7 @@ impl KeyState {
 }
 
 impl State {
-    /// Forgets what nobody waits for: it is met again when it is in the way again.
+    /// Evicts keys without waiters or replicated locks. Intents are rediscovered on conflict.
     fn forget(&mut self) {
         self.keys.retain(|_, key| {
             let is_replicated = |holder: &Holder| holder.replicated.is_some();
@@ -535,7 +541,7 @@ impl State {
         });
     }
 
-    /// After a change: wakes whoever can go on, and drops the key when nobody is left.
+    /// Wakes the waiters that can proceed, and removes the key if it is unused.
     fn settle(&mut self, key: &Bytes) {
         let Some(entry) = self.keys.get_mut(key) else { return };
         if !entry.holders.iter().any(|holder| holder.intent) {
@@ -548,7 +554,7 @@ impl State {
     }
 }
 
-/// What is remembered does not keep the request's buffer alive.
+/// Copies `txn` so that it does not keep the request's buffer alive.
 pub fn owned(txn: &TxnMeta) -> TxnMeta {
     TxnMeta {
         id: Bytes::copy_from_slice(&txn.id),

@@ -1,12 +1,11 @@
-//! What keeps requests of one node apart: latches for the length of an evaluation, the lock table for the
-//! length of a transaction, the timestamp cache for ever. Who waits for whom is beside them, for deadlocks; where nothing is
-//! left, for those who look for the first row of a queue; and who wants to hear of what is written.
+//! Concurrency control on one node. Latches isolate evaluations, the lock table isolates running
+//! transactions, and the timestamp cache protects past reads. The module also holds the wait-for
+//! graph, the dead span cache and write watchers.
 //!
-//! All of it is keyed by user key and belongs to the node, not to a range, so that a split moves nothing; what every request
-//! comes by is in [`shards`]. It
-//! is deterministic: ordered maps, first come first served, no clocks. It lives in memory only; what a lease
-//! holder may have forgotten, the start of its lease covers ([`Marked, TimestampCache`]) or an evaluation finds
-//! again ([`LockTable`]).
+//! The state is keyed by user key and belongs to the node, so a range split moves nothing. State
+//! that every request touches is divided into [`shards`]. It is deterministic: ordered maps, FIFO
+//! order, no clocks. It lives only in memory: the lease start covers lost reads (`TimestampCache`),
+//! and evaluation rediscovers intents ([`LockTable`]).
 
 mod key;
 mod shards;
@@ -29,15 +28,16 @@ pub use watchers::{Wake, Watch, Watchers};
 
 use crate::api::MAX_ONE_PHASE_WRITES;
 
-/// How much a lease holder remembers of what it has served.
+/// Settings for a leaseholder's in-memory caches.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// Spans of reads that are told apart: more than the keys that a one-phase commit writes and has read one by one. To forget some of
-    /// those would make the commit move in time, and read all of them again.
+    /// Timestamp cache capacity. It exceeds the number of keys in a one-phase commit: evicting that
+    /// transaction's own reads would push its timestamp and force a full refresh.
     pub read_spans: usize,
-    /// So many deleted keys in a row are worth knowing of: later scans pass over them.
+    /// Minimum run of deleted keys that is recorded as a dead span.
     pub dead_keys: usize,
-    /// So many reads of a range, and it is looked whether it has no intents, so that others need not look for one.
+    /// Number of reads after which a range is checked for intents. If it has none, later reads skip
+    /// the intent lookup.
     pub reads_unlooked: u64,
 }
 

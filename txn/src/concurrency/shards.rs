@@ -1,13 +1,13 @@
-//! State that is divided by the hashes of keys, so that threads which work on different keys take different locks.
+//! State sharded by key hash, to reduce mutex contention.
 //!
-//! A key has one shard. Any other span may have keys in each, so what is asked of it goes over all: by hash and not by range, because
-//! the keys that are asked for at one time mostly are of one range. Whoever holds several shards has taken them in ascending order.
+//! A key belongs to one shard, and a wider span involves all shards. Sharding is by hash because
+//! concurrent requests mostly target one range. Multiple shards must be locked in ascending order.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::sync::{Mutex, MutexGuard};
 
-/// How many there are. More would cost spans what they save keys.
+/// More shards would slow span operations as much as they speed up point operations.
 pub(super) const SHARDS: usize = 8;
 
 /// Some of the shards.
@@ -17,7 +17,7 @@ pub(super) struct ShardSet(u32);
 impl ShardSet {
     pub(super) const ALL: ShardSet = ShardSet((1 << SHARDS) - 1);
 
-    /// Those that may have keys of a half-open span.
+    /// Returns the shards that may hold keys of a half-open span.
     pub(super) fn of_span(start: &[u8], end: &[u8]) -> ShardSet {
         if is_key(start, end) { ShardSet(1 << number_of(start)) } else { ShardSet::ALL }
     }
@@ -31,7 +31,7 @@ impl ShardSet {
         (self.0 & other.0).trailing_zeros() as usize == number
     }
 
-    /// Their numbers, ascending.
+    /// Returns the shard numbers in ascending order.
     pub(super) fn numbers(self) -> impl Iterator<Item = usize> {
         (0..SHARDS).filter(move |number| self.0 & (1 << number) != 0)
     }
@@ -50,7 +50,7 @@ fn number_of(key: &[u8]) -> usize {
 #[derive(Debug, Default)]
 pub(super) struct Shards<T>(Box<[Shard<T>; SHARDS]>);
 
-/// No two of them share a cache line.
+/// Aligned so that shards do not share a cache line.
 #[derive(Debug, Default)]
 #[repr(align(64))]
 struct Shard<T>(Mutex<T>);

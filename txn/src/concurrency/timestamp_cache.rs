@@ -1,15 +1,15 @@
-//! The timestamp cache: when was each key last read?
+//! The timestamp cache records when each key was last read.
 //!
-//! Promise: a write that is placed above [`TimestampCache::max`] of its key changes nothing that was read.
+//! A write above its key's [`TimestampCache::max`] invalidates no read.
 //!
-//! - I1. `max` of a key never goes down.
-//! - I2. An owner is named only if nobody else read the key at that timestamp: the owner's own write may then
-//!   be *at* it (everyone else read below).
-//! - I3. Whatever is forgotten, a low-water mark covers: each shard of keys has one, and so have the spans.
+//! - I1. A key's `max` never decreases.
+//! - I2. An entry has an owner only if no other transaction read the key at that timestamp. The
+//!   owner may then write *at* it.
+//! - I3. Low-water marks cover evicted entries: one per shard and one for spans.
 //!
-//! Most reads are of single keys, and there are very many: these are found by a hash of the key, in its shard. Spans are in an interval map, which
-//! those who write share. What is asked
-//! of a key is the later of the two; what is asked of a span goes over all keys, which only who writes whole spans does.
+//! Point reads, the majority, are kept in sharded hash tables. Span reads are kept in an interval
+//! map that writers query under a shared lock. A key lookup returns the later of the two. A span
+//! lookup visits all points, but only span writes need it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use kv::keys;
 use super::key::Key;
 use super::shards::{SHARDS, ShardSet, Shards, is_key};
 
-/// A read: when, and by whom if that is a single transaction.
+/// A read timestamp, with the reader's ID if there was only one reader.
 pub type Mark = (Timestamp, Option<Bytes>);
 
 /// A span that was read.
@@ -33,11 +33,11 @@ pub struct Marked {
     pub start: Bytes,
     /// Its end, exclusive.
     pub end: Bytes,
-    /// When, and by whom.
+    /// The timestamp and reader.
     pub mark: Mark,
 }
 
-/// What a span counts for beside its keys, where it is told to others.
+/// Overhead per span in a read summary, excluding its keys.
 const MARKED_BYTES: usize = 48;
 
 /// The latest reads of keys and of spans.
@@ -58,12 +58,12 @@ struct Spans {
     spans: BTreeMap<Key, Interval>,
 }
 
-/// Keys that were read by themselves.
+/// Point reads.
 #[derive(Debug, Default)]
 struct Points {
     low_water: Timestamp,
     keys: HashTable<Point>,
-    /// None of them is later.
+    /// Upper bound of the timestamps in `keys`.
     latest: Timestamp,
 }
 
@@ -79,7 +79,7 @@ struct Point {
     read: Read,
 }
 
-/// A [`Mark`] that is kept.
+/// The stored form of a [`Mark`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Read {
     ts: Timestamp,
@@ -94,7 +94,7 @@ struct Owner {
 }
 
 impl Read {
-    /// Of an id that is too long to be one, nothing is kept: that is nobody in particular.
+    /// Creates an entry. An overlong ID is treated as no owner.
     fn new(ts: Timestamp, owner: Option<&Bytes>) -> Read {
         let owner = owner.and_then(|owner| {
             let mut id = [0; 16];
@@ -130,7 +130,7 @@ impl TimestampCache {
         }
     }
 
-    /// A cache that does not say what it has forgotten, if it is to show that this is noticed.
+    /// Disables low-water mark updates, for mutation testing.
     #[must_use]
     pub fn silent(self, is_silent: bool) -> Self {
         TimestampCache { is_silent, ..self }
@@ -177,7 +177,7 @@ impl TimestampCache {
         }
     }
 
-    /// Reads up to a time were forgotten: I3.
+    /// Raises the low-water mark to cover evicted reads (I3).
     fn cover(&self, low_water: &mut Timestamp, forgotten: Timestamp) {
         if !self.is_silent {
             *low_water = forgotten.max(*low_water);
@@ -203,8 +203,8 @@ impl TimestampCache {
         max.mark()
     }
 
-    /// What is remembered of a span: the latest of its reads one by one, as far as so many bytes go, and a timestamp that all
-    /// others were at or below.
+    /// Summarises a span: returns the latest reads that fit in `bytes`, and an upper bound for the
+    /// timestamps of all others.
     pub fn of_span(&self, start: &Bytes, end: &Bytes, bytes: usize) -> (Timestamp, Vec<Marked>) {
         let (first, last) = (Key::new(start), Key::new(end));
         let spans = self.spans();
@@ -222,7 +222,7 @@ impl TimestampCache {
             }));
         }
         found.retain(|(_, _, read)| read.ts > low_water);
-        // Ties in the order of the keys: the points have none.
+        // Break ties by key, because points are unordered.
         found.sort_unstable_by(|a, b| {
             (Reverse(a.2.ts), &a.0, &a.1).cmp(&(Reverse(b.2.ts), &b.0, &b.1))
         });
@@ -238,7 +238,7 @@ impl TimestampCache {
         (low_water, told)
     }
 
-    /// The latest read of any key of a span. What is earlier than `since` is found or not.
+    /// Returns the latest read in a span. Reads before `since` may be missed.
     pub fn max_of_span(&self, start: &Bytes, end: &Bytes, since: Timestamp) -> Mark {
         let (start, end) = (Key::new(start), Key::new(end));
         let spans = self.spans();
@@ -255,7 +255,7 @@ impl TimestampCache {
     }
 }
 
-/// Up to when a full cache forgets: the older half, so that the cost is constant a read.
+/// Returns the eviction cutoff. Evicting the older half keeps the amortised cost constant.
 fn median(times: impl Iterator<Item = Timestamp>) -> Timestamp {
     let mut times: Vec<_> = times.collect();
     let middle = (times.len() - 1) / 2;
@@ -263,14 +263,14 @@ fn median(times: impl Iterator<Item = Timestamp>) -> Timestamp {
 }
 
 impl Points {
-    /// Those of a half-open span, in any order.
+    /// Returns the points in a half-open span, unordered.
     fn within<'s>(&'s self, start: &'s Key, end: &'s Key) -> impl Iterator<Item = &'s Point> {
         self.keys.iter().filter(move |point| *start <= point.key && point.key < *end)
     }
 }
 
 impl Spans {
-    /// Those that overlap a half-open span.
+    /// Returns the intervals that overlap a half-open span.
     fn within(&self, start: &Key, end: &Key) -> impl Iterator<Item = (&Key, &Interval)> {
         let before = self.spans.range(..start).next_back();
         let before = before.filter(|(_, interval)| interval.end > *start);
@@ -278,7 +278,7 @@ impl Spans {
     }
 
     fn add(&mut self, start: Key, end: Key, read: Read) {
-        // Most spans are read again and again, or are far from others: one place in the map.
+        // Fast path: most spans match an existing interval or overlap none.
         if let Some((from, interval)) = self.spans.range_mut(..=&start).next_back()
             && interval.end > start
         {
@@ -353,7 +353,7 @@ mod tests {
                 let ts = Timestamp::from_raw(1 + rng.below(12));
                 let owner = (rng.below(3) > 0).then(|| Bytes::from(vec![rng.below(3) as u8]));
                 cache.add(&key(low), &key(high), ts, owner.as_ref());
-                // Some of them are of one key, and known as such.
+                // Mix in point reads.
                 if rng.below(3) == 0 {
                     cache.add_key(&key(low), ts, owner.as_ref());
                     model[low as usize].merge(&Read::new(ts, owner.as_ref()));
@@ -396,7 +396,7 @@ mod tests {
             for n in 0..20 {
                 let (was, told) = (cache.max(&key(n)), other.max(&key(n)));
                 match (5..15).contains(&n) {
-                    // One that is told of by itself keeps its owner.
+                    // An individually listed read keeps its owner.
                     true => assert!(told.0 > was.0 || told == was || told == (low, None)),
                     false => assert_eq!(told, (Timestamp::ZERO, None)),
                 }

@@ -1,21 +1,22 @@
-//! Who waits for whom, as far as this node knows: the graph in which deadlocks are circles.
+//! This node's view of the wait-for graph, for deadlock detection.
 //!
-//! Promise: of a circle of transactions that wait for each other and that this node knows all of, one is told to give up,
-//! and always the same: the last in the order of transactions ([`order`]).
+//! Every cycle that the node knows completely gets one deterministic victim: the last transaction
+//! by [`order`].
 //!
-//! A transaction that waits on this node is entered for as long as its request waits ([`Waits::enter`]). What other nodes
-//! know comes as reports, and is believed for a while ([`Waits::report`]).
+//! A local edge exists while its request waits ([`Waits::enter`]). Remote edges arrive as reports
+//! and expire ([`Waits::report`]).
 //!
-//! - W1. Every wait that is entered is checked for a circle at once. So whichever wait closes one finds it.
-//! - W2. Who has been told to give up is out of the graph: nobody else is, for the same circle.
-//! - W3. A report may be out of date. The wait of the one who is to give up is checked where it happens, in the end; the
-//!   others' waits may be over, which costs a restart that was not needed, and nothing else.
-//! - W4. A session has locks beside its transaction's. That the one has nothing to do before the other goes on is reported as
-//!   a wait without a key; it can close a circle, and nobody can be made to give it up.
-//! - W5. Who stays in a queue while its lock changes hands is not woken: with a thousand of them each commit would wake a thousand. It
-//!   waits for the new holder all the same, and that is entered when a circle could go through it ([`Waits::update`]).
+//! - W1. Every new edge is checked immediately, so the edge that closes a cycle detects it.
+//! - W2. A victim leaves the graph, so a cycle has only one victim.
+//! - W3. Reports may be stale. The victim's wait is verified on its own node. The other waits may
+//!   have ended, which costs only an unnecessary restart.
+//! - W4. A session holds locks separately from its transaction. A dependency between the two is
+//!   reported as an edge without a key, which can close a cycle but is never the one broken.
+//! - W5. Waiters that stay queued are not woken when a lock changes hands, to avoid a thundering
+//!   herd. Their edges to the new holder are added when a cycle could pass through them
+//!   ([`Waits::update`]).
 //!
-//! Bounds: the waits of this node are as many as its requests; reports so many.
+//! Local waits are bounded by the number of requests, and reports by `MAX_REPORTS`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -29,14 +30,14 @@ use tokio::sync::oneshot;
 use crate::api::{BreakWait, TxnMeta, Wait};
 use crate::sync::{Mutex, MutexGuard};
 
-/// Waits that are known by reports.
+/// Maximum number of reported edges.
 const MAX_REPORTS: usize = 50_000;
-/// Waits that one search follows.
+/// Maximum number of edges that one search follows.
 const MAX_STEPS: usize = 10_000;
 
-/// The order of transactions: of those that wait for each other in a circle, the last gives up. The more often one was
-/// restarted the earlier it comes, then the older: by its gateway's clock, so that of two which began on different nodes within a
-/// millisecond, or within the offset of their clocks, either may be that. All nodes agree on which.
+/// Orders transactions so that the last in a cycle is the victim. Those with more restarts come
+/// first, then older ones. Age comes from the gateway's clock, so it is arbitrary between nodes
+/// within a millisecond or the clock offset, but all nodes agree on the order.
 pub fn order(txn: &TxnMeta) -> impl Ord + use<> {
     (Reverse(txn.priority), txn.began, txn.min_ts, txn.id.clone())
 }
@@ -70,7 +71,7 @@ struct Entry {
 enum Source {
     /// A request on this node waits; this ends its wait.
     Here(oneshot::Sender<String>),
-    /// Somebody has said so, and it is believed until then.
+    /// A reported edge, with its expiry time.
     Reported(Duration),
 }
 
@@ -82,14 +83,14 @@ pub struct Waiting {
     number: u64,
 }
 
-/// What became of a search for a circle.
+/// The result of a cycle search.
 #[derive(Debug, PartialEq)]
 pub enum Search {
-    /// There is none.
+    /// No cycle was found.
     NoCircle,
-    /// Somebody who waits on this node has been told to give up.
+    /// A local waiter was chosen as the victim and notified.
     Broken,
-    /// Somebody is to give up whose wait is reported from elsewhere: send this to the lease holder of its key.
+    /// The victim waits on another node. Send this request to its key's leaseholder.
     Elsewhere(BreakWait),
 }
 
@@ -98,8 +99,8 @@ impl Waits {
         self.0.lock().expect("no panic under the waits' lock")
     }
 
-    /// A request of `waiter` begins to wait for the holders of a key. What is received is why it is to give up. Search for
-    /// a circle next.
+    /// Adds edges from `waiter` to a key's holders. The receiver yields a description if it becomes
+    /// a deadlock victim. Call `search` next.
     pub fn enter(
         &self,
         waiter: &TxnMeta,
@@ -116,7 +117,7 @@ impl Waits {
         (Waiting { waits: self.clone(), id, number }, verdict)
     }
 
-    /// Somebody says that `waiter` waits for the holder of a key; it is believed until then.
+    /// Adds a reported edge that expires at `until`.
     pub fn report(&self, waiter: &TxnMeta, wait: &Wait, now: Duration, until: Duration) {
         let mut state = self.state();
         if let Some(known) = state.waiters.get_mut(&waiter.id) {
@@ -143,7 +144,7 @@ impl Waits {
         state.of(waiter, Entry { number, holders: vec![holder], key, source });
     }
 
-    /// Whom a transaction is known to wait for.
+    /// Returns a transaction's known wait-for edges.
     pub fn of(&self, txn_id: &[u8], now: Duration) -> Vec<Wait> {
         let state = self.state();
         let Some(waiter) = state.waiters.get(txn_id) else { return Vec::new() };
@@ -156,8 +157,8 @@ impl Waits {
         believed.flat_map(each).collect()
     }
 
-    /// Enters for whom these wait on this node by now, and for whom those do, and so on (W5). `holders` gives who is in a transaction's
-    /// way at a key, and is called under this graph's lock.
+    /// Transitively adds edges from these local waiters to the current holders (W5). `holders`
+    /// returns a transaction's blockers at a key, and runs under the graph's lock.
     pub fn update(&self, ids: &[Bytes], holders: impl Fn(&[u8], &[u8]) -> Vec<TxnMeta>) {
         let mut state = self.state();
         let (mut next, mut seen) = (ids.to_vec(), BTreeSet::new());
@@ -176,11 +177,11 @@ impl Waits {
         }
     }
 
-    /// Looks for a circle through a transaction, and makes one of those in it give up.
+    /// Searches for a cycle through a transaction and picks a victim.
     pub fn search(&self, txn_id: &[u8], now: Duration) -> Search {
         let mut state = self.state();
         let Some(circle) = state.circle(txn_id, now) else { return Search::NoCircle };
-        // A circle of nothing else is one of the past.
+        // A cycle of only intra-session edges is stale.
         let waits = circle.iter().filter(|link| !link.within_session);
         let Some(last) = waits.max_by_key(|link| order(&link.waiter)) else {
             return Search::NoCircle;
@@ -204,7 +205,7 @@ impl Waits {
         }
     }
 
-    /// Makes a transaction give up, if it still waits here for that holder.
+    /// Fails a victim's wait, if it still waits here for that holder.
     pub fn break_wait(&self, wait: &BreakWait) {
         let mut state = self.state();
         let Some(waiter) = state.waiters.get(&wait.waiter) else { return };
@@ -220,7 +221,7 @@ impl Waits {
         }
     }
 
-    /// True iff nobody is known to wait.
+    /// Returns whether the graph is empty.
     pub fn is_empty(&self) -> bool {
         self.state().waiters.is_empty()
     }
@@ -241,7 +242,7 @@ impl Entry {
     }
 }
 
-/// A part of a circle: a transaction, and for whom it waits.
+/// One edge of a cycle.
 struct Link {
     waiter: TxnMeta,
     number: u64,
@@ -281,9 +282,9 @@ impl State {
         self.reports = left;
     }
 
-    /// The shortest way from a transaction back to itself.
+    /// Returns the shortest cycle through `start`.
     fn circle(&self, start: &[u8], now: Duration) -> Option<Vec<Link>> {
-        // From whom each was reached, and by which of its waits.
+        // The predecessor and edge by which each transaction was reached.
         let mut reached: BTreeMap<&Bytes, (&Waiter, &Entry)> = BTreeMap::new();
         let mut next = VecDeque::from([self.waiters.get(start)?]);
         let mut steps = 0;
@@ -309,7 +310,7 @@ impl State {
     }
 }
 
-/// The way back to `start`, which was reached.
+/// Reconstructs the cycle through `start`.
 fn links(start: &Bytes, reached: &BTreeMap<&Bytes, (&Waiter, &Entry)>) -> Vec<Link> {
     let mut links = Vec::new();
     let mut holder = start;
@@ -329,7 +330,7 @@ fn links(start: &Bytes, reached: &BTreeMap<&Bytes, (&Waiter, &Entry)>) -> Vec<Li
     links
 }
 
-/// For people: a line for each.
+/// Describes a cycle, one line per edge.
 fn describe(circle: &[Link]) -> String {
     let name = |id: &[u8]| {
         id.iter().take(4).fold(String::new(), |mut name, byte| {
@@ -345,7 +346,7 @@ fn describe(circle: &[Link]) -> String {
     waits.map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// What is remembered does not keep the request's buffer alive.
+/// Copies `txn` so that it does not keep the request's buffer alive.
 fn owned(txn: &TxnMeta) -> TxnMeta {
     TxnMeta {
         id: Bytes::copy_from_slice(&txn.id),

@@ -1,8 +1,8 @@
-//! Who waits for something to be written in a span. Best effort: whoever is woken looks whether there is something, and whoever is
-//! not looks again after a while.
+//! Notifies requests that wait for writes in a span. Best effort: watchers recheck when woken and
+//! after a timeout.
 //!
-//! A watch is entered before its owner looks. What is written then is written under latches: either the owner sees it, or the
-//! writer sees the watch.
+//! A watcher registers before it reads. Writes hold latches, so either the watcher sees the write
+//! or the writer sees the watch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +13,16 @@ use tokio::sync::Notify;
 
 use crate::sync::{Mutex, MutexGuard};
 
-/// Spans that are watched at a time. Who comes beyond is not woken.
+/// Maximum number of watches. Further watchers are not woken.
 const MAX: usize = 10_000;
 
-/// What wakes a watcher.
+/// A handle that wakes a watcher.
 pub type Wake = Arc<Notify>;
 
 /// The watched spans of a node.
 #[derive(Debug, Default)]
 pub struct Watchers {
-    /// So that a write where nobody watches costs a glance.
+    /// Lets writers skip the mutex when there are no watches.
     count: AtomicUsize,
     state: Mutex<State>,
 }
@@ -58,7 +58,7 @@ impl Watchers {
         Watch { watchers: self, number, wake }
     }
 
-    /// Who watches a span that has one of the keys.
+    /// Returns the watchers whose spans contain any of the keys.
     pub fn of<'k>(&self, keys: impl Iterator<Item = &'k Bytes> + Clone) -> Vec<Wake> {
         if self.count.load(Ordering::Relaxed) == 0 {
             return Vec::new();
@@ -70,7 +70,7 @@ impl Watchers {
         state.watched.values().filter(has_key).map(|(_, _, wake)| wake.clone()).collect()
     }
 
-    /// Wakes all who watch something of a half-open span.
+    /// Wakes the watchers that overlap a half-open span.
     pub fn wake_within(&self, start: &Bytes, end: &Bytes) {
         for (from, to, wake) in self.state().watched.values() {
             if from < end && start < to {
@@ -81,7 +81,7 @@ impl Watchers {
 }
 
 impl Watch<'_> {
-    /// Completes when something may have been written since the watch began, or since this last completed.
+    /// Completes when a write may have occurred since the watch began or was last woken.
     pub async fn woken(&self) {
         self.wake.notified().await;
     }

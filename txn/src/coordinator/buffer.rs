@@ -1,12 +1,12 @@
-//! The writes of a transaction, kept at the gateway until it commits.
+//! Buffers a transaction's writes at the gateway.
 //!
-//! - B1. The last write of a key wins. Every write has its own number; numbers are never used twice, not even
-//!   after a rollback to a savepoint.
-//! - B2. A savepoint costs a number. What is overwritten while one is live goes to an undo log, once per key and
-//!   savepoint; rolling back replays that log backwards.
-//! - B3. What was sent leaves the buffer, with what the undo log had of it: the intents keep it as long as a savepoint may
-//!   ask for it. Going back behind it makes a range of numbers that are ignored from then on, wherever they are met:
-//!   what was sent may also arrive late.
+//! - B1. The last write of a key wins. Each write has a sequence number that is never reused, even
+//!   after a savepoint rollback.
+//! - B2. A savepoint only records a position. While it is live, overwritten entries go to an undo
+//!   log, once per key and savepoint. Rollback replays that log backwards.
+//! - B3. Sent writes leave the buffer with their undo entries, and the intents keep them while a
+//!   savepoint may need them. Rolling back sent writes marks their sequence numbers as ignored
+//!   everywhere, since the writes may also arrive late.
 
 use std::collections::BTreeMap;
 
@@ -138,26 +138,26 @@ impl WriteBuffer {
         self.entries.iter().min_by_key(|(_, entry)| entry.sequence).map(|(key, _)| key)
     }
 
-    /// True iff there is more than that in it.
+    /// Returns whether the buffer exceeds either limit.
     pub(crate) fn exceeds(&self, keys: usize, bytes: usize) -> bool {
         self.entries.len() > keys || self.bytes > bytes
     }
 
-    /// True iff so many writes, of so many bytes together, are certainly not too many.
+    /// Returns whether `keys` more writes totalling `bytes` are certain to fit.
     pub(crate) fn has_room(&self, keys: usize, bytes: usize) -> bool {
-        // What they supersede, a savepoint may keep.
+        // A savepoint may retain the overwritten entries.
         self.entries.len() + keys <= self.max_keys
             && self.bytes + 2 * bytes <= self.max_bytes
             && u32::try_from(keys).is_ok_and(|keys| self.sequence.checked_add(keys).is_some())
     }
 
-    /// Number of the last write before the latest savepoint: nothing goes back to what is later and superseded.
+    /// Returns the sequence number at the latest savepoint. No rollback restores a later write.
     pub(crate) fn kept(&self) -> u32 {
         self.marks.last().map_or(0, |mark| mark.sequence)
     }
 
-    /// All that has to be sent, ascending by key and number: what rolling back may ask for, and the present writes.
-    /// From now on it may have been sent.
+    /// Returns the current writes and those a rollback may restore, ordered by key and sequence
+    /// number, and marks them as possibly sent.
     pub(crate) fn send(&mut self) -> Vec<Put> {
         self.sent = self.sequence;
         let undone = self.undo.iter().filter_map(|(key, old)| Some((key, old.as_ref()?)));
@@ -171,7 +171,7 @@ impl WriteBuffer {
         puts
     }
 
-    /// Forgets everything but the savepoints: it is intents now, or in flight.
+    /// Drops all writes, which are now intents or in flight. Keeps the savepoints.
     pub(crate) fn forget(&mut self) {
         self.entries.clear();
         self.undo.clear();
@@ -193,7 +193,7 @@ impl WriteBuffer {
         let must_log = match (self.marks.last(), old) {
             (None, _) => false,
             (Some(_), None) => true,
-            // Written after the last savepoint: the log already holds what was there before.
+            // Written after the last savepoint: the log already holds the earlier state.
             (Some(mark), Some(old)) => old.sequence <= mark.sequence,
         };
         entry.previous =
@@ -220,8 +220,8 @@ impl WriteBuffer {
         Ok(Savepoint(id))
     }
 
-    /// Undoes every write since the savepoint, which stays; later savepoints are gone. Returns the numbers of the undone
-    /// writes if any of them may have been sent.
+    /// Undoes all writes since the savepoint and drops later savepoints. Returns the undone
+    /// sequence numbers if any may have been sent.
     pub(crate) fn rollback_to(
         &mut self,
         savepoint: Savepoint,

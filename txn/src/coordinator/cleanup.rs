@@ -1,13 +1,15 @@
-//! What remains to be done when a transaction's gateway is done with it: in the background, and best effort,
-//! since others finish it when they run into what is left.
+//! Background cleanup of a finished transaction. It is best effort, because other transactions
+//! resolve any leftovers that they meet.
 //!
-//! - C1. Intents are removed as aborted only if no commit was ever sent, or the record is known to be aborted.
-//! - C2. A record is collected only after every intent of the transaction is resolved, and resolutions are
-//!   answered after they were applied.
-//! - C3. A commit that nobody waits for any more (its statement was cancelled, say) is decided at its record, at once: it is aborted there
-//!   unless it has arrived first, and cleaned up as the record says. Others do not have to wait until its gateway is taken for dead.
-//! - C4. Keys of the anchor's range are resolved by the command that says that the transaction has committed. Only those that its answer
-//!   counts are left out afterwards.
+//! - C1. Intents are removed as aborted only if no commit was sent or the record is known to be
+//!   aborted.
+//! - C2. A record is collected only after all its intents are resolved. Resolutions are
+//!   acknowledged after they apply.
+//! - C3. An interrupted commit (a cancelled statement, for example) is decided immediately at its
+//!   record: it aborts unless the commit arrived first, and cleanup follows the record. Other
+//!   transactions need not wait for it to expire.
+//! - C4. The command that commits the record also resolves keys on the anchor's range. Cleanup
+//!   skips only the keys that its response counts.
 
 use bytes::Bytes;
 use futures::future;
@@ -27,39 +29,39 @@ use crate::api::{
     TxnStatus,
 };
 
-/// Keys that are resolved together with their record, at most: a client may be waiting for it.
+/// Maximum keys resolved together with the record, since a client may be waiting.
 const RESOLVED_WITH_RECORD: usize = 256;
-/// Spans that are being resolved at a time. They go into one batch for a range: so a large transaction is resolved at one place in each, and
-/// leaves the rest of the range, and of the node's threads, to its readers.
+/// Spans resolved at a time, in one batch per range. A large transaction thus occupies one part of
+/// each range, and leaves the rest and the node's other threads to readers.
 const SPANS_AT_ONCE: usize = 32;
 
-/// What a gateway knows of the end of a transaction.
+/// A transaction's outcome as known to its gateway.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The record says so.
+    /// The record is committed.
     Committed(Timestamp),
-    /// By a staged record and all its writes. That the record says so has to be written first.
+    /// Implicitly committed by a staging record and its writes. The record must be committed first.
     Staged(Timestamp),
     /// Nothing was or will be committed.
     Aborted,
-    /// A commit has left, or the record may be staged (C3).
+    /// A commit was sent, or the record may be staged. The record decides (C3).
     InDoubt,
 }
 
-/// What a finished transaction has left to resolve and to collect.
+/// The intents, locks and record that a finished transaction must clean up.
 pub(crate) struct Unresolved {
     pub(crate) meta: TxnMeta,
     /// Ascending: every key written or locked that is not in `spans`.
     pub(crate) keys: Vec<Bytes>,
-    /// Over the keys of a transaction that was larger than its buffer.
+    /// Covers the keys of a transaction that outgrew its buffer.
     pub(crate) spans: SpanSet,
     pub(crate) outcome: Outcome,
-    /// There may be intents. Otherwise nothing but locks, and a record at most that only says that it is alive.
+    /// Intents may exist. Otherwise there are only locks and at most a heartbeat record.
     pub(crate) intents: bool,
 }
 
 impl Unresolved {
-    /// Of a transaction that has ended as its record says.
+    /// Builds the cleanup work from a finalized record.
     pub(crate) fn of_record(anchor: Bytes, id: Bytes, record: TxnRecord) -> Unresolved {
         let mut spans = SpanSet::default();
         record.spans.into_iter().for_each(|span| spans.insert(span.start, span.end));
@@ -73,13 +75,13 @@ impl Unresolved {
         Unresolved { meta, keys: record.keys, spans, outcome, intents: true }
     }
 
-    /// Starts the work as a task of the node. What is received says that it is done.
+    /// Spawns the cleanup. The receiver signals completion.
     pub(crate) fn spawn(self, sender: &Sender) -> oneshot::Receiver<()> {
         let owned = sender.clone();
         let (done, cleaned) = oneshot::channel();
         let clean = async move {
             self.clean(&owned).await;
-            // Mostly nobody wants to know.
+            // The receiver has usually been dropped.
             let _ = done.send(());
         };
         sender.env.tasks.spawn("txn-cleanup", Box::pin(clean));
@@ -94,19 +96,19 @@ impl Unresolved {
             Outcome::Staged(ts) => {
                 let is_hasty = sender.env.mutation(Mutant::ResolveBeforeRecord);
                 if !is_hasty && !self.confirm(sender, ts, deadline).await {
-                    // Others do it, when they take the gateway for dead.
+                    // Other transactions recover it after it expires.
                     return;
                 }
                 (Some(ts), true)
             }
             Outcome::Aborted if !self.intents => {
-                // A lock that nobody knows here is found to be nobody's at the anchor.
+                // Waiters on any lock missed here learn of the abort at the anchor.
                 future::join(self.abort(sender, deadline), self.resolve(sender, None)).await;
                 return;
             }
             Outcome::Aborted => match self.abort(sender, deadline).await {
                 Some(Outcome::Committed(_)) => {
-                    // C1 excludes it; if it is broken nevertheless, the record is right and not we.
+                    // Impossible by C1 (no commit was sent). If it happens, trust the record.
                     tracing::error!("an abandoned transaction turned out to be committed");
                     return;
                 }
@@ -114,11 +116,11 @@ impl Unresolved {
             },
             Outcome::InDoubt if sender.env.mutation(Mutant::InterruptedCommitLeft) => return,
             Outcome::InDoubt => match self.abort(sender, deadline).await {
-                // In one phase, which has left nothing.
+                // A one-phase commit leaves nothing to clean up.
                 Some(Outcome::Committed(_)) if !self.intents => return,
                 Some(Outcome::Committed(ts)) => (Some(ts), true),
                 Some(_) => (None, self.intents),
-                // It may commit yet: others find out.
+                // It may still commit. Other transactions will determine the outcome.
                 None => return,
             },
         };
@@ -136,7 +138,7 @@ impl Unresolved {
         }
     }
 
-    /// Writes that a staged transaction has committed (G3 of `stage`). True iff the record says so.
+    /// Makes an implicit commit explicit (G3 of `stage`). Returns whether the record is committed.
     async fn confirm(&mut self, sender: &Sender, staged_ts: Timestamp, deadline: Duration) -> bool {
         let TxnMeta { id: txn_id, anchor, min_ts, .. } = self.meta.clone();
         let staged_ts = staged_ts.raw();
@@ -156,7 +158,7 @@ impl Unresolved {
         record == Some(TxnStatus::Committed)
     }
 
-    /// Aborts the transaction at its record, unless that says otherwise. What it says then; none if that is not known.
+    /// Tries to abort the record. Returns the final outcome, or `None` if it is unknown.
     async fn abort(&self, sender: &Sender, deadline: Duration) -> Option<Outcome> {
         // Without intents no record is written: the anchor remembers that it is over.
         let keys = if self.intents { &self.keys[..] } else { &[] };
@@ -179,7 +181,7 @@ impl Unresolved {
         }
     }
 
-    /// Resolves everything; true iff all is known to be.
+    /// Resolves all keys and spans. Returns whether all were confirmed.
     async fn resolve(&self, sender: &Sender, commit_ts: Option<Timestamp>) -> bool {
         let resolution = Resolve {
             txn_id: self.meta.id.clone(),
@@ -198,7 +200,8 @@ impl Unresolved {
     }
 }
 
-/// Sends what commits a record, with those of the ascending keys that lie on its range. What was resolved is taken from the keys: C4.
+/// Sends a batch that commits the record and resolves those of the ascending `keys` that are on its
+/// range. Removes the resolved ones from `keys` (C4).
 pub(super) async fn commit_resolving(
     sender: &Sender,
     (anchor, keys): (&Bytes, &mut Vec<Bytes>),
@@ -218,7 +221,7 @@ pub(super) async fn commit_resolving(
     Ok(answer)
 }
 
-/// Resolves ascending pieces, as many at a time as the servers do; true iff all are known to be.
+/// Resolves ascending pieces, following resume keys. Returns whether all were confirmed.
 async fn resolve_all<P: Piece>(
     sender: &Sender,
     pieces: Vec<P>,
@@ -244,7 +247,7 @@ async fn resolve_all<P: Piece>(
             }
             pending.extend(pieces.into_iter().filter_map(|piece| piece.rest_from(resume)));
         }
-        // What had moved comes last.
+        // Rerouted pieces come back last, so restore the order.
         pending.sort_by(|a, b| a.start().cmp(b.start()));
     }
     true

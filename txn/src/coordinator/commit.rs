@@ -1,29 +1,64 @@
-//! Committing.
+//! The commit protocols.
 //!
-//! Nothing written: nothing to commit. Everything on one range: one batch, one replicated command (one phase).
-//! Otherwise (and not for deletions of spans, which have no intents) intents on every range, and the record at the anchor: at the same
-//! time where there are few ([`super::stage`]), or behind them, and then its writing is the commit (two phases).
+//! A transaction without writes has nothing to commit. One confined to a single range commits in
+//! one batch and one replicated command (one-phase commit). Otherwise the coordinator writes
+//! intents on each range and a record at the anchor. With few buffered writes it sends both
+//! together (parallel commit, [`super::stage`]). With many, the record follows the intents and is
+//! the commit point (two-phase commit). Span deletions have no intents and require a one-phase
+//! commit.
 //!
-//! - M1. `phase` is `Committing` from before a commit leaves this node until its outcome is known, so that
-//!   whatever happens meanwhile (this future dropped, say) nobody here takes the transaction for aborted before its record
-//!   says so (C3 of `cleanup`).
-//!   Not so beside a staged record (`stage`): until all answers are there nobody was told, and it may be aborted by its record.
-//! - M2. A commit leaves with `read_ts == write_ts` and every read valid there. (One-phase with nothing read:
-//!   the server chooses.)
-//! - M3. After an unknown outcome only the record proves failure. A refusal of the repeated request does not:
-//!   the first one may have committed, and others may have cleaned up behind it.
-//! - M4. A one-phase commit takes the record that a beat may have made with it. So a record that is there after one
-//!   with an unknown outcome says that it did not happen.
+//! - M1. `phase` is `Committing` from before a commit is sent until its outcome is known. Even if
+//!   this future is dropped, the gateway therefore lets the record decide (C3 of `cleanup`) and
+//!   never assumes an abort. A parallel commit (`stage`) does not set it: until all responses
+//!   arrive, the client has no acknowledgement and the record may still be aborted.
+//! - M2. A commit is sent with `read_ts == write_ts` and all reads valid at that timestamp. For a
+//!   one-phase commit without reads, the server chooses the timestamp.
+//! - M3. After an unknown outcome, only the record proves failure. A refused retry does not: the
+//!   first request may have committed and been cleaned up.
+//! - M4. A one-phase commit deletes any record that a heartbeat created. A record that remains
+//!   after an unknown outcome shows that the commit did not happen.
 //!
-//! Whether everything fits one command only the server knows, who sees the old versions that go into the history: it says
-//! so, and then it takes two phases.
+//! Only the server knows whether a commit fits in one command, because that includes the versions
+//! that move to the history. If it answers `TooLarge`, the coordinator falls back to intents.
 //!
-//! A large commit is many batches of intents. Each has an operation's time, not all of them together: the transaction
-//! is alive meanwhile (`heartbeat`), and what gets ahead is not given up.
+//! A large commit sends many batches of intents. The operation timeout applies to each batch, and
+//! `heartbeat` keeps the transaction alive while it makes progress.
 //!
-//! HAZARD: a one-phase commit leaves no record. Its anchor's lease holder remembers for a while that it happened,
-//! which settles a lost answer; or it has held the lease since the transaction began, and sees to it that it never
-//! happens (`command::query_txn`). That it does not remember proves nothing else. It is not sent again.
+//! HAZARD: a one-phase commit leaves no record and is not resent after a lost response. The
+//! anchor's leaseholder can settle the outcome in two cases: it still remembers the commit, or it
+//! has held the lease since the transaction began and now prevents the commit
+//! (`command::query_txn`). Otherwise the outcome stays unknown.
+//!
+//! # Example: a parallel commit and a coordinator crash
+//!
+//! A transaction has buffered writes to `a` on range 1 and then `z` on range 2. Its anchor is `a`,
+//! and its reads are valid at its write timestamp, 10. The coordinator sends three requests
+//! concurrently:
+//!
+//! ```text
+//! range 1   Stage   record: Staging at 10, in flight: a, z
+//! range 1   Put a   intent at 10
+//! range 2   Put z   intent at 10
+//! ```
+//!
+//! Once all three are replicated, the transaction is implicitly committed, and the coordinator
+//! acknowledges the client after this one round of consensus. In the background, `cleanup` marks
+//! the record `Committed` and resolves `a` in one command, then resolves `z`, then deletes the
+//! record. (Had a read at 12 pushed the intent on `z` above 12, the coordinator would refresh its
+//! reads and commit with `EndTxn` at the later timestamp before acknowledging.)
+//!
+//! Now suppose that the coordinator crashes while the record is `Staging`:
+//!
+//! 1. A reader meets the intent on `a` and waits. The leaseholder sends `PushTxn` to the anchor.
+//! 2. After `TXN_EXPIRY` without a heartbeat, the push reports the transaction as abandoned. The
+//!    leaseholder cannot simply abort it, because the client may have been told that it committed.
+//! 3. The leaseholder runs `server::recovery`, which sends `QueryWrites` at timestamp 10 for `a`
+//!    and `z`.
+//! 4. If both intents exist at or below 10, `Recover` marks the record `Committed`. If `z` is
+//!    missing, `Recover` marks it `Aborted`. That is safe: the query counts as a read at 10 in the
+//!    timestamp cache, so a delayed `Put z` lands above 10 and cannot complete the staged commit.
+//! 5. The reader sees or ignores the intent on `a` according to the record, and the leaseholder
+//!    resolves it in the background.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,26 +83,28 @@ use crate::api::{
     TxnStatus,
 };
 
-/// A refresh that takes longer has not much time left until what it has moved to is closed (`StoreConfig::closed_lag`): the next
-/// attempt could be too late again, and so on. A commit in two phases moves before it refreshes.
+/// After a slower refresh, the new timestamp is nearly closed (`StoreConfig::closed_lag`), so every
+/// one-phase attempt could arrive too late. A two-phase commit avoids this by writing intents
+/// before it refreshes.
 const SLOW_REFRESH: Duration = Duration::from_secs(1);
 
-/// How often a commit of several writes in one phase comes back without having found all keys free: about a second.
+/// `Waiting` responses (about a second in total) after which a one-phase commit of several writes
+/// falls back to intents.
 const MAX_WAITS: u32 = 3;
 
-/// What an attempt to commit came to, when it did not fail.
+/// The result of a commit attempt that did not fail.
 enum Attempt {
     Committed(Timestamp),
-    /// Nothing was committed: the transaction must be at least this late.
+    /// Not committed: the timestamp must advance to at least this value.
     MoveTo(Timestamp),
-    /// Nothing was done: the range is another.
+    /// No effect: the range descriptor was stale.
     Moved,
-    /// Nothing was done: others are in the way.
+    /// No effect: blocked by other transactions.
     Waiting,
-    /// Nothing was done: one command does not hold it.
+    /// No effect: too large for one command.
     TooLarge,
-    /// Nothing was done, and never will be in one phase under this id: its range has another lease holder than when the
-    /// transaction began, who knows nothing of it.
+    /// No effect, and this ID can never commit in one phase: the lease has moved since the
+    /// transaction began, and the new leaseholder has no information about it.
     Unknown,
 }
 
@@ -77,7 +114,7 @@ impl Txn {
         self.land().await?;
         let deadline = self.op_deadline();
         if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
-            // All reads hold at one time: that is all there is to a transaction without writes.
+            // Without writes, it is enough that all reads are valid at one timestamp.
             self.check_commit_deadline(self.state.read_ts())?;
             return Ok(self.state.read_ts());
         }
@@ -85,7 +122,7 @@ impl Txn {
         if let Some(first) = first {
             self.state.anchor_at(first, &self.sender.env);
         }
-        // Nothing goes back any more (G6).
+        // The writes are final (G6), so savepoints are no longer needed.
         self.buffer.release_all();
         let mut keys = self.held_keys(true);
         keys.insert(self.state.meta.anchor.clone());
@@ -100,7 +137,7 @@ impl Txn {
         Box::pin(self.with_intents(keys.into_iter().collect())).await
     }
 
-    /// None: it takes two phases, and nothing has been done.
+    /// Tries a one-phase commit. Returns `None`, without effect, if intents are needed.
     async fn try_one_phase(
         &mut self,
         keys: &BTreeSet<Bytes>,
@@ -138,9 +175,9 @@ impl Txn {
                 }
                 Attempt::Moved if backoff.pause(&self.sender.env, deadline).await => {}
                 Attempt::Moved => return Err(TxnError::Unavailable),
-                // Who deletes key by key holds what it has, while it waits for the rest.
+                // A key-by-key deletion keeps its locks while it waits for the remaining keys.
                 Attempt::Waiting if !self.erased.is_empty() => return Ok(None),
-                // Who writes many keys may never find all of them free. Intents keep those that are.
+                // Many keys may never all be free at once. Intents hold on to the free ones.
                 Attempt::Waiting if written > 1 && waits == MAX_WAITS => return Ok(None),
                 Attempt::Waiting => {
                     waits += 1;
@@ -148,7 +185,7 @@ impl Txn {
                     deadline = self.op_deadline();
                 }
                 Attempt::TooLarge => return Ok(None),
-                // With a record, that speaks for it.
+                // The transaction has a record, through which it can still commit.
                 Attempt::Unknown if self.heartbeater.is_some() => return Ok(None),
                 Attempt::Unknown if is_renewed => return Err(aborted_error()),
                 Attempt::Unknown => {
@@ -157,11 +194,12 @@ impl Txn {
                 }
             }
         }
-        // Overtaken time and again, or by the time that it takes to look what was read: intents will hold the others off.
+        // Pushed repeatedly, or the refresh is too slow. Intents will hold off other transactions.
         Ok(None)
     }
 
-    /// Is it certain that nobody has given the transaction up? It has a record, or nothing that anybody could have met.
+    /// Returns whether the transaction is known not to be aborted: it has a live record, or has
+    /// never held a lock or intent.
     fn is_known(&self) -> bool {
         let has_record = |heartbeater: &Heartbeater| heartbeater.lasts().get() > Timestamp::ZERO;
         self.heartbeater
@@ -180,7 +218,7 @@ impl Txn {
         let mut requests = Vec::with_capacity(puts.len() + self.erased.len() + 1);
         requests.extend(self.deletions());
         requests.extend(puts.into_iter().map(|put| request(RequestKind::Put(put))));
-        // What it writes, the server unlocks without being told.
+        // The server unlocks written keys implicitly.
         let locked = keys.iter().filter(|key| self.buffer.get(key).is_none()).cloned().collect();
         let is_unrecorded = self.heartbeater.is_none();
         let end = EndTxn { one_phase: true, is_unrecorded, ..self.end_txn((locked, Vec::new())) };
@@ -213,14 +251,14 @@ impl Txn {
         }
     }
 
-    /// Settles a one-phase commit whose answer was lost, if the anchor's lease holder knows of it, or knows that there is
-    /// nothing to know.
+    /// Asks the anchor's leaseholder to settle a one-phase commit whose response was lost.
     async fn find_memory(&mut self) -> Result<Attempt, TxnError> {
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let Ok(asked) = self.query(true, deadline).await else { return Err(TxnError::Ambiguous) };
         match status(&asked.response) {
             Some(TxnStatus::Committed) => Ok(Attempt::Committed(self.recorded_ts(&asked))),
-            // M4, and no later delivery gets past it. (An error is not the record's word.)
+            // The commit did not happen (M4), and a late delivery will fail. A batch error would
+            // not prove this.
             Some(TxnStatus::Aborted) if asked.response.error.is_none() => {
                 self.phase = Phase::Open;
                 Err(aborted_error())
@@ -236,11 +274,12 @@ impl Txn {
         self.sender.send_to_key(&anchor, Arc::new(query), true, deadline).await
     }
 
-    /// By intents and a record: at once if there are few writes left, or one after the other.
+    /// Commits with intents and a record: in parallel if few writes remain, otherwise in two
+    /// phases.
     async fn with_intents(&mut self, mut keys: Vec<Bytes>) -> Result<Timestamp, TxnError> {
         self.hold(&self.state.meta.anchor.clone());
         let mut staged = None;
-        // Where all writes have been sent before, the record alone is one round, too.
+        // If all writes were already sent, writing the record also takes only one round.
         if (1..=self.sender.config.staged_writes).contains(&self.buffer.len()) {
             match self.stage(&keys).await {
                 Ok(ts) => staged = ts,
@@ -256,7 +295,7 @@ impl Txn {
                 Err(error) => return self.unstage(&keys, error).await,
             },
         };
-        // No beat may follow the collection of the record.
+        // No heartbeat may follow the deletion of the record.
         self.heartbeater = None;
         let (meta, spans) = (self.state.meta.clone(), self.laid.clone());
         let outcome = staged.map_or(Outcome::Committed(ts), Outcome::Staged);
@@ -265,7 +304,7 @@ impl Txn {
         Ok(ts)
     }
 
-    /// The second phase: all writes are intents.
+    /// Runs the second phase, once all writes are intents.
     async fn record(&mut self, keys: &mut Vec<Bytes>) -> Result<Timestamp, TxnError> {
         for _ in 0..=self.sender.config.max_refreshes {
             let deadline = self.op_deadline();
@@ -288,7 +327,7 @@ impl Txn {
         self.lay(puts).await
     }
 
-    /// What is buffered, which may be intents from now on.
+    /// Returns the buffered writes and marks them as possibly sent.
     pub(super) fn leaving(&mut self) -> Vec<Put> {
         self.flushed = true;
         self.state.meta.sequence = self.buffer.sequence();
@@ -304,10 +343,10 @@ impl Txn {
         }
     }
 
-    /// Makes intents of writes that are ascending by key and number, whoever has to be waited for.
+    /// Writes `puts`, ordered by key and sequence number, as intents. Waits for conflicting locks.
     pub(super) async fn lay(&mut self, puts: Vec<Put>) -> Result<(), TxnError> {
         let bound = self.fan_out_deadline();
-        // Sent part by part. A batch that makes a command of too many bytes is two parts.
+        // A batch that is too large for one command is split in half.
         let mut parts = vec![puts];
         let mut wait = LockWait::default();
         let mut moves = 0;
@@ -347,7 +386,7 @@ impl Txn {
                 self.refresh_reads(refresh_ts, self.op_deadline()).await?;
             }
             if !again.is_empty() {
-                // Divided anew, and that goes by the keys.
+                // `fan_out` requires key order.
                 again.sort_unstable_by(|a, b| (&a.key, a.sequence).cmp(&(&b.key, b.sequence)));
                 parts.push(again);
             }
@@ -355,7 +394,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Writes the record. The keys that are resolved with it are taken away.
+    /// Commits the record, and removes the keys resolved with it from `keys`.
     async fn end(
         &mut self,
         keys: &mut Vec<Bytes>,
@@ -392,16 +431,17 @@ impl Txn {
         }
     }
 
-    /// Settles a commit whose answer was lost: asks the record, and commits again while it does not know.
+    /// Settles a commit whose response was lost: queries the record, and resends the commit while
+    /// it is undecided.
     async fn find_out(&mut self, end: Arc<BatchRequest>) -> Result<Timestamp, TxnError> {
-        // Its own time: the lost answer may have taken all of the operation's.
+        // Use a fresh deadline, since the lost response may have exhausted the old one.
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let anchor = self.state.meta.anchor.clone();
         let mut backoff = Backoff::new();
         let mut refused = false;
         while backoff.pause(&self.sender.env, deadline).await {
             let Ok(asked) = self.query(false, deadline).await else { continue };
-            // An error is not the record's word.
+            // A batch error says nothing about the record.
             if asked.response.error.is_none() {
                 match status(&asked.response) {
                     Some(TxnStatus::Committed) => return Ok(self.recorded_ts(&asked)),
@@ -409,7 +449,7 @@ impl Txn {
                         self.phase = Phase::Open;
                         return Err(aborted_error());
                     }
-                    // No record, and none can be created any more: M3.
+                    // No record exists or can be created, which does not prove failure (M3).
                     _ if refused => return Err(TxnError::Ambiguous),
                     _ => {}
                 }
@@ -435,7 +475,7 @@ impl Txn {
         }
     }
 
-    /// The server certainly did not commit.
+    /// Handles a definite refusal of the commit.
     fn refused(&mut self, error: &BatchError) -> Result<Attempt, TxnError> {
         self.phase = Phase::Open;
         if error.kind == ErrorKind::RetryAt as i32 {
@@ -447,7 +487,7 @@ impl Txn {
         Err(TxnError::from_server(error))
     }
 
-    /// No server was certainly asked to commit.
+    /// Handles a commit that definitely reached no server.
     fn unsent(&mut self, error: SendError) -> Result<Attempt, TxnError> {
         self.phase = Phase::Open;
         Err(TxnError::from_send(error))
@@ -458,7 +498,7 @@ impl Txn {
         EndTxn { commit: true, keys, deadline, spans, ..EndTxn::default() }
     }
 
-    /// The earliest of all, as of now.
+    /// Returns the earliest current commit deadline.
     pub(super) fn commit_deadline(&self) -> Option<Timestamp> {
         self.commit_deadlines.iter().map(CommitDeadline::get).min()
     }

@@ -1,16 +1,19 @@
-//! Commit wait: strict serializability, for transactions that ask for it ([`Txn::set_commit_wait`]).
+//! Commit wait: optional strict serializability ([`Txn::set_commit_wait`]).
 //!
-//! Clocks differ by up to the maximum offset. So a transaction that begins after another was acknowledged may commit at an earlier time, at
-//! another gateway, if the two have written and read nothing in common; and a third may see the later of them alone (a *causal reverse*).
-//! That is serializable, and single keys are linearizable, but it is not the order in which things happened.
+//! Clocks differ by up to the maximum offset. A transaction that begins on another gateway after a
+//! commit was acknowledged may thus get an earlier timestamp if the two share no keys, and a third
+//! may see only the second (a *causal reverse*). This is serializable, and linearizable per key,
+//! but violates real-time order.
 //!
-//! - O1. Nobody hears of a commit before the clocks of all nodes show a later time. Who begins then commits behind it.
-//! - O2. Who has only read waits as long, unless nothing that it has read was written within the last maximum offset: then the others'
-//!   clocks show a later time than its newest version already, and nothing was committed in between that it would have seen.
+//! - O1. A commit is acknowledged only after all clocks have passed its timestamp, so transactions
+//!   that begin afterwards commit above it.
+//! - O2. A read-only transaction also waits, unless none of the data it read was written within the
+//!   last maximum offset. In that case all clocks have already passed the newest version that it
+//!   saw, and its reads have not changed since.
 //!
-//! Locks are released before the wait: others go on.
+//! Locks are released before the wait.
 //!
-//! HAZARD: this orders transactions that all ask for it. What others do may still be seen the other way round.
+//! HAZARD: only transactions that use commit wait are ordered. Others may still appear reversed.
 
 use std::time::Duration;
 
@@ -20,12 +23,14 @@ use kv::mutant::Mutant;
 use super::{Isolation, Txn};
 
 impl Txn {
-    /// The commit is acknowledged when no later transaction can be placed before it, or as soon as it has happened.
+    /// Sets whether the acknowledgement waits until no later transaction can be ordered before the
+    /// commit.
     pub fn set_commit_wait(&mut self, waits: bool) {
         self.commit_wait = waits;
     }
 
-    /// What the clocks of all nodes must show before the caller hears of a commit at `ts`, if anything. Before the transaction ends.
+    /// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
+    /// acknowledged. Call before the transaction ends.
     pub(super) async fn awaited(&mut self, ts: Timestamp) -> Option<Timestamp> {
         if !self.commit_wait || self.state.is_past {
             return None;

@@ -1,4 +1,4 @@
-//! What a gateway's transactions are bounded by, and what a caller may ask of one.
+//! Gateway-wide transaction limits and per-transaction options.
 
 use std::time::Duration;
 
@@ -11,21 +11,21 @@ use crate::concurrency::Memory;
 /// Bounds and intervals of a gateway's transactions.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Longest that one operation may go without an answer; of one that is many batches, each of them. An unknown commit
-    /// may take as long again to be found out.
+    /// Timeout for an operation, or for each batch of a large one. Settling an unknown commit may
+    /// take as long again.
     pub op_timeout: Duration,
-    /// How long a server waits for locks before it answers that others are still in the way, and is asked again. Well below
-    /// the time after which an attempt at a node counts as failed.
+    /// How long a server waits for locks before it answers `Waiting`. Must be well below the
+    /// timeout of one RPC attempt.
     pub lock_poll: Duration,
-    /// How long a transaction waits for a lock unless [`crate::db::Txn::set_lock_timeout`] says otherwise.
+    /// Default lock timeout. See [`crate::db::Txn::set_lock_timeout`].
     pub lock_timeout: Duration,
-    /// Longest that a step of the cleanup behind a transaction tries.
+    /// Timeout for each cleanup step.
     pub cleanup_timeout: Duration,
-    /// Pause between two signs of life. A fifth of what others take for dead.
+    /// Interval between heartbeats: a fifth of `TXN_EXPIRY`.
     pub heartbeat_interval: Duration,
-    /// How often one request moves its transaction in time.
+    /// Maximum timestamp refreshes per request.
     pub max_refreshes: u32,
-    /// How often [`crate::db::Db::run`] starts anew.
+    /// Maximum restarts in [`crate::db::Db::run`].
     pub max_restarts: u32,
     /// Keys that a transaction may buffer, and savepoints it may have at a time.
     pub max_buffer_keys: usize,
@@ -33,31 +33,32 @@ pub struct Config {
     pub max_buffer_bytes: usize,
     /// Buffered keys beyond which [`crate::db::Txn::make_room`] sends them.
     pub flush_keys: usize,
-    /// The same of a transaction that replicates its locks.
+    /// Replaces `flush_keys` for a transaction that replicates its locks.
     pub flush_locks: usize,
     /// Buffered bytes beyond which [`crate::db::Txn::make_room`] sends them.
     pub flush_bytes: usize,
-    /// Keys from which a deletion of all that a span has is one entry: [`crate::db::Txn::delete_spans`].
+    /// Minimum number of keys for which a range tombstone is used
+    /// ([`crate::db::Txn::delete_spans`]).
     pub erase_from: usize,
     /// Keys that a transaction may lock.
     pub max_locks: usize,
-    /// Read spans that are told apart; beyond, near ones are taken for one.
+    /// Maximum spans in the read set. Beyond this, nearby spans are merged.
     pub max_read_spans: usize,
-    /// Bytes of the keys of the read spans that are told apart.
+    /// Maximum key bytes in the read set.
     pub max_read_span_bytes: usize,
-    /// Requests of one batch.
+    /// Maximum requests per batch.
     pub batch_requests: usize,
-    /// Bytes of one batch.
+    /// Maximum bytes per batch.
     pub batch_bytes: usize,
-    /// Writes of a one-phase commit, and further keys that it unlocks.
+    /// Maximum writes in a one-phase commit, and further keys that it unlocks.
     pub one_phase_writes: usize,
-    /// Bytes of what a one-phase commit writes and of the keys that it unlocks.
+    /// Maximum size of a one-phase commit's writes and unlocked keys.
     pub one_phase_bytes: usize,
-    /// Writes that a commit may have in flight beside its record; with more, they are laid first.
+    /// Maximum in-flight writes of a parallel commit. Larger commits take two phases.
     pub staged_writes: usize,
-    /// Bytes of the keys that a transaction's record names; beyond, it has spans over them.
+    /// Maximum key bytes listed in a record. Beyond this, it stores covering spans.
     pub max_record_bytes: usize,
-    /// What the node remembers as a lease holder.
+    /// Cache settings for this node as a leaseholder.
     pub memory: Memory,
 }
 
@@ -91,14 +92,14 @@ impl Default for Config {
     }
 }
 
-/// What a caller may ask of a transaction.
+/// Options for one transaction.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TxnOptions {
     /// Higher wins where two transactions block each other.
     pub priority: u32,
-    /// Every operation ends by this time of the node's monotonic clock, if not by its own time limit.
+    /// Deadline for all operations on the node's monotonic clock, in addition to their timeouts.
     pub deadline: Option<Duration>,
-    /// What its reads are worth.
+    /// The isolation level.
     pub isolation: Isolation,
     /// Reads as of this time and writes nothing: [`crate::db::Txn::look_back`].
     pub as_of: Option<Timestamp>,

@@ -1,12 +1,12 @@
-//! Commit deadlines that move while somebody keeps them alive.
+//! Extensible commit deadlines.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kv::clock::Timestamp;
 
-/// A time below which transactions must commit. Clones share it: whoever guarantees it may move it on, even while a
-/// commit is under way, and a large commit then need not be over by the time that held when it began.
+/// A timestamp below which transactions must commit. Clones share it, so its owner can extend it
+/// during a long commit.
 #[derive(Clone, Debug, Default)]
 pub struct CommitDeadline(Arc<AtomicU64>);
 
@@ -16,12 +16,12 @@ impl CommitDeadline {
         CommitDeadline(Arc::new(AtomicU64::new(at.raw())))
     }
 
-    /// Moves it on; never back.
+    /// Extends the deadline. It never moves back.
     pub fn extend(&self, to: Timestamp) {
         self.0.fetch_max(to.raw(), Ordering::Relaxed);
     }
 
-    /// The present one.
+    /// Returns the current deadline.
     pub fn get(&self) -> Timestamp {
         Timestamp::from_raw(self.0.load(Ordering::Relaxed))
     }

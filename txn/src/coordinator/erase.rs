@@ -1,11 +1,10 @@
-//! Deleting whole spans: an entry for each, however many keys it has.
+//! Deletes whole spans with one range tombstone each.
 //!
-//! Flow: the caller reads the spans, if it wants to know what is in them, and says what is to be deleted; the transaction
-//! ends with that, by a commit in one phase. Where that is not possible (the spans lie on several ranges, others are in the
-//! way, the server refuses) nothing is done, and the caller is told to run its transaction again: it deletes key by
-//! key then.
+//! The caller reads the spans if it needs their contents, requests the deletion and commits in one
+//! phase. If that is impossible (several ranges, conflicts or a server refusal), nothing is deleted
+//! and the caller must retry the transaction key by key.
 //!
-//! - E1. Nothing is read or written behind it: no read would see it.
+//! - E1. No read or write may follow the deletion, because reads would not see it.
 
 use bytes::Bytes;
 
@@ -15,8 +14,8 @@ use super::{Txn, bound};
 use crate::api::{DeleteSpan, Request, RequestKind, Span};
 
 impl Txn {
-    /// Deletes whatever half-open spans have when the transaction commits, which is the next and the last that it does; and
-    /// all that it writes. The commit fails with [`TxnError::Retry`] if that is not possible at once.
+    /// Deletes half-open spans at commit. This must be the transaction's only write and its last
+    /// operation. The commit fails with [`TxnError::Retry`] if it cannot use one phase.
     pub fn delete_spans(
         &mut self,
         spans: impl IntoIterator<Item = (Bytes, Bytes)>,
@@ -39,13 +38,13 @@ impl Txn {
         Ok(())
     }
 
-    /// From so many keys on, a deletion of all that a span has is better made by [`Txn::delete_spans`]. Readers look at
-    /// each of those later on, so it is not for a few.
+    /// Returns the minimum number of keys that justifies [`Txn::delete_spans`]. Every range
+    /// tombstone adds work for later readers.
     pub fn erases_from(&self) -> usize {
         self.sender.config.erase_from
     }
 
-    /// E1.
+    /// Rejects operations after a span deletion (E1).
     pub(super) fn ensure_goes_on(&self) -> Result<(), TxnError> {
         match self.erased.is_empty() {
             true => Ok(()),

@@ -1,4 +1,4 @@
-//! What can go wrong, cut by what the caller does about it.
+//! Transaction errors, classified by how the caller should react.
 
 use kv::failure::Failure;
 use kv::seam::SendError;
@@ -8,32 +8,32 @@ use crate::api::{BatchError, ErrorKind, MAX_KEY_BYTES, MAX_VALUE_BYTES};
 /// Why an operation of a transaction failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TxnError {
-    /// Nothing was committed, nor will be: run the transaction again from its beginning. Savepoints do not
-    /// cure it.
+    /// Nothing was or will be committed. Restart the transaction: a savepoint rollback is not
+    /// enough.
     #[error("could not serialize access: {reason}")]
     Retry {
-        /// For people.
+        /// A human-readable cause.
         reason: String,
     },
-    /// The commit may or may not have happened, or may yet happen: tell the user so, never run it again
-    /// unasked.
+    /// The commit may have happened or may still happen. Report this, and never retry
+    /// automatically.
     #[error("the outcome of the commit is unknown")]
     Ambiguous,
-    /// Nothing was committed; the data could not be reached in time. The transaction may go on, but its
-    /// caller should roll it back and report.
+    /// Nothing was committed: the data was not reachable in time. The transaction remains usable,
+    /// but the caller should roll back and report the error.
     #[error("the data could not be reached in time")]
     Unavailable,
     /// As [`TxnError::Unavailable`], naming the range and its unreachable nodes.
     #[error("the data could not be reached in time: {0}")]
     RangeUnavailable(String),
-    /// The transaction reads the past, and does nothing else. It may go on reading.
+    /// A historical transaction tried to write or lock. It may continue to read.
     #[error("a transaction in the past only reads")]
     ReadOnly,
-    /// Nothing was committed: what the transaction would read as of its timestamp is no longer kept. Run it anew.
+    /// Nothing was committed: the read timestamp has fallen behind the GC threshold. Restart.
     #[error("snapshot too old")]
     TooOld,
-    /// Nothing was committed: the commit deadline has passed. Renew what it stands for, then run the
-    /// transaction again.
+    /// Nothing was committed: the commit deadline has passed. Renew the lease that set it, then
+    /// retry.
     #[error("the commit deadline has passed")]
     DeadlineExceeded,
     /// Waited for another transaction until the lock timeout. Roll back, then report or run again.
@@ -42,13 +42,13 @@ pub enum TxnError {
     /// Another transaction has a lock, and the caller did not want to wait for it.
     #[error("a lock is not to be had at once")]
     Locked,
-    /// Transactions waited for each other, and this one was chosen to give up. As after [`TxnError::Retry`].
+    /// This transaction is a deadlock victim. Handle it like [`TxnError::Retry`].
     #[error("deadlock detected")]
     Deadlock {
-        /// Who waited for whom, a line each. For people.
+        /// The wait-for cycle, one line per edge.
         detail: String,
     },
-    /// A lock cannot be remembered beside all others that there are. What asked for it may go on without.
+    /// The lock table is full. The caller may continue without the lock.
     #[error("out of shared memory")]
     TooManyLocks,
     /// The transaction exceeds a bound: the write buffer's, the number of locks or of savepoints.
@@ -57,22 +57,22 @@ pub enum TxnError {
     /// A value is larger than [`MAX_VALUE_BYTES`]. Nothing was written.
     #[error("row is too big: size {bytes}, maximum size {MAX_VALUE_BYTES}")]
     RowTooLarge {
-        /// Its size.
+        /// The value's size.
         bytes: usize,
     },
     /// A key is larger than [`MAX_KEY_BYTES`]. Nothing was written.
     #[error("index row size {bytes} exceeds maximum {MAX_KEY_BYTES}")]
     KeyTooLarge {
-        /// Its size.
+        /// The key's size.
         bytes: usize,
     },
-    /// Nothing was committed: a node that would have to hold the rows has no room for them. It says which. Report it.
+    /// Nothing was committed: the node named in the message is low on disk space. Report it.
     #[error("{0}")]
     DiskFull(String),
     /// The request makes no sense: a bug of the caller, or nodes of different versions.
     #[error("invalid request: {0}")]
     Invalid(String),
-    /// Nothing was committed: the gateway's store has stopped, and its process ends. Go to another node.
+    /// Nothing was committed: the gateway's store has failed and it is exiting. Use another node.
     #[error("this node has stopped: {0}")]
     Stopped(Failure),
 }
@@ -83,7 +83,7 @@ impl TxnError {
         TxnError::Retry { reason: reason.into() }
     }
 
-    /// PostgreSQL's code for it.
+    /// Returns the SQLSTATE.
     pub fn sqlstate(&self) -> &'static str {
         match self {
             TxnError::Retry { .. } | TxnError::DeadlineExceeded => "40001",
@@ -103,12 +103,12 @@ impl TxnError {
         }
     }
 
-    /// A fresh attempt with the same intent may succeed without anyone's help.
+    /// Returns whether simply retrying the transaction may succeed.
     pub fn is_retry(&self) -> bool {
         matches!(self, TxnError::Retry { .. } | TxnError::Deadlock { .. })
     }
 
-    /// What a server's refusal means, all timestamps being as they are.
+    /// Converts a batch error that no refresh will handle.
     pub(crate) fn from_server(error: &BatchError) -> Self {
         match ErrorKind::try_from(error.kind) {
             Ok(ErrorKind::RetryAt | ErrorKind::RefreshFailed | ErrorKind::Aborted) => {
@@ -120,14 +120,14 @@ impl TxnError {
             Ok(ErrorKind::Deadlock) => TxnError::Deadlock { detail: error.message.clone() },
             Ok(ErrorKind::TooLarge) => TxnError::TooLarge,
             Ok(ErrorKind::DiskFull) => TxnError::DiskFull(error.message.clone()),
-            // Whoever lets a batch wait sends it again.
+            // Callers handle `Waiting` by resending, so it is invalid here.
             Ok(ErrorKind::Waiting | ErrorKind::Invalid) | Err(_) => {
                 TxnError::Invalid(error.message.clone())
             }
         }
     }
 
-    /// What a missing answer means for a request that commits nothing.
+    /// Converts a send error of a request that commits nothing.
     pub(crate) fn from_send(error: SendError) -> Self {
         match error {
             SendError::Moved | SendError::Unknown | SendError::Unavailable => TxnError::Unavailable,
@@ -139,8 +139,7 @@ impl TxnError {
     }
 }
 
-/// An error type that a transaction body may end with, so that [`crate::db::Db::run`] can tell which of them
-/// ask for a new attempt.
+/// The error type of a transaction body. Lets [`crate::db::Db::run`] recognise retryable errors.
 pub trait BodyError: From<TxnError> {
     /// The transaction layer's error within, if it is one.
     fn as_txn_error(&self) -> Option<&TxnError>;

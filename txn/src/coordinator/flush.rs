@@ -1,7 +1,9 @@
-//! Sending writes before the commit, of a transaction that is larger than its buffer.
+//! Sends writes before the commit when a transaction outgrows its buffer.
 //!
-//! - F1. What leaves the buffer is laid, or in flight ([`super::pipeline`]). If a batch fails, all stays where it was, and is sent again.
-//! - F2. Savepoints hold beyond it: a number that is undone is ignored by whoever reads, resolves or commits.
+//! - F1. A write leaves the buffer only as an intent or in flight ([`super::pipeline`]). If a batch
+//!   fails, its writes are kept and resent.
+//! - F2. Savepoints survive a flush: reads, resolution and commit all ignore rolled-back sequence
+//!   numbers.
 
 use std::collections::BTreeSet;
 
@@ -15,13 +17,13 @@ use super::spans::SpanSet;
 /// The read set of the statements that enclose a nested statement.
 pub struct OuterReads(SpanSet);
 
-/// What a statement sees that another runs within ([`Txn::suspend`]).
+/// The write visibility of a statement suspended by [`Txn::suspend`].
 #[derive(Clone, Copy, Debug)]
 pub struct Suspended(Option<u32>);
 
 impl Txn {
-    /// To be called between writes of a transaction that may be large: if the buffer has grown beyond its measure, its
-    /// writes leave to become intents, and there is room for more. An error may be about those that have left before.
+    /// Flushes the buffer if it exceeds the flush threshold. Call between the writes of a
+    /// potentially large transaction. An error may come from an earlier flush.
     pub async fn make_room(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (keys, bytes) = self.room();
@@ -31,35 +33,35 @@ impl Txn {
         Box::pin(self.send_buffered()).await
     }
 
-    /// As [`Txn::make_room`], however little there is.
+    /// Like [`Txn::make_room`], but flushes regardless of size.
     pub async fn send_buffered(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let sent = self.take_off().await;
         self.settle(sent)
     }
 
-    /// So many writes and bytes are best written at once: [`Txn::send_buffered`], [`Txn::make_room`].
+    /// Returns the flush threshold of [`Txn::make_room`] in keys and bytes.
     pub fn room(&self) -> (usize, usize) {
         let config = &self.sender.config;
-        // Replicated locks are in their nodes' memories until there are intents in their place.
+        // Replicated locks occupy leaseholder memory until intents replace them.
         let keys = if self.replicates() { config.flush_locks } else { config.flush_keys };
         (keys, config.flush_bytes)
     }
 
-    /// Plain reads see none of the writes that follow, until [`Txn::unpin`] or a return to a savepoint; locking reads
-    /// for the sake of a write do ([`Txn::get_many_newest_for_update`]). For a statement that must not see what it
-    /// writes, and writes more than it can keep.
+    /// Hides subsequent writes from plain reads until [`Txn::unpin`] or a savepoint rollback.
+    /// [`Txn::get_many_newest_for_update`] still sees them. Used by statements that must not see
+    /// their own writes and cannot hold them all back.
     pub fn pin(&mut self) {
         self.pinned.get_or_insert(self.buffer.sequence());
     }
 
-    /// Ends what [`Txn::pin`] began.
+    /// Reverses [`Txn::pin`].
     pub fn unpin(&mut self) {
         self.pinned = None;
     }
 
-    /// Lets another statement run within one that must see nothing of what it writes. The transaction sees everything until
-    /// [`Txn::resume`].
+    /// Suspends a statement so that a nested one can run without the outer one seeing its writes.
+    /// All writes are visible until [`Txn::resume`].
     pub fn suspend(&mut self) -> Suspended {
         self.pin();
         self.lift_pin()
@@ -75,7 +77,7 @@ impl Txn {
         self.pinned.map_or(u32::MAX, |_| self.state.meta.sequence)
     }
 
-    /// Goes on with a statement that was suspended. It sees what it has seen before, until [`Txn::unpin`].
+    /// Resumes a suspended statement with its earlier write visibility, until [`Txn::unpin`].
     pub fn resume(&mut self, suspended: Suspended) {
         self.pinned = suspended.0;
     }
@@ -97,7 +99,7 @@ impl Txn {
         }
     }
 
-    /// Writes keys, at once: they are intents when this returns, and so is everything that was buffered.
+    /// Writes these keys and all buffered ones as intents before returning.
     pub async fn write_through(
         &mut self,
         writes: impl IntoIterator<Item = (Bytes, Option<Bytes>)> + Send,
@@ -113,7 +115,8 @@ impl Txn {
         self.settle(sent)
     }
 
-    /// As [`Txn::get_many_for_update`], with the writes since [`Txn::pin`]; and the keys that they are of.
+    /// Like [`Txn::get_many_for_update`], but also sees writes since [`Txn::pin`] and returns their
+    /// keys.
     pub async fn get_many_newest_for_update(
         &mut self,
         keys: &[Bytes],
@@ -141,7 +144,8 @@ impl Txn {
         own.into_iter().filter(|(_, sequence)| is_later(*sequence)).map(|(key, _)| key).collect()
     }
 
-    /// Before what is buffered leaves: its keys count as held (G2 of `coordinator`). Returns them.
+    /// Marks the buffered keys as held before they are sent (G2 of `coordinator`), and returns
+    /// them.
     pub(super) fn cover_buffered(&mut self) -> Vec<Bytes> {
         let Some(first) = self.buffer.first_written().cloned() else { return Vec::new() };
         self.hold(&first);
@@ -150,7 +154,7 @@ impl Txn {
         keys
     }
 
-    /// The key has an intent now, in the place of its lock.
+    /// Forgets a lock that an intent has replaced.
     pub(super) fn replace_lock(&mut self, key: &Bytes) {
         self.locks.remove(key);
         self.kept.remove(key);

@@ -1,9 +1,9 @@
-//! Transactions' signs of life, while they hold something that others may wait for.
+//! Heartbeats for transactions that hold locks or intents.
 //!
-//! Most transactions end before their first beat is due, so what they cost until then is a place in a queue: one task looks
-//! at it when the first beat of all is due, and is there only while somebody waits. A transaction whose beat is due gets a
-//! task of its own. That ends when its handle is dropped, when the anchor says that the transaction is finished, or with
-//! its node. A beat that is still on its way then does no harm: no record is created for a transaction that ended.
+//! Most transactions end before their first heartbeat, so they cost only a queue entry. One task
+//! watches the queue while it is non-empty, and spawns a task for each transaction that comes due.
+//! That task ends when its handle is dropped, the record is finalized or the node stops. A late
+//! heartbeat is harmless, because a finished transaction cannot create a record.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -29,7 +29,7 @@ pub(crate) struct Heartbeater {
 }
 
 impl Heartbeater {
-    /// The first beat is due in an interval. The anchor must be set for good.
+    /// Schedules the first heartbeat one interval from now. The anchor must be final.
     pub(crate) fn start(sender: &Sender, meta: TxnMeta) -> Self {
         let signs = Arc::new(Signs::default());
         let due = sender.deadline_in(sender.config.heartbeat_interval);
@@ -51,22 +51,23 @@ impl Heartbeater {
         self.signs.aborted.load(Ordering::SeqCst)
     }
 
-    /// True iff the first beat is still to come.
+    /// Returns whether the first heartbeat is still queued.
     pub(crate) fn is_silent(&self) -> bool {
         self.first_beats.queue().waiting.contains_key(&self.due)
     }
 
-    /// Until when nobody ends the transaction, whatever happens: it moves on with every beat that is answered.
+    /// Returns the time before which the transaction cannot expire. Each acknowledged heartbeat
+    /// extends it.
     pub(crate) fn lasts(&self) -> CommitDeadline {
         self.signs.lasts.clone()
     }
 
-    /// The anchor has this record of the transaction.
+    /// Extends `lasts` from a record returned by the anchor.
     pub(crate) fn learn(&self, record: &TxnRecord, env: &Env) {
         self.signs.learn(record, env);
     }
 
-    /// A beat beside those that are due. An error unless the anchor says that the transaction lives.
+    /// Sends an extra heartbeat. Fails unless the anchor confirms that the transaction is live.
     pub(crate) async fn beat_now(
         &self,
         sender: &Sender,
@@ -82,7 +83,7 @@ impl Heartbeater {
         }
     }
 
-    /// `future`'s output, unless the transaction is aborted first: whoever waits for a lock must hear of it.
+    /// Awaits `future` unless the transaction is aborted first, so that an abort ends lock waits.
     pub(crate) async fn unless_aborted<T>(
         &self,
         future: impl Future<Output = T>,
@@ -102,12 +103,12 @@ impl Drop for Heartbeater {
     }
 }
 
-/// What an operation of an aborted transaction returns.
+/// Returns the error for operations of an aborted transaction.
 pub(crate) fn aborted_error() -> TxnError {
     TxnError::retry("the transaction was aborted by another")
 }
 
-/// Beats, and once an interval again.
+/// Sends a heartbeat now and after every interval.
 async fn beat(sender: Sender, meta: TxnMeta, signs: &Signs) {
     let interval = sender.config.heartbeat_interval;
     loop {
@@ -120,7 +121,7 @@ async fn beat(sender: Sender, meta: TxnMeta, signs: &Signs) {
     }
 }
 
-/// Sends a beat, and takes note of what the anchor says.
+/// Sends one heartbeat and records the response.
 async fn beat_once(
     sender: &Sender,
     meta: &TxnMeta,
@@ -143,7 +144,7 @@ async fn beat_once(
     Ok(answer)
 }
 
-/// What a request to the anchor says of the transaction, if anything.
+/// Extracts the transaction status from the anchor's response.
 pub(crate) fn status(response: &BatchResponse) -> Option<TxnStatus> {
     if let Some(error) = &response.error {
         return (error.kind == ErrorKind::Aborted as i32).then_some(TxnStatus::Aborted);
@@ -152,7 +153,7 @@ pub(crate) fn status(response: &BatchResponse) -> Option<TxnStatus> {
     TxnStatus::try_from(record.status).ok()
 }
 
-/// Gives those whose first beat is due tasks of their own. Ends when nobody waits.
+/// Spawns heartbeat tasks for transactions that come due. Exits when the queue is empty.
 async fn watch(sender: Sender) {
     let clock = &sender.env.clock;
     loop {
@@ -174,7 +175,7 @@ async fn watch(sender: Sender) {
             let sender_of_beats = sender.clone();
             let beats = async move {
                 let beats = std::pin::pin!(beat(sender_of_beats, meta, &signs));
-                // The end comes first: no beat begins after it.
+                // Poll `ended` first, so that no heartbeat starts after it is set.
                 select(std::pin::pin!(signs.until(&signs.ended)), beats).await;
             };
             sender.env.tasks.spawn("txn-heartbeat", beats.boxed());

@@ -1,30 +1,36 @@
-//! Isolation levels: which time a transaction reads at, and what of it the commit depends on.
+//! Isolation levels: which snapshot a transaction reads, and which reads its commit validates.
 //!
-//! | level | its reads see | the commit depends on |
+//! | Level | Snapshot | Validated at commit |
 //! |---|---|---|
-//! | SERIALIZABLE | one time, with everything before it | all that was read |
-//! | REPEATABLE READ (snapshot isolation) | the same | what was locked |
-//! | READ COMMITTED | one time for each statement, and nothing older of what is locked | what was locked |
+//! | SERIALIZABLE | one per transaction | all reads |
+//! | REPEATABLE READ (snapshot isolation) | one per transaction | locked rows |
+//! | READ COMMITTED | one per statement; locked rows are current | locked rows |
 //!
-//! Servers know nothing of this. A write is made of what a locking read has found, at every level (the layer above sees to
-//! it), and a locking read finds the newest there is: if that is newer than the transaction's time, all that counts as read
-//! moves there first (`refresh`). So nobody's update is lost as long as what was locked is still the same when the
-//! transaction commits.
+//! Servers are unaware of isolation levels. At every level the SQL layer bases writes on locking
+//! reads, which return the newest version. If that version is above the read timestamp, the read
+//! set is refreshed first (`refresh`). No update is lost as long as locked rows are unchanged at
+//! commit.
 //!
-//! - V1. What the commit depends on is *firm*, and holds at the commit's time: it is refreshed as all reads are at SERIALIZABLE.
-//! - V2. A replicated lock proves the same without a refresh: nobody changes the key before it is released. A transaction that
-//!   must not fail at its commit ([`Txn::replicate_locks`]) takes such. Beyond [`MAX_FIRM`] keys any READ COMMITTED does: what
-//!   is refreshed must not grow over keys that others change.
-//! - V3. At READ COMMITTED only plain reads of the present statement bind it to a time. What has changed under them makes the
-//!   statement begin anew, in the same transaction and with all the locks that it has taken: so each attempt gets further.
-//!   Rows that come into a span whose rows were locked do not count: the statement began before them.
-//! - V4. What a statement must see is what was acknowledged before its first attempt began: later ones are uncertain of no more.
-//! - V5. A key that is locked FOR KEY SHARE is *kept*. Who takes it away at READ COMMITTED lays an intent there, looks above that for what
-//!   refers to it, and never looks again. So it is not enough to commit before that one in time: where the lock was lost, a refresh fails for
-//!   anything that others have written to the key. Who has written too late to be seen lies above that look, and has to refresh.
+//! - V1. The reads that the commit depends on are called *firm*. They are refreshed to the commit
+//!   timestamp, like all reads at SERIALIZABLE.
+//! - V2. A replicated lock gives the same guarantee without a refresh, since it blocks writers
+//!   until released. Transactions that must not fail at commit use them ([`Txn::replicate_locks`]).
+//!   So does READ COMMITTED beyond [`MAX_FIRM`] keys, because merged refresh spans would cover keys
+//!   that others change.
+//! - V3. At READ COMMITTED, only the current statement's plain reads tie it to a timestamp. If they
+//!   change, the statement restarts in the same transaction and keeps its locks, so each attempt
+//!   makes progress. Rows inserted into a span whose rows were locked are ignored, because the
+//!   statement began before them.
+//! - V4. A statement must see the commits acknowledged before its first attempt. Retries do not
+//!   extend its uncertainty interval.
+//! - V5. A key locked FOR KEY SHARE is *kept*. A READ COMMITTED transaction that removes the key
+//!   writes an intent and checks for references once, above that intent. Committing at a lower
+//!   timestamp than the remover is therefore not enough: if the lock was lost, a refresh fails on
+//!   any other transaction's write to the key. A reference written too late for the check lands
+//!   above it and forces that refresh.
 //!
-//! What no row lock protects and a write is made of nevertheless (a table's descriptor; that there is nothing in a span), whoever
-//! reads it declares to be firm ([`Txn::rely`]).
+//! If a write depends on data that no row lock protects (a table descriptor, or a span being
+//! empty), the reader must declare it firm with [`Txn::rely`].
 
 use bytes::Bytes;
 use kv::keys::successor;
@@ -36,48 +42,48 @@ use super::row_lock::RowLock;
 use super::{Phase, Txn};
 use crate::api::{BatchError, ErrorKind, LockStrength, WaitPolicy};
 
-/// Keys that are firm without a replicated lock, of a transaction at READ COMMITTED.
+/// Number of firm keys beyond which READ COMMITTED replicates its locks.
 const MAX_FIRM: usize = 1_000;
 
-/// What a transaction's reads are worth.
+/// A transaction's isolation level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// As if the transactions ran one after the other.
     #[default]
     Serializable,
-    /// All reads see one time, and no update is lost; of two transactions that each read what the other writes both may
-    /// commit. SQL calls it REPEATABLE READ.
+    /// Snapshot isolation (REPEATABLE READ in SQL): one snapshot and no lost updates, but write
+    /// skew is possible.
     Snapshot,
-    /// Each statement sees what was committed when it began, and changes rows as they are then.
+    /// Each statement sees the data committed before it began, and updates the latest row versions.
     ReadCommitted,
 }
 
 impl Txn {
-    /// At which level it runs.
+    /// Returns the isolation level.
     pub fn isolation(&self) -> Isolation {
         self.isolation
     }
 
-    /// Runs at another level from here on. Only before it has read or locked anything.
-    /// What reads the past stays as it is.
+    /// Sets the isolation level. Call before any read or lock. Ignored by historical transactions.
     pub fn set_isolation(&mut self, isolation: Isolation) {
         if !self.state.is_past {
             self.isolation = isolation;
         }
     }
 
-    /// Locks are replicated from here on, and so certain to be there at the commit. For a transaction that has to commit
-    /// whatever happens to lease holders: each locking read that finds something new costs a round of consensus.
+    /// Sets whether new locks are replicated, so that they survive lease changes. Each locking read
+    /// that takes a new lock then costs a round of consensus.
     pub fn replicate_locks(&mut self, replicate: bool) {
         self.replicates = replicate;
     }
 
-    /// What is read from here on holds at the commit, at every level; or need not. Returns how it was before.
+    /// Sets whether subsequent reads are validated at commit at every isolation level. Returns the
+    /// previous setting.
     pub fn rely(&mut self, rely: bool) -> bool {
         std::mem::replace(&mut self.relies, rely)
     }
 
-    /// As [`Txn::rely`], of one key, as if the present statement had read it.
+    /// Like [`Txn::rely`] for one key, as if the current statement had read it.
     pub fn rely_on(&mut self, key: &Bytes) {
         self.state.reads.insert(key.clone(), successor(key));
         if self.isolation != Isolation::Serializable {
@@ -85,14 +91,14 @@ impl Txn {
         }
     }
 
-    /// A statement begins. At READ COMMITTED it sees the present.
+    /// Begins a statement. At READ COMMITTED, this takes a new snapshot.
     pub async fn begin_statement(&mut self) -> Result<(), TxnError> {
         if self.isolation != Isolation::ReadCommitted {
             return Ok(());
         }
         self.ensure_open()?;
         (self.relies, self.repeats) = (false, 0);
-        // Of what earlier ones have read only that counts.
+        // Keep only the reads of earlier statements that the commit depends on.
         self.state.reads = self.firm.clone();
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
@@ -103,18 +109,17 @@ impl Txn {
         Ok(())
     }
 
-    /// True iff a statement that has failed with an error that asks for a new attempt can begin anew in the same transaction.
+    /// Returns whether a statement can restart in this transaction after a retryable error.
     pub fn can_repeat_statement(&self) -> bool {
         self.isolation == Isolation::ReadCommitted && matches!(self.phase, Phase::Open)
     }
 
-    /// How many attempts of the transaction, or of its present statement, have failed before this one.
+    /// Returns the number of failed attempts of the transaction and its current statement.
     pub fn failed_attempts(&self) -> u32 {
         self.state.meta.priority.saturating_add(self.repeats)
     }
 
-    /// Begins a statement of READ COMMITTED anew: what it has written since the savepoint is undone, what it has locked stays
-    /// locked.
+    /// Restarts a READ COMMITTED statement: undoes writes since the savepoint but keeps the locks.
     pub async fn repeat_statement(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
         self.ensure_open()?;
         if let Some(undone) = self.buffer.rollback_to(savepoint)? {
@@ -125,7 +130,7 @@ impl Txn {
         (self.pinned, self.relies) = (None, false);
         self.firm = self.firm_before.clone();
         self.state.reads = self.firm.clone();
-        // V4: what it knows of other clocks stays.
+        // Keep the uncertainty interval and observed timestamps (V4).
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
         let moved = self.refresh_reads(now, deadline).await;
         self.survives = false;
@@ -138,7 +143,7 @@ impl Txn {
         self.replicates || is_much
     }
 
-    /// Takes note of what a read has covered, and what it has found there.
+    /// Records the span that a read covered and the keys that it found.
     pub(super) fn note_read(
         &mut self,
         (start, end): (Bytes, Bytes),
@@ -147,7 +152,7 @@ impl Txn {
     ) {
         let config = &self.sender.config;
         let level = self.isolation;
-        // What was left out was not read.
+        // Skipped rows do not count as read.
         let skips = lock.is_some_and(|(lock, _)| lock.policy == WaitPolicy::Skip);
         let is_replicated = lock.is_some_and(|(_, is_replicated)| is_replicated);
         let by_rows = skips || (level == Isolation::ReadCommitted && lock.is_some());
@@ -168,7 +173,7 @@ impl Txn {
                 }
             }
         }
-        // A lock holds what it is for, and lets others change the rest.
+        // A locking read protects only its rows, not the rest of the span.
         if self.relies && lock.is_none() && level != Isolation::Serializable {
             self.firm.insert(start.clone(), end.clone());
         }
@@ -183,16 +188,16 @@ impl Txn {
         self.sender.env.mutation(Mutant::CommitOverLostLocks)
     }
 
-    /// Before the commit: from here on only what it depends on counts as read.
+    /// Reduces the read set to the reads that the commit depends on.
     pub(super) fn keep_firm_reads(&mut self) {
-        // Who deletes a span has counted what is in it.
+        // A span deletion depends on the scan that counted its rows.
         if self.isolation != Isolation::Serializable && self.erased.is_empty() {
             self.state.reads = std::mem::take(&mut self.firm);
         }
     }
 
-    /// What a server's refusal means. At READ COMMITTED the transaction survives it if only the present statement has to see
-    /// another time.
+    /// Converts a batch error. A READ COMMITTED transaction survives if only the current statement
+    /// needs a new timestamp.
     pub(super) fn refusal(&mut self, error: &BatchError) -> TxnError {
         let is_of_statement = matches!(error.kind(), ErrorKind::RetryAt | ErrorKind::RefreshFailed);
         self.survives =

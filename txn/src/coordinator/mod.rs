@@ -1,44 +1,46 @@
-//! The gateway's side of a transaction.
+//! The transaction coordinator, which runs on the gateway.
 //!
-//! Promise: what a [`Txn`] reads is one state of the database, with its own writes over it; on
-//! [`Txn::commit`] all its writes become visible at one timestamp at which all its reads still hold, or none
-//! does, or the caller is told that this is not known. Weaker levels promise less of the reads: `isolation`.
+//! A [`Txn`] reads one snapshot plus its own writes. On [`Txn::commit`], either all its writes
+//! become visible at one timestamp at which its reads are still valid, or none does, or the caller
+//! learns that the outcome is unknown. See `isolation` for the weaker levels.
 //!
-//! Flow, from the caller down, each concern a file:
+//! Modules, from the caller down:
 //!
-//! 1. `buffer`: writes stay here until the commit; savepoints cost nothing. A transaction that outgrows it sends its
-//!    writes as intents before (`flush`), and goes on meanwhile (`pipeline`): from then on the servers have them, and the gateway knows only spans.
-//! 2. `read`: reads go to the lease holders, range by range, and the buffer is laid over what comes back.
-//!    A locking read takes its locks at the lease holder, where contention waits (`wait`).
-//! 3. `refresh`: where a server finds that the read timestamp is too early, everything read so far (`spans`)
-//!    is checked to be the same at a later one, and the transaction moves there.
-//!    `certainty` spares read-only work these moves.
-//! 4. `erase`: the deletion of whole spans, which is all that its transaction writes.
-//! 5. `commit`: one phase on one range; otherwise intents, and the record at the anchor beside them (`stage`) or behind them. `heartbeat`
-//!    tells others meanwhile that the transaction lives; `cleanup` resolves what is left, after the answer. `commit_wait` holds the answer
-//!    back, if it is asked to.
-//! 6. `state`: the timestamps, and what is known of the nodes' clocks.
-//! 7. `session`: locks that outlive transactions.
-//! 8. `sender`: finding ranges, dividing work among them, following them when they move.
+//! 1. `buffer` holds writes until the commit, which makes savepoints cheap. A transaction that
+//!    outgrows it sends intents early (`flush`) without waiting (`pipeline`), and then tracks only
+//!    their spans.
+//! 2. `read` queries leaseholders range by range and overlays the buffer. Locking reads lock and
+//!    wait at the leaseholder (`wait`).
+//! 3. `refresh` advances the read timestamp when a server requires it, after checking that the read
+//!    set (`spans`) is unchanged. `certainty` avoids this for read-only work.
+//! 4. `erase` deletes whole spans, as a transaction's only write.
+//! 5. `commit` uses one phase on a single range. Otherwise it writes intents and a record, in
+//!    parallel (`stage`) or in sequence. `heartbeat` keeps the transaction alive, `cleanup`
+//!    resolves intents after the acknowledgement, and `commit_wait` optionally delays the
+//!    acknowledgement.
+//! 6. `state` holds the timestamps and observed clock readings.
+//! 7. `session` provides locks that outlive transactions.
+//! 8. `sender` finds ranges, divides work among them and retries when they move.
 //!
-//! Invariants (beside those of the files):
+//! Invariants across modules:
 //!
-//! - G1. The anchor never changes once anything carries it.
-//! - G2. A key is in `locks` before a request that may lock it leaves, or (scans) when the answer arrives, be it an
-//!   error; all buffered keys count as held from the first intent on. A lock of an unanswered scan is not known here: it
-//!   has no version behind it, and whoever waits for it finds out that its owner is gone, since whatever ends a
-//!   transaction that may have locked something tells its anchor.
-//! - G3. Every read is recorded before the next request leaves.
-//! - G4. After [`TxnError::Retry`] the transaction is dead; its locks are on their way to be released.
+//! - G1. The anchor never changes once a request has carried it.
+//! - G2. A key enters `locks` before a request that may lock it is sent or, for scans, when the
+//!   response or error arrives. All buffered keys count as held from the first intent on. Locks of
+//!   an unanswered scan are not tracked. They guard no write, and waiters detect them as orphaned,
+//!   because a transaction that may hold locks always reports its end to the anchor.
+//! - G3. Every read is recorded before the next request is sent.
+//! - G4. After [`TxnError::Retry`] the transaction has failed and its locks are being released.
 //! - G5. Heartbeats begin before the first lock or intent can exist, and end with the `Txn`.
-//! - G6. Once a commit has begun, the writes do not change.
-//! - G7. A write is in the buffer, or in flight, or in an intent that is known to be laid, or undone and its number ignored by
-//!   everybody (`TxnMeta::ignored`, the record, the resolutions). Every key with an intent is in the buffer or in `laid`.
+//! - G6. The writes do not change once a commit has begun.
+//! - G7. Every write is buffered, in flight, a confirmed intent, or rolled back with its sequence
+//!   number ignored everywhere (`TxnMeta::ignored`, the record, resolutions). Every key with an
+//!   intent is in the buffer or in `laid`.
 //!
-//! Hazards: a `Txn` that is dropped is rolled back in the background, unless a commit that was on its way arrives first. A
-//! future of it that is dropped may leave locks behind, which its rollback releases.
+//! Hazards: a dropped `Txn` rolls back in the background, unless an in-flight commit arrives first.
+//! Dropping one of its futures may leave locks, which the rollback releases.
 //!
-//! Not done: flushing the buffer for reads that are evaluated elsewhere.
+//! Not implemented: flushing the buffer for reads that are evaluated elsewhere.
 
 mod buffer;
 mod certainty;
@@ -108,13 +110,13 @@ use spans::SpanSet;
 use state::TxnState;
 use wait::NumberLine;
 
-/// Returns to a savepoint behind which writes had been sent, at most.
+/// Maximum number of ignored sequence ranges, which arise from rolling back sent writes.
 const MAX_IGNORED: usize = 10_000;
 
-/// How far a transaction has come.
+/// A transaction's lifecycle state.
 enum Phase {
     Open,
-    /// Dead, and cleaned up after: nothing was or will be committed.
+    /// Failed, with cleanup started. Nothing was or will be committed.
     Failed(TxnError),
     /// A commit is on its way, and its outcome is not known.
     Committing,
@@ -129,51 +131,53 @@ pub struct Txn {
     buffer: WriteBuffer,
     /// Locked keys, with the numbers of their locks.
     locks: BTreeMap<Bytes, u32>,
-    /// Those of them that nobody may take away, and whose locks are not replicated (V5 of `isolation`).
+    /// Keys with unreplicated FOR KEY SHARE locks, which need a stricter refresh
+    /// (V5 of `isolation`).
     kept: BTreeSet<Bytes>,
     lock_numbers: NumberLine,
     lock_timeout: Option<Duration>,
-    /// Whose the locks of its session are.
+    /// The transaction that owns this session's advisory locks.
     session: Option<TxnMeta>,
     wait_observer: Option<Arc<dyn LockWaitObserver>>,
     isolation: Isolation,
-    /// What the commit depends on at a level below SERIALIZABLE (`isolation`).
+    /// The reads that the commit depends on below SERIALIZABLE (`isolation`).
     firm: SpanSet,
-    /// The same when the present statement began.
+    /// `firm` at the start of the current statement.
     firm_before: SpanSet,
     /// How often the present statement has been repeated.
     repeats: u32,
-    /// What is read now is firm.
+    /// New reads are added to `firm`.
     relies: bool,
     /// Locks are replicated.
     replicates: bool,
     certainty: Certainty,
-    /// The last error was about the present statement alone.
+    /// The last error failed only the current statement.
     survives: bool,
     /// Locks are being released.
     releasing: Option<oneshot::Receiver<()>>,
-    /// Spans that the commit deletes as a whole. Nothing else is written then, or read any more.
+    /// Spans that the commit deletes with range tombstones. Excludes other writes and later reads.
     erased: Vec<Span>,
-    /// Over the keys of the intents that are no longer in the buffer.
+    /// Covers the keys of writes that have left the buffer.
     laid: SpanSet,
-    /// Those of them that may not be intents yet.
+    /// Pipelined writes that are not yet confirmed as intents.
     flight: Option<Flight>,
     /// Intents may exist: in `laid`, and for the buffered writes.
     flushed: bool,
-    /// Plain reads see own writes up to this number, and not what was written through since; see [`Txn::write_through`].
+    /// Plain reads see the transaction's own writes only up to this sequence number. See
+    /// `Txn::pin`.
     pinned: Option<u32>,
     /// Runs from before the first lock or intent.
     heartbeater: Option<Heartbeater>,
     phase: Phase,
-    /// Since when its record may be staged: others may commit it (`stage`).
+    /// When the staging request was sent. From then on, recovery may commit the transaction.
     staged: Option<Duration>,
-    /// A commit has begun. Open nevertheless: its future was dropped half-way.
+    /// A commit has begun. If a later call finds `phase` still `Open`, its future was dropped.
     committing: bool,
-    /// Its caller hears of the commit when that is past on all clocks.
+    /// Delay the acknowledgement until all clocks have passed the commit timestamp.
     commit_wait: bool,
     commit_deadlines: Vec<CommitDeadline>,
     deadline: Option<Duration>,
-    /// Until it ends, what it may read is kept.
+    /// Holds back garbage collection until the transaction ends.
     runs: Option<Runs>,
 }
 
@@ -227,9 +231,9 @@ impl Txn {
         }
     }
 
-    /// Reads as of `ts` from here on, which is at or before the present: exactly what everybody is shown who reads as of then.
-    /// Any replica may serve that, if it is some seconds ago; then it waits for nobody. Writes and locks nothing from here on,
-    /// whatever its isolation level was. Only before it has read, locked or written anything.
+    /// Makes this a read-only historical transaction at `ts`, which must not be in the future. All
+    /// readers at `ts` see the same data. If `ts` is a few seconds old, any replica can serve it
+    /// without waiting. Call before any read, lock or write.
     pub fn look_back(&mut self, ts: Timestamp) -> Result<(), TxnError> {
         self.ensure_open()?;
         let is_new = !self.has_read() && self.buffer.is_empty() && self.heartbeater.is_none();
@@ -243,7 +247,7 @@ impl Txn {
         Ok(())
     }
 
-    /// The transaction as others know it.
+    /// Returns the metadata that requests carry.
     pub fn meta(&self) -> &TxnMeta {
         &self.state.meta
     }
@@ -258,18 +262,18 @@ impl Txn {
         Timestamp::from_raw(self.state.meta.began)
     }
 
-    /// The time that its reads see. Moves forward now and then, with all earlier reads still valid.
+    /// Returns the read timestamp. It may advance, provided that earlier reads remain valid.
     pub fn read_ts(&self) -> Timestamp {
         self.state.read_ts()
     }
 
-    /// True iff it has read anything: then its reads are bound to a time.
+    /// Returns whether the read set is non-empty, which ties the transaction to its read timestamp.
     pub fn has_read(&self) -> bool {
         !self.state.reads.is_empty()
     }
 
-    /// Reads at the present time from here on, if everything that was read so far is still the same there. If not, the
-    /// transaction is dead. What it reads afterwards has all that was acknowledged before, whatever this node's clock shows.
+    /// Advances the read timestamp to the present, and fails the transaction if earlier reads have
+    /// changed. Later reads see all previously acknowledged commits, regardless of clock skew.
     pub async fn catch_up(&mut self) -> Result<(), TxnError> {
         self.ensure_open()?;
         let (now, deadline) = (self.sender.env.clock.now(), self.op_deadline());
@@ -282,8 +286,9 @@ impl Txn {
         Ok(())
     }
 
-    /// As [`Txn::catch_up`], and not below its own intents, if that is possible; the transaction goes on where it was if not, and this is false.
-    /// A statement of READ COMMITTED, whose rows may have left, is uncertain of no more than before (V4 of `isolation`).
+    /// Like [`Txn::catch_up`], and advances at least to the write timestamp. If that is impossible,
+    /// returns false and leaves the transaction usable. A READ COMMITTED statement, which may
+    /// already have sent rows, keeps its uncertainty interval (V4 of `isolation`).
     pub async fn try_catch_up(&mut self) -> Result<bool, TxnError> {
         self.ensure_open()?;
         if self.state.is_shared {
@@ -306,13 +311,14 @@ impl Txn {
         }
     }
 
-    /// The commit must happen below this timestamp (the end of a schema lease, say) and all others that were given, or
-    /// it fails with [`TxnError::DeadlineExceeded`].
+    /// Adds a deadline for the commit timestamp, such as the end of a schema lease. Missing any
+    /// deadline fails the commit with [`TxnError::DeadlineExceeded`].
     pub fn commit_before(&mut self, deadline: CommitDeadline) {
         self.commit_deadlines.push(deadline);
     }
 
-    /// The commit is to happen at this time or later, which is at or before the present on some node's clock: behind whatever was acknowledged by then.
+    /// Requires a commit timestamp of at least `ts`, which some node's clock must have reached.
+    /// This orders the commit after those acknowledged by then.
     pub fn commit_after(&mut self, ts: Timestamp) {
         self.state.forward_writes(ts);
     }
@@ -328,13 +334,14 @@ impl Txn {
         self.settle(read)
     }
 
-    /// As [`Txn::get`], and nobody else writes or locks the key before this transaction ends. Waits for others.
+    /// Like [`Txn::get`], and locks the key exclusively until the transaction ends. Waits for
+    /// conflicting locks.
     pub async fn get_for_update(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
         self.get_locked(key, RowLock::UPDATE).await
     }
 
-    /// The value of a key that is about to be written, without a lock: if nobody else wants it now. None: it takes a lock. Should
-    /// somebody come before the commit, this transaction has to run again, and had better lock the key then.
+    /// Optimistically reads an uncontended key that is about to be written. Returns `None` if a
+    /// lock is needed. A conflict before the commit forces a retry, which should lock the key.
     pub fn get_unlocked(&mut self, key: &Bytes) -> Result<Option<Option<Bytes>>, TxnError> {
         self.ensure_writes()?;
         self.ready(key)?;
@@ -345,7 +352,7 @@ impl Txn {
         Ok(self.glance(key, true))
     }
 
-    /// As [`Txn::get_for_update`], with another lock. A key that is left out has no value.
+    /// Like [`Txn::get_for_update`] with the given lock. A skipped key yields `None`.
     pub async fn get_locked(
         &mut self,
         key: Bytes,
@@ -358,13 +365,12 @@ impl Txn {
         self.settle(read)
     }
 
-    /// The values of many keys, in the order of the keys. A request for each range and portion of a batch's size, not
-    /// one for each key.
+    /// Returns the values of `keys` in order, batching the requests by range.
     pub async fn get_many(&mut self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>, TxnError> {
         self.many(keys, None).await
     }
 
-    /// As [`Txn::get_many`], bound to nothing: see [`Txn::look_at_rows`].
+    /// Like [`Txn::get_many`], without adding to the read set. See [`Txn::look_at_rows`].
     pub async fn look_at_many(
         &mut self,
         keys: &[Bytes],
@@ -385,7 +391,7 @@ impl Txn {
         self.settle(read).map(|read| read.values)
     }
 
-    /// As [`Txn::get_many`], with a lock on every key as by [`Txn::get_for_update`]. After an error some may be locked.
+    /// Like [`Txn::get_many`], and locks every key FOR UPDATE. An error may leave some locked.
     pub async fn get_many_for_update(
         &mut self,
         keys: &[Bytes],
@@ -393,7 +399,7 @@ impl Txn {
         self.get_many_locked(keys, RowLock::UPDATE).await
     }
 
-    /// As [`Txn::get_many_for_update`], with another lock. A key that is left out has no value.
+    /// Like [`Txn::get_many_for_update`] with the given lock. A skipped key yields `None`.
     pub async fn get_many_locked(
         &mut self,
         keys: &[Bytes],
@@ -417,8 +423,8 @@ impl Txn {
         Ok(rows.to_vec())
     }
 
-    /// As [`Txn::scan`], with a lock on every row found (and on some beyond, where this transaction's own
-    /// writes fill the limit). Keys without a row are not locked.
+    /// Like [`Txn::scan`], and locks every row found. May lock further rows if buffered writes fill
+    /// the limit. Absent keys are not locked.
     pub async fn scan_for_update(
         &mut self,
         start: Bytes,
@@ -430,7 +436,7 @@ impl Txn {
         Ok(rows.to_vec())
     }
 
-    /// The last `limit` rows of `[start, end)`, descending. What lies before them is not read.
+    /// Returns the last `limit` rows of `[start, end)`, descending. Earlier keys are not read.
     pub async fn scan_reverse(
         &mut self,
         start: Bytes,
@@ -441,7 +447,7 @@ impl Txn {
         Ok(rows.to_vec())
     }
 
-    /// The first `limit` rows of `[start, end)` in an order, with a lock on every row found if one is asked for, as by
+    /// Returns the first `limit` rows of a span in `order`, optionally locking them like
     /// [`Txn::scan_for_update`].
     pub async fn scan_rows(
         &mut self,
@@ -456,9 +462,10 @@ impl Txn {
         self.span(span, order, limit, lock, None).await
     }
 
-    /// The rows that [`Txn::scan_rows`] would lock now, without those that others keep it from, for whoever locks some of them and reads
-    /// them again: nothing is locked, nobody is waited for, and what was found does not have to hold at the commit, nor with the next page.
-    /// Rows are left out only if the lock's policy is to skip them; any other policy makes this a `peek`.
+    /// Returns candidate rows for a caller that will lock and reread some of them. Takes no locks
+    /// and adds nothing to the read set, so the rows need not be valid at commit or consistent
+    /// across pages. With the skip policy, it omits rows with conflicting locks instead of waiting.
+    /// With any other policy, this is a `peek`.
     pub async fn look_at_rows(
         &mut self,
         span: (Bytes, Bytes),
@@ -501,12 +508,12 @@ impl Txn {
         self.buffer.put(key, None)
     }
 
-    /// True iff so many writes, of so many bytes together, can be buffered: none of them fails for being too much.
+    /// Returns whether `keys` more writes totalling `bytes` are certain to fit in the buffer.
     pub fn has_room(&self, keys: usize, bytes: usize) -> bool {
         self.buffer.has_room(keys, bytes)
     }
 
-    /// Marks the present state of the writes and of the locks.
+    /// Creates a savepoint for writes and locks.
     pub fn savepoint(&mut self) -> Result<Savepoint, TxnError> {
         self.ensure_open()?;
         self.ensure_goes_on()?;
@@ -515,8 +522,8 @@ impl Txn {
         Ok(savepoint)
     }
 
-    /// Undoes the writes since the savepoint, which stays, while later ones are gone. What was locked since is free for
-    /// others soon; [`Txn::released`] says when.
+    /// Undoes the writes since the savepoint and drops later savepoints. Locks taken since are
+    /// released in the background; see [`Txn::released`].
     pub fn rollback_to(&mut self, savepoint: Savepoint) -> Result<(), TxnError> {
         self.ensure_open()?;
         if self.state.meta.ignored.len() >= MAX_IGNORED {
@@ -533,7 +540,7 @@ impl Txn {
         Ok(())
     }
 
-    /// True iff the deliberate bug `mutant` is selected, for what is built on transactions.
+    /// Returns whether the deliberate bug `mutant` is enabled. For use by higher layers.
     pub fn mutation(&self, mutant: Mutant) -> bool {
         self.sender.env.mutation(mutant)
     }
@@ -546,8 +553,8 @@ impl Txn {
         Ok(())
     }
 
-    /// Commits, and returns the timestamp at which it happened. Whatever comes back, the transaction has ended;
-    /// [`TxnError::Ambiguous`] is the only error after which its writes may be there.
+    /// Commits and returns the commit timestamp. The transaction ends in every case.
+    /// [`TxnError::Ambiguous`] is the only error after which its writes may have committed.
     pub async fn commit(&mut self) -> Result<Timestamp, TxnError> {
         self.ensure_open()?;
         self.committing = true;
@@ -555,7 +562,7 @@ impl Txn {
             Ok(ts) => {
                 observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
                 let awaited = self.awaited(ts).await;
-                // Locks of a transaction that wrote nothing; the others are dealt with.
+                // Without writes, no commit protocol ran, so release the locks here.
                 if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
                     self.abandon();
                     self.end_as(Phase::Ended);
@@ -580,7 +587,8 @@ impl Txn {
         }
     }
 
-    /// Ends the transaction without a trace, unless a commit that is on its way arrives first. What it holds is released in the background; [`Txn::released`] says when.
+    /// Rolls back, unless an in-flight commit arrives first. Locks and intents are released in the
+    /// background; see [`Txn::released`].
     pub fn rollback(&mut self) {
         self.abandon();
         self.end_as(Phase::Ended);
@@ -620,7 +628,7 @@ impl Txn {
             Phase::Open if self.committing && self.staged.is_some() => {
                 return Err(TxnError::Ambiguous);
             }
-            // Some intents may be there already, so that neither the writes nor the protocol can change.
+            // Intents may already exist, so neither the writes nor the protocol can change.
             Phase::Open if self.committing => {
                 return self.settle(Err(TxnError::retry("the commit was interrupted")));
             }
@@ -633,7 +641,7 @@ impl Txn {
         self.settle(alive)
     }
 
-    /// The past is read, and that is all.
+    /// Rejects writes and locks in a historical transaction.
     fn ensure_writes(&self) -> Result<(), TxnError> {
         match self.state.is_past {
             true => Err(TxnError::ReadOnly),
@@ -648,7 +656,7 @@ impl Txn {
         }
     }
 
-    /// A transaction that must be run again cannot go on (G4).
+    /// Fails the transaction if `result` requires a restart (G4).
     fn settle<T>(&mut self, result: Result<T, TxnError>) -> Result<T, TxnError> {
         let survives = std::mem::take(&mut self.survives);
         if let Err(error) = &result
@@ -661,7 +669,7 @@ impl Txn {
         result
     }
 
-    /// Before the first request leaves that may lock something or lay an intent.
+    /// Sets the anchor and starts heartbeats. Call before any request that may lock or write.
     fn hold(&mut self, anchor: &Bytes) {
         self.state.anchor_at(anchor, &self.sender.env);
         if self.heartbeater.is_none() {
@@ -669,7 +677,7 @@ impl Txn {
         }
     }
 
-    /// Own writes up to this number are seen by what is read next; by default all.
+    /// Limits the next read to own writes up to `sequence`. `None` shows all.
     fn see_until(&mut self, sequence: Option<u32>) {
         self.state.meta.sequence = sequence.unwrap_or(self.buffer.sequence());
     }
@@ -679,7 +687,8 @@ impl Txn {
         self.locks.keys().cloned().chain(written).collect()
     }
 
-    /// Releases what the transaction holds, if it has not ended. Of a commit that has left, the record decides (C3 of `cleanup`).
+    /// Releases the locks and intents of an unfinished transaction. If a commit was sent, the
+    /// record decides (C3 of `cleanup`).
     fn abandon(&mut self) {
         observer::report(&self.sender.env, || TxnEvent::Abandoned(self.id().clone()));
         self.flight = None;
@@ -709,7 +718,7 @@ impl Txn {
     }
 }
 
-/// A bound of a span, no longer than need be: no key lies between what is longer than every key and what it begins with.
+/// Truncates an overlong span bound without changing which valid keys the span contains.
 fn bound(key: Bytes) -> Bytes {
     if key.len() <= MAX_KEY_BYTES + 1 { key } else { successor(&key[..MAX_KEY_BYTES]) }
 }

@@ -26,7 +26,8 @@ impl Txn {
         self.look_at_rows(span, Order::Ascending, limit, RowLock::UPDATE).await
     }
 
-    /// Adds a span to the read set. The caller must have peeked at it at the current read timestamp.
+    /// Adds a span to the read set. The caller must have peeked at it at the current read
+    /// timestamp.
     pub fn track_read(&mut self, span: (Bytes, Bytes)) {
         self.note_read(span, None, std::iter::empty());
     }

@@ -1,22 +1,26 @@
-//! Writes that are in flight while their transaction goes on: a large one makes its next rows while the last are replicated.
+//! Write pipelining: a large transaction produces more rows while earlier ones replicate.
 //!
 //! ```text
-//!  buffer ── is full ─▶ in flight ── all batches answered ─▶ landed: intents
-//!                          │ in the background, once            ▲
-//!                          └─ refused, or no answer ─▶ sent again by whoever has to wait for them
+//!  buffer ── full ─▶ in flight ── all batches succeed ─▶ landed (intents)
+//!                       │ one background attempt            ▲
+//!                       └─ refused or unanswered ─▶ resent by the next operation that waits
 //! ```
 //!
-//! (After CockroachDB's write pipelining. There a lease holder answers before it replicates, and the commit asks once more; here
-//! the gateway does not wait for the one answer.)
+//! This is modelled on CockroachDB's write pipelining, where the leaseholder responds before
+//! replicating and the commit verifies the writes. Here there is one response, which the gateway
+//! awaits later.
 //!
-//! - P1. One buffer's worth is in flight at a time. It has landed before anything else is written, and before the commit.
-//! - P2. It has landed before one of its keys is read: neither the buffer has them any more, nor the servers for certain.
-//! - P3. In the background nobody is waited for, nothing fails, and no read moves in time. All that happens when it lands, to the
-//!   operation that asks for it; if that fails, or is dropped, the writes are still in flight.
-//! - P4. What a return to a savepoint has undone meanwhile is not sent again.
+//! - P1. At most one buffer of writes is in flight. It lands before further writes or the commit
+//!   are sent.
+//! - P2. It lands before any of its keys is read, because they have left the buffer and may not
+//!   have reached the servers.
+//! - P3. The background attempt never waits for locks, reports errors or refreshes reads. The
+//!   operation that calls `land` does that. If it fails or is dropped, the writes remain in flight.
+//! - P4. Writes undone by a savepoint rollback are not resent.
 //!
-//! HAZARD: the answers may be from before the present statement began. What they say of their nodes' clocks would make it certain
-//! of too much (T3 of `coordinator::state`), so only the time of the intents is taken from them.
+//! HAZARD: responses may predate the current statement, so their clock readings would wrongly
+//! shrink its uncertainty interval (T3 of `coordinator::state`). Only their write timestamps are
+//! used.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -34,20 +38,20 @@ use super::sender::{FanOutDeadline, Sender, writes};
 use super::wait::LockWait;
 use crate::api::{BatchRequest, Put};
 
-/// Writes that have left the buffer, and are not known to be intents. When it is dropped, no more of them are sent.
+/// Writes that have left the buffer but are unconfirmed. Dropping this stops further sends.
 pub(super) struct Flight {
     /// Ascending by key and number.
     puts: Arc<[Put]>,
-    /// None: it was taken, and landing has failed.
+    /// `None` if a failed `land` has consumed the report.
     report: Option<oneshot::Receiver<Report>>,
 }
 
-/// What has come of the attempt in the background, if all its batches were answered.
+/// The result of a background attempt whose batches were all answered.
 #[derive(Default)]
 struct Report {
     /// Ascending by key and number.
     refused: Vec<Put>,
-    /// The others lie at this time or below.
+    /// Upper bound for the timestamps of the successful writes.
     write_ts: Timestamp,
 }
 
@@ -80,7 +84,7 @@ async fn attempt(
 }
 
 impl Txn {
-    /// Empties the buffer, and waits only for what was in flight before.
+    /// Sends the buffer in the background, after waiting for the previous in-flight writes.
     pub(super) async fn take_off(&mut self) -> Result<(), TxnError> {
         self.land().await?;
         if self.cover_buffered().is_empty() {
@@ -105,12 +109,12 @@ impl Txn {
         Ok(())
     }
 
-    /// True iff a read of the key has to wait, by P2.
+    /// Returns whether a read of the key must wait for an in-flight write (P2).
     pub(super) fn is_in_flight(&self, key: &Bytes) -> bool {
         self.first_in_flight(key) == Some(key)
     }
 
-    /// The same of a half-open span.
+    /// Returns whether a half-open span contains an in-flight write.
     pub(super) fn has_in_flight(&self, start: &Bytes, end: &Bytes) -> bool {
         self.first_in_flight(start).is_some_and(|key| key < end)
     }
@@ -119,7 +123,7 @@ impl Txn {
         self.flight.as_ref()?.first_from(from).filter(|_| !self.mutation(Mutant::ReadPassesWrites))
     }
 
-    /// Waits until all that is in flight is intents.
+    /// Waits until all in-flight writes are intents.
     pub(super) async fn land(&mut self) -> Result<(), TxnError> {
         let Some(flight) = &mut self.flight else { return Ok(()) };
         let report = match &mut flight.report {

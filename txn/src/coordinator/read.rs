@@ -1,9 +1,11 @@
-//! Reads: from the lease holders, seen through the write buffer.
+//! Reads from leaseholders, overlaid with the write buffer.
 //!
-//! - R1. A transaction sees what it has written itself, in a span too.
-//! - R2. A span is read range by range, and page by page, each from where the one before has ended: nothing is left out.
-//! - R3. The intents of a transaction that others have given up go, and it may not have heard of that yet. So whoever has laid intents
-//!   believes an answer only if it is known to have lived beyond it: by its last beat, or by one more.
+//! - R1. A transaction sees its own writes, also in scans.
+//! - R2. A scan proceeds by range and page, each starting where the previous one ended, with no
+//!   gaps.
+//! - R3. An aborted transaction may lose its intents before it learns of the abort. A transaction
+//!   with intents therefore trusts a response only if its last heartbeat, or an extra one, proves
+//!   that it was still live afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +31,7 @@ use crate::rows::{Rows, RowsBuilder};
 /// Rows that one request asks for at most.
 const PAGE_ROWS: usize = 10_000;
 
-/// What was read of many keys.
+/// The result of a multi-key read.
 pub(super) struct KeysRead {
     /// In the order of the keys.
     pub(super) values: Vec<Option<Bytes>>,
@@ -40,9 +42,9 @@ pub(super) struct KeysRead {
 /// Which range a read goes to.
 #[derive(Clone, Copy)]
 enum At<'k> {
-    /// The one that holds the key.
+    /// The range that contains the key.
     Key(&'k Bytes),
-    /// The one that holds the last keys before the first of the two, none of them below the second.
+    /// The range that contains the last keys of a span, given as `(end, start)`.
     Before(&'k Bytes, &'k Bytes),
 }
 
@@ -82,7 +84,7 @@ impl Txn {
         })
     }
 
-    /// A key's value, if it is on this node and to be had at once. None: it takes a request.
+    /// Tries the local fast path for a point read. Returns `None` if a request is needed.
     pub(super) fn glance(&mut self, key: &Bytes, to_write: bool) -> Option<Option<Bytes>> {
         if self.state.is_past || self.is_in_flight(key) || self.must_end_uncertainty() {
             return None;
@@ -97,9 +99,9 @@ impl Txn {
         Some(sight.value)
     }
 
-    /// Keys in any order, also twice. One request for those of a range, up to the bounds of a batch; one after the
-    /// other and in the order of the keys, so that two transactions that lock the same keys do not cross. What is only
-    /// looked at ([`Txn::look_at_rows`]) is not remembered as read.
+    /// Reads keys given in any order, possibly repeated. Sends per-range batches sequentially in
+    /// key order, so that transactions locking the same keys do not deadlock. With `look`
+    /// ([`Txn::look_at_rows`]), the keys are not added to the read set.
     pub(super) async fn read_keys(
         &mut self,
         keys: &[Bytes],
@@ -159,7 +161,7 @@ impl Txn {
         Ok(KeysRead { values: keys.iter().map(value).collect(), own })
     }
 
-    /// True iff nobody can have taken intents of the transaction away until now. By R3.
+    /// Returns whether the transaction's intents cannot have been removed yet (R3).
     fn has_its_intents(&self) -> bool {
         let lasts =
             |heartbeater: &Heartbeater| self.sender.env.clock.now() < heartbeater.lasts().get();
@@ -168,20 +170,20 @@ impl Txn {
             || self.mutation(Mutant::AbortedReadsOn)
     }
 
-    /// Finds out whether the transaction still lives.
+    /// Sends a heartbeat to confirm that the transaction is live.
     async fn show_life(&self, deadline: Duration) -> Result<(), TxnError> {
         let heartbeater = self.heartbeater.as_ref().ok_or_else(aborted_error)?;
         heartbeater.beat_now(&self.sender, &self.state.meta, deadline).await
     }
 
-    /// True iff the transaction's record is to be there, and this range, which has its anchor, has not said that it is.
+    /// Returns whether `range` holds the anchor and the record is needed but not yet confirmed.
     fn needs_record(&self, range: &RangeDescriptor) -> bool {
         let has_none = |heartbeater: &Heartbeater| heartbeater.lasts().get() == Timestamp::ZERO;
         self.heartbeater.as_ref().is_some_and(has_none)
             && range.contains_key(&self.state.meta.anchor)
     }
 
-    /// Before a request for these keys is sent: an answer that never comes may have locked them.
+    /// Records keys as locked before sending, since a request may lock them and lose its response.
     fn may_lock(&mut self, lock: Option<RowLock>, keys: &[Bytes]) -> Result<(), TxnError> {
         let (Some(_), Some(first)) = (lock, keys.first()) else { return Ok(()) };
         if self.locks.len() >= self.sender.config.max_locks && !self.locks.contains_key(first) {
@@ -195,7 +197,7 @@ impl Txn {
         Ok(())
     }
 
-    /// Gets of those of the keys that a range has.
+    /// Returns a function that builds the gets for the keys on a given range.
     fn gets(
         &self,
         keys: &[Bytes],
@@ -215,7 +217,7 @@ impl Txn {
         }
     }
 
-    /// The first keys, within the bounds of a batch.
+    /// Returns the longest prefix of `keys` that fits in a batch.
     fn portion<'k>(&self, keys: &'k [Bytes]) -> &'k [Bytes] {
         let config = &self.sender.config;
         let mut bytes = 0;
@@ -227,8 +229,8 @@ impl Txn {
         &keys[..count.max(1)]
     }
 
-    /// Rows of `[start, end)`, from one end of it, `limit` at most. What lies behind the last of them is neither read nor
-    /// remembered as read; nor is anything that is only looked at.
+    /// Reads up to `limit` rows from one end of `[start, end)`. Only the scanned part enters the
+    /// read set, and with `look` nothing does.
     pub(super) async fn read_span(
         &mut self,
         (mut start, mut end): (Bytes, Bytes),
@@ -241,17 +243,17 @@ impl Txn {
             self.land().await?;
         }
         let mut rows = RowsBuilder::default();
-        // Between the two is what is left.
+        // `[start, end)` is the unread remainder.
         while start < end && rows.len() < limit {
             let mut number = 0;
             if lock.is_some() {
-                // Which keys will be locked is not known yet: the record may live under any key. But the empty
-                // key stands for having no anchor.
+                // The locked keys are not known yet, but any key can be the anchor except the empty
+                // key, which means "no anchor".
                 self.hold(&start.clone().max(Bytes::from_static(b"\0")));
                 number = self.lock_numbers.take();
             }
             let locked = lock.map(|lock| (lock, self.replicates()));
-            // Rows that buffered deletions eat are asked for in the next turn.
+            // The next iteration makes up for rows hidden by buffered deletions.
             let page = (limit - rows.len()).min(PAGE_ROWS) as u32;
             let clip = |range: &RangeDescriptor| Span {
                 start: start.clone().max(range.start.clone()),
@@ -322,8 +324,8 @@ impl Txn {
         Ok(rows.finish())
     }
 
-    /// Sends reads to the range of `at` (`read_on` says which, at least one), waiting for others and moving the
-    /// transaction in time where the answer demands it. What was read must be recorded before anything else is sent.
+    /// Sends the reads from `read_on` (at least one) to the range of `at`, waiting and refreshing
+    /// as required. The caller must record them before sending anything else.
     async fn read(
         &mut self,
         at: At<'_>,
@@ -344,7 +346,8 @@ impl Txn {
             };
             let range = range.map_err(TxnError::from_send)?;
             let mut requests: Vec<_> = read_on(&range).into_iter().map(request).collect();
-            // A transaction whose locks outlive lease holders must do so itself: its record is written with the first.
+            // A transaction with replicated locks must itself survive lease changes, so write its
+            // record with the first lock.
             let beats = lock.is_some() && self.replicates() && self.needs_record(&range);
             if beats {
                 let now = self.sender.env.clock.now().raw();
@@ -405,8 +408,8 @@ fn rows_of(response: Response) -> Result<Rows, TxnError> {
     response.into_rows().ok_or_else(cut)
 }
 
-/// Appends to `out`, up to `limit` rows, what the server found in a span with the buffered writes of that span
-/// laid over it. Both are in one order, in which a key comes before another.
+/// Appends the server's rows, overlaid with buffered writes, until `out` has `limit` rows. Both
+/// inputs are sorted by `before`.
 fn merge<'a>(
     out: &mut RowsBuilder,
     found: Rows,

@@ -1,4 +1,4 @@
-//! Moving a transaction's reads to a later time.
+//! Read refresh: advances a transaction's read timestamp.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use super::sender::{FanOutDeadline, request};
 use crate::api::{BatchRequest, Refresh, RequestKind, Span, TxnMeta};
 
 impl Txn {
-    /// Makes `to` the read timestamp, having checked that everything read so far would read the same there.
-    /// Each lease holder also remembers the read at `to`, so that nobody can write below it afterwards.
+    /// Advances the read timestamp to `to` after checking that the read set is unchanged.
+    /// Leaseholders record the reads at `to`, which prevents later writes below it.
     pub(super) async fn refresh_reads(
         &mut self,
         to: Timestamp,
@@ -52,7 +52,7 @@ impl Txn {
             let requests = spans.iter().map(refresh).map(RequestKind::Refresh).map(request);
             BatchRequest { requests: requests.collect(), ..at_goal.clone() }
         };
-        // Of a large transaction it is many batches: each has its time.
+        // A large refresh takes many batches, each with its own timeout.
         let each = deadline.saturating_sub(self.sender.env.clock.monotonic());
         let bound = FanOutDeadline { each, end: self.deadline.unwrap_or(Duration::MAX) };
         let left_out = usize::from(self.sender.env.mutation(Mutant::FirstReadNotMoved));

@@ -1,13 +1,13 @@
-//! How a read locks what it reads.
+//! Lock modes for locking reads.
 
 use crate::api::{LockMode, LockStrength, WaitPolicy};
 
-/// How a read locks what it reads.
+/// The strength and wait policy of a locking read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowLock {
-    /// What the lock keeps out.
+    /// The lock strength.
     pub strength: LockStrength,
-    /// What to do about locks of others.
+    /// How to handle conflicting locks.
     pub policy: WaitPolicy,
 }
 

@@ -1,4 +1,4 @@
-//! The transactions that run at a gateway, by when they began: what they may read is not to be collected as garbage.
+//! Tracks a gateway's running transactions, to protect their snapshots from garbage collection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use kv::clock::Timestamp;
 
 use crate::sync::{Mutex, MutexGuard};
 
-/// How many began at which time.
+/// The number of running transactions per start timestamp.
 #[derive(Debug, Default)]
 pub(crate) struct Running(Mutex<BTreeMap<Timestamp, usize>>);
 
-/// A transaction among them, until it is dropped.
+/// Keeps a transaction registered until dropped.
 #[derive(Debug)]
 pub(crate) struct Runs {
     among: Arc<Running>,
@@ -23,13 +23,13 @@ impl Running {
         self.0.lock().expect("no panic under this lock")
     }
 
-    /// A transaction reads as of `since` or later from now on.
+    /// Registers a transaction that reads at or above `since`.
     pub(crate) fn enter(self: &Arc<Self>, since: Timestamp) -> Runs {
         *self.times().entry(since).or_default() += 1;
         Runs { among: self.clone(), since }
     }
 
-    /// Since when the oldest runs.
+    /// Returns the oldest registered timestamp.
     pub(crate) fn oldest(&self) -> Option<Timestamp> {
         self.times().first_key_value().map(|(since, _)| *since)
     }

@@ -1,9 +1,9 @@
-//! Bringing batches to ranges: finding them, dividing work among them, and starting over when they moved.
+//! Routes batches: finds ranges, divides work among them and retries when they move.
 //!
-//! - A piece of work that was divided by a stale descriptor is certainly not executed, and is divided anew.
-//! - Work for several ranges goes out at the same time, a bounded number of batches at once, in key order.
-//! - Every wait ends at the caller's deadline (of the monotonic clock). Work that is many batches has time for each of
-//!   them ([`FanOutDeadline`]): it ends when nothing gets ahead, not when it is large.
+//! - Work divided by a stale descriptor is never executed, and is divided again.
+//! - Batches for several ranges are sent in key order with bounded concurrency.
+//! - Every wait ends at the caller's monotonic deadline. Multi-batch work has a timeout per batch
+//!   ([`FanOutDeadline`]), so it times out only when it stops making progress.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -21,11 +21,10 @@ use crate::coordinator::config::Config;
 use crate::coordinator::running::Running;
 use crate::coordinator::signs::FirstBeats;
 
-/// Batches of one fan-out that are on their way at the same time. What a range has in its queue from one
-/// transaction, others wait behind.
+/// Maximum concurrent batches per fan-out. Other transactions queue behind them at a range.
 const FAN_OUT: usize = 8;
 
-/// The injected world and the way to the ranges. Cheap to clone.
+/// A gateway's environment and range routing. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Sender {
     pub(crate) env: Env,
@@ -33,7 +32,7 @@ pub(crate) struct Sender {
     pub(crate) first_beats: Arc<FirstBeats>,
     pub(crate) running: Arc<Running>,
     routing: Arc<dyn Routing<Batches>>,
-    /// The transaction server of the own node. Not its owner: who holds a gateway must not hold the engine's files.
+    /// The local transaction server. Weak, so that a gateway does not keep the engine's files open.
     here: Option<Weak<dyn AtHand>>,
 }
 
@@ -46,13 +45,13 @@ pub(crate) struct Answer {
 
 /// Work that is divided among ranges.
 pub(crate) trait Piece: Clone + Send + 'static {
-    /// Where it begins.
+    /// Returns the first key.
     fn start(&self) -> &Bytes;
-    /// Cuts it at `end`, which lies behind its start, and returns what lies beyond.
+    /// Truncates the piece at `end`, which must be after its start, and returns the remainder.
     fn cut(&mut self, end: &Bytes) -> Option<Self>;
     /// Roughly its share of a batch, in bytes.
     fn size(&self) -> usize;
-    /// What of it lies at or after a key.
+    /// Returns the part at or after `key`.
     fn rest_from(mut self, key: &Bytes) -> Option<Self> {
         if self.start() >= key { Some(self) } else { self.cut(key) }
     }
@@ -102,7 +101,7 @@ impl Piece for Span {
 /// How long a fan-out may take.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FanOutDeadline {
-    /// Each batch, from when it leaves; and the time in which some batch must be answered.
+    /// Timeout for each batch, and the longest time without any response.
     pub(crate) each: Duration,
     /// Everything ends by this time of the monotonic clock.
     pub(crate) end: Duration,
@@ -114,7 +113,7 @@ impl FanOutDeadline {
     }
 }
 
-/// Pauses that double, from a millisecond to a tenth of a second.
+/// Exponential backoff from 1 ms to 100 ms.
 pub(crate) struct Backoff(Duration);
 
 impl Backoff {
@@ -146,22 +145,22 @@ impl Sender {
         }
     }
 
-    /// The same, which asks the own node's server first for what that may answer at once.
+    /// Enables fast-path reads from the local server.
     pub(crate) fn beside(self, here: Weak<dyn AtHand>) -> Self {
         Sender { here: Some(here), ..self }
     }
 
-    /// The own node's server, if it is to be asked, and is there.
+    /// Returns the local server, if configured and still running.
     pub(crate) fn here(&self) -> Option<Arc<dyn AtHand>> {
         self.here.as_ref()?.upgrade()
     }
 
-    /// The way to the ranges.
+    /// Returns the range router.
     pub(crate) fn routing(&self) -> &dyn Routing<Batches> {
         &*self.routing
     }
 
-    /// The deadline of something that may take `limit` from now on.
+    /// Returns the deadline `limit` from now.
     pub(crate) fn deadline_in(&self, limit: Duration) -> Duration {
         self.env.clock.monotonic().saturating_add(limit)
     }
@@ -173,11 +172,11 @@ impl Sender {
         deadline: Duration,
     ) -> Result<RangeDescriptor, SendError> {
         let descriptor = self.routing.lookup(key.clone(), deadline).await?;
-        // Everything that walks over ranges relies on it to get ahead.
+        // Loops over ranges rely on this to make progress.
         if descriptor.contains_key(key) { Ok(descriptor) } else { Err(SendError::Unavailable) }
     }
 
-    /// The range that holds the last keys of `[start, end)`, which is not empty, as far as is known.
+    /// Looks up the range that contains the last keys of the non-empty span `[start, end)`.
     pub(crate) async fn lookup_before(
         &self,
         end: &Bytes,
@@ -190,12 +189,13 @@ impl Sender {
             if descriptor.end >= *end {
                 return Ok(descriptor);
             }
-            // A range begins between the two keys. Each step gets ahead, and there are no more steps than ranges.
+            // Another range begins before `end`. Each step advances by one range, so this
+            // terminates.
             at = descriptor.end;
         }
     }
 
-    /// Sends a batch to a range. An answer that does not fit leaves the outcome unknown.
+    /// Sends a batch to a range. A wrong number of responses counts as an unknown outcome.
     pub(crate) async fn send(
         &self,
         descriptor: RangeDescriptor,
@@ -223,7 +223,8 @@ impl Sender {
         self.send_to_range_of(key, |_| batch.clone(), repeatable, deadline).await
     }
 
-    /// The same with a batch that depends on the range's bounds. The answer is to the last one that was made.
+    /// Like `send_to_key`, for a batch that depends on the range's bounds. The response belongs to
+    /// the last batch built.
     pub(crate) async fn send_to_range_of(
         &self,
         key: &Bytes,
@@ -243,8 +244,8 @@ impl Sender {
         }
     }
 
-    /// Divides ascending pieces among ranges and sends `batch_of` each division, until all are answered. The
-    /// requests must be repeatable. On an error some may have been executed.
+    /// Groups ascending pieces by range and sends `batch_of` each group until all are answered. The
+    /// requests must be idempotent. After an error, some may have executed.
     pub(crate) async fn fan_out<P: Piece>(
         &self,
         pieces: Vec<P>,
@@ -277,8 +278,8 @@ impl Sender {
                     (division, answer)
                 });
             }
-            // All that have left are awaited even if one fails: none may be left half-way without the caller's
-            // knowledge. No further ones leave then.
+            // After a failure, send no more batches but await those already sent, so that none runs
+            // on without the caller's knowledge.
             let done: Vec<_> = futures::stream::iter(sends).buffered(FAN_OUT).collect().await;
             pending = Vec::new();
             let mut failure = None;
@@ -335,11 +336,11 @@ impl Sender {
     }
 }
 
-/// A key before another one, with hardly any key between them.
+/// Returns a key just below `key`, though not always its immediate predecessor.
 fn shortly_before(key: &Bytes) -> Bytes {
     let Some((last, head)) = key.split_last() else { return Bytes::new() };
     let mut before = head.to_vec();
-    // The key without its last byte is right before it, if that is zero.
+    // If the last byte is zero, dropping it gives the immediate predecessor.
     if *last > 0 {
         before.push(last - 1);
         before.extend([0xff; 16]);
@@ -352,7 +353,7 @@ pub(super) fn writes(puts: &[Put]) -> Vec<Request> {
     puts.iter().map(|put| request(RequestKind::Put(put.clone()))).collect()
 }
 
-/// The request of one kind.
+/// Wraps `kind` in a request.
 pub(crate) fn request(kind: RequestKind) -> Request {
     Request { kind: Some(kind) }
 }

@@ -1,20 +1,23 @@
-//! Locks that belong to a session, and outlive its transactions: what advisory locks are made of.
+//! Session-level locks, which outlive transactions and implement advisory locks.
 //!
-//! Promise: of two sessions whose locks on a key conflict one has none, or has lost it and knows so before it can commit
-//! anything more. That holds whatever leases, nodes and clocks (within the maximum offset) do.
+//! Two sessions never hold conflicting locks on a key, unless one has lost its lock and learns so
+//! before it can commit again. This holds across lease changes, node failures and clock skew within
+//! the maximum offset.
 //!
-//! The locks are replicated locks of a transaction that reads and writes nothing, and ends with the session: so they are
-//! queued for, take part in the search for deadlocks, and are free once nobody keeps them alive, as all others. Each has a
-//! number of its own, by which it is given back.
+//! The locks are replicated locks of a transaction that lasts for the session and accesses no data.
+//! They queue, take part in deadlock detection and expire like other locks. Each has a unique
+//! number by which it is released.
 //!
-//! - S1. The record is written with the first lock, in one command. From then on the session has its locks until somebody ends
-//!   it, which nobody does before [`TXN_EXPIRY`] is over since its last sign of life.
-//! - S2. [`SessionLocks::lasts`] is before that, by the maximum offset. Transactions of the session that commit before it
-//!   ([`super::Txn::commit_before`]) are before all that begin once others have the lock.
-//! - S3. A lock that is asked for is given back if nobody waits for the answer any more.
+//! - S1. The record is written in the same command as the first lock. The session then keeps its
+//!   locks until it is aborted, at the earliest [`TXN_EXPIRY`] after its last heartbeat.
+//! - S2. [`SessionLocks::lasts`] precedes that expiry by the maximum offset. Session transactions
+//!   that commit before it ([`super::Txn::commit_before`]) precede all that begin after another
+//!   session acquires the lock.
+//! - S3. A requested lock is released if the request is cancelled.
 //!
-//! Nobody waits twice at a time in a session, but what it waits for may be held by one who waits for its transaction. So the
-//! graph of waits is told that the two belong together, once one of them has waited for a while ([`tell`]).
+//! A session waits for one lock at a time, but that lock's holder may be waiting for the session's
+//! transaction. After a long wait, [`tell`] therefore links the session and its transaction in the
+//! wait-for graph.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +43,7 @@ use crate::api::{
 };
 use crate::sync::{Mutex, MutexGuard};
 
-/// The locks of a session. Dropping them gives them back.
+/// A session's locks. Released on drop.
 pub struct SessionLocks {
     sender: Sender,
     state: Mutex<State>,
@@ -51,13 +54,13 @@ struct State {
     /// Runs from before the first lock.
     heartbeater: Option<Heartbeater>,
     next: u32,
-    /// By number: what may be locked.
+    /// Possibly locked keys, by lock number.
     locks: BTreeMap<u32, Bytes>,
     /// Something was locked, or may have been.
     has_locked: bool,
 }
 
-/// A lock that is being asked for (S3).
+/// Releases a requested lock if the request is cancelled (S3).
 struct Asked<'l> {
     locks: &'l SessionLocks,
     number: u32,
@@ -86,9 +89,9 @@ impl SessionLocks {
         self.state.lock().expect("no panic under this lock")
     }
 
-    /// Locks a key, for `txn` if that waits meanwhile. Returns the lock's number; a lock that the session has on the key does
-    /// not keep another out. Fails as a locking read does: the session goes on, with all else that it has, unless
-    /// [`SessionLocks::is_lost`].
+    /// Locks a key and returns the lock's number. `txn` is the session's transaction, which is
+    /// blocked meanwhile. A session's locks never conflict with each other. Fails like a locking
+    /// read, and keeps the other locks unless [`SessionLocks::is_lost`].
     pub async fn lock(
         &self,
         key: &Bytes,
@@ -136,7 +139,7 @@ impl SessionLocks {
                     asked.is_answered = true;
                     self.state().locks.remove(&number);
                 }
-                // Too many of them, not too large a transaction.
+                // Here `TooLarge` means that the lock table is full.
                 return Err(match error.kind() {
                     ErrorKind::TooLarge => TxnError::TooManyLocks,
                     _ => TxnError::from_server(error),
@@ -154,7 +157,7 @@ impl SessionLocks {
         }
     }
 
-    /// A number for a lock.
+    /// Allocates a lock number.
     fn begin(&self, key: &Bytes) -> u32 {
         let number = {
             let mut state = self.state();
@@ -167,8 +170,8 @@ impl SessionLocks {
         number
     }
 
-    /// Begins anew, if this is the first lock: the lease holder may be younger than the session, and a record that is not
-    /// there could not be written any more.
+    /// Starts a fresh owner transaction if this is the first lock. An owner older than the lease
+    /// could no longer create its record.
     fn renew(&self, number: u32, key: &Bytes) -> bool {
         let mut state = self.state();
         if state.has_locked || state.locks.keys().any(|other| *other != number) {
@@ -181,10 +184,10 @@ impl SessionLocks {
         true
     }
 
-    /// The request for a lock; true if the record goes with it, for nobody has said that it is there (S1).
+    /// Builds a lock request. Returns true if it also writes the still unconfirmed record (S1).
     fn batch(&self, range: &RangeDescriptor, key: &Bytes, mode: LockMode) -> (BatchRequest, bool) {
         let now = self.sender.env.clock.now().raw();
-        // It reads nothing that anybody writes: the time is of no account, but old ones are refused.
+        // Lock keys are never written, so any timestamp works unless it is refused as too old.
         let (txn, beats) = {
             let state = self.state();
             let has_none = |heartbeater: &Heartbeater| heartbeater.lasts().get() == Timestamp::ZERO;
@@ -200,7 +203,7 @@ impl SessionLocks {
         (BatchRequest { txn, requests, packs_rows: true, ..BatchRequest::default() }, beats)
     }
 
-    /// Gives a lock back, in the background. What is received says that it is free for others.
+    /// Releases a lock in the background. The receiver signals completion.
     pub fn unlock(&self, number: u32, key: &Bytes) -> Released {
         let txn_id = {
             let mut state = self.state();
@@ -211,24 +214,24 @@ impl SessionLocks {
         release(&self.sender, txn_id, vec![key.clone()], numbers)
     }
 
-    /// Others have taken the session for dead, and may have its locks.
+    /// Returns whether the owner was aborted as expired, so that other sessions may hold its locks.
     pub fn is_lost(&self) -> bool {
         self.state().heartbeater.as_ref().is_some_and(Heartbeater::is_aborted)
     }
 
-    /// Until when the session certainly has its locks: it moves on as long as the cluster can be reached. None before the
-    /// first lock.
+    /// Returns the time until which the locks are guaranteed, or `None` before the first lock. It
+    /// advances while the cluster is reachable.
     pub fn lasts(&self) -> Option<CommitDeadline> {
         let state = self.state();
         state.heartbeater.as_ref().filter(|_| state.has_locked).map(Heartbeater::lasts)
     }
 
-    /// The transaction that the locks are of, for [`super::Txn::belongs_to`].
+    /// Returns the transaction that owns the locks, for [`super::Txn::belongs_to`].
     pub fn owner(&self) -> TxnMeta {
         self.state().meta.clone()
     }
 
-    /// Gives everything back, in the background.
+    /// Releases all locks in the background.
     pub fn end(&self) -> Option<Released> {
         let mut state = self.state();
         let heartbeater = state.heartbeater.take()?;
@@ -236,7 +239,7 @@ impl SessionLocks {
             return None;
         }
         let mut keys: Vec<_> = std::mem::take(&mut state.locks).into_values().collect();
-        // The anchor's may be free already, but there is the record.
+        // The anchor's lock may already be released, but the record remains.
         keys.push(state.meta.anchor.clone());
         keys.sort_unstable();
         keys.dedup();
@@ -253,7 +256,7 @@ impl Drop for SessionLocks {
     }
 }
 
-/// The locks in a span, and who waits for some, as of now or nearly so.
+/// Lists the held and awaited locks in a span. The result may be slightly stale.
 pub(crate) async fn shown(sender: &Sender, span: Span) -> Result<Vec<ShownLock>, TxnError> {
     let bound = FanOutDeadline { each: sender.config.op_timeout, end: Duration::MAX };
     let sent = sender.fan_out(vec![span], bound, |spans| {

@@ -1,7 +1,8 @@
 //! Snapshots that several transactions share.
 //!
-//! A transaction normally advances its read timestamp when it meets a newer version. One that shares
-//! its snapshot does not: it ignores newer versions in plain reads, and fails if it locks one.
+//! A transaction normally advances its read timestamp when it meets a newer version. One that
+//! shares its snapshot does not: it ignores newer versions in plain reads, and fails if it locks
+//! one.
 
 use kv::clock::Timestamp;
 

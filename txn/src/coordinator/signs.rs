@@ -1,4 +1,4 @@
-//! What transactions share with the tasks that send their heartbeats ([`super::heartbeat`]).
+//! State shared between transactions and their heartbeat tasks ([`super::heartbeat`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use super::deadline::CommitDeadline;
 use crate::api::{TXN_EXPIRY, TxnMeta, TxnRecord};
 use crate::sync::{Mutex, MutexGuard};
 
-/// When a first beat is due (by the monotonic clock), and a number that tells those apart that are due together.
+/// The monotonic time of a first heartbeat, and a tie-breaker.
 pub(super) type Due = (Duration, u64);
 
-/// The transactions of a gateway whose first beat is not due yet.
+/// A gateway's transactions whose first heartbeat is not due yet.
 #[derive(Default)]
 pub(crate) struct FirstBeats(Mutex<Queue>);
 
@@ -24,27 +24,27 @@ pub(crate) struct FirstBeats(Mutex<Queue>);
 pub(super) struct Queue {
     pub(super) next: u64,
     pub(super) waiting: BTreeMap<Due, (TxnMeta, Arc<Signs>)>,
-    /// There is a task that looks at them.
+    /// A task is watching the queue.
     pub(super) is_watched: bool,
 }
 
-/// What a transaction and its heartbeat tell each other.
+/// State shared between a transaction and its heartbeat task.
 #[derive(Default)]
 pub(super) struct Signs {
     /// Another transaction, or the anchor's lease holder, has aborted it.
     pub(super) aborted: AtomicBool,
-    /// It needs no further beats.
+    /// No more heartbeats are needed.
     pub(super) ended: AtomicBool,
     pub(super) changed: Notify,
-    /// Until when nobody ends it, whatever happens.
+    /// The transaction cannot expire before this time.
     pub(super) lasts: CommitDeadline,
 }
 
 impl Signs {
-    /// The anchor has this record of it.
+    /// Extends `lasts` from a record returned by the anchor.
     pub(super) fn learn(&self, record: &TxnRecord, env: &Env) {
         let alive = Timestamp::from_raw(record.heartbeat_ts);
-        // Others' clocks may be ahead, and so may what they do after that.
+        // Other nodes' clocks may be ahead by the maximum offset.
         self.lasts.extend(alive.saturating_add(TXN_EXPIRY - env.clock.max_offset()));
     }
 
@@ -55,7 +55,7 @@ impl Signs {
 
     pub(super) async fn until(&self, sign: &AtomicBool) {
         loop {
-            // Before the look, or a change between look and wait would be missed.
+            // Register before checking the flag, to avoid a lost wakeup.
             let changed = self.changed.notified();
             if sign.load(Ordering::SeqCst) {
                 return;

@@ -1,4 +1,4 @@
-//! How much there is in a span.
+//! Estimates the size of a span.
 
 use std::ops::Range;
 
@@ -11,8 +11,9 @@ use super::error::TxnError;
 const PORTION: usize = 1_000;
 
 impl Txn {
-    /// Bytes of keys and values in a span. Of a range that lies within it that is what its lease holder has counted, with the versions that
-    /// are not collected yet. What it has of the ranges at its ends is read, as any scan does: of two ranges at most, however large the span is.
+    /// Returns the bytes of keys and values in a span. Fully covered ranges contribute their
+    /// leaseholder's count, which includes uncollected versions. At most two partly covered ranges
+    /// are scanned.
     pub async fn bytes_in(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
         let (mut bytes, mut next) = (0, span.start);
         while next < span.end {

@@ -1,10 +1,10 @@
-//! What a transaction has read: a bounded set of disjoint spans.
+//! A transaction's read set: a bounded set of disjoint spans.
 //!
-//! - The set covers every span that was inserted. It may cover more: past its bounds neighbours are joined,
-//!   which makes a refresh fail more often but never less.
-//! - Those are joined first that are nearest, by how many bytes they begin alike. What lies between two rows of a table the transaction might
-//!   have read as well; between two tables lies what others write all the time, or it does itself on the side (the beats of a schema
-//!   change), and then none of its attempts would ever commit.
+//! - The set covers every inserted span. Beyond its limits it merges neighbours, which can cause
+//!   extra refresh failures but never hides a conflict.
+//! - Neighbours with the longest common prefix merge first. Covering the gap between two rows of a
+//!   table is mostly harmless. A gap between tables may hold keys that change constantly (such as a
+//!   schema change's own heartbeats), so that no attempt would ever commit.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,9 +16,9 @@ use kv::keys::successor;
 use crate::api::Span;
 use crate::coordinator::config::Config;
 
-/// Keys that differ within so many bytes are of different kinds: the gap between them is wide.
+/// Keys that differ within this prefix length are of different kinds, and their gap is *wide*.
 const KIND_BYTES: usize = 2;
-/// Wide gaps that stay open between what was read, whatever the bounds are.
+/// Number of wide gaps that a read set preserves regardless of its limits.
 const WIDE_GAPS: usize = 64;
 
 /// Disjoint half-open spans, none adjacent to another.
@@ -47,7 +47,7 @@ impl SpanSet {
         if start >= end {
             return;
         }
-        // From the right, so that each step's candidate is the last span that begins at or before the end.
+        // Work from the right: each candidate is the last span that starts at or before `end`.
         loop {
             let below = (Bound::Unbounded, Bound::Included(&end));
             let Some((low, high)) = self.spans.range::<Bytes, _>(below).next_back() else { break };
@@ -72,14 +72,15 @@ impl SpanSet {
         self.condense(config.max_read_spans, config.max_read_span_bytes, WIDE_GAPS);
     }
 
-    /// Beyond its bounds, joins neighbours until the set is within half of them, or is one span, or has no gaps but `wide` wide ones.
+    /// If a limit is exceeded, merges neighbours until the set is within half its limits, is one
+    /// span, or has only `wide` wide gaps left.
     fn condense(&mut self, max_spans: usize, max_bytes: usize, wide: usize) {
         if self.spans.len() <= max_spans && self.key_bytes <= max_bytes {
             return;
         }
         let spans: Vec<(Bytes, Bytes)> = std::mem::take(&mut self.spans).into_iter().collect();
         let alike = |a: &Bytes, b: &Bytes| a.iter().zip(b).take_while(|(a, b)| a == b).count();
-        // By the span before which each is.
+        // A gap is identified by the span that follows it.
         let gap = |at: usize| (Reverse(alike(&spans[at - 1].1, &spans[at].0)), at);
         let mut gaps: Vec<_> = (1..spans.len()).map(gap).collect();
         gaps.sort_unstable();
@@ -103,8 +104,8 @@ impl SpanSet {
     }
 }
 
-/// What a record says of the keys of a transaction, ascending, and of the spans over further ones: the names, or spans
-/// over all if the names would make it large.
+/// Returns the keys and spans to store in a record. If the ascending `keys` are too large, it
+/// replaces them with covering spans.
 pub(crate) fn named_or_covered(
     keys: &[Bytes],
     spans: &SpanSet,
@@ -122,8 +123,8 @@ pub(crate) fn named_or_covered(
 }
 
 impl SpanSet {
-    /// Covers keys, ascending, by a span for each few of them. What lies between two keys costs a resolution little: it
-    /// looks for intents.
+    /// Covers ascending keys with one span per batch. Gaps are cheap, because resolution scans only
+    /// intents.
     pub(crate) fn cover(&mut self, keys: &[Bytes], config: &Config) {
         for keys in keys.chunks(config.batch_requests.max(1)) {
             if let (Some(first), Some(last)) = (keys.first(), keys.last()) {
@@ -213,7 +214,8 @@ mod tests {
         assert_eq!(show(&spans), "a-j");
     }
 
-    /// Seed 6 through SQL: a schema change had read around its own beat, and no attempt that took longer than one beat committed.
+    /// A schema change whose read set covered its own heartbeat key could not commit any attempt
+    /// longer than one heartbeat.
     #[test]
     fn reads_are_not_joined_across_keys_of_other_kinds() {
         let mut spans =

@@ -1,24 +1,25 @@
-//! Commits in one round: the record is written beside the last writes, and names those on which it depends.
+//! Parallel commit: the record is written concurrently with the last writes and lists them.
 //!
 //! ```text
-//!  anchor   ── staged at T, if a, b ──┐
-//!  range 1  ── a ─────────────────────┼─▶ all there by T: committed ─▶ the record says so ─▶ intents resolved
-//!  range 2  ── b ─────────────────────┘   the client is told           (`cleanup`)
+//!  anchor   ── staged at T: a, b ─┐
+//!  range 1  ── a ─────────────────┼─▶ all at or below T ─▶ record committed ─▶ intents resolved
+//!  range 2  ── b ─────────────────┘   client acknowledged  (`cleanup`)
 //! ```
 //!
-//! Before it leaves, everything that was read holds at T. If a write comes to lie later, the transaction goes on as one of two phases does:
-//! its writes are there, and its record is written again.
+//! All reads are refreshed to T first. If a write lands above T, the transaction continues as a
+//! two-phase commit: its intents exist, and it rewrites the record.
 //!
-//! - G1. A client is told of the commit when the record is staged at T and each write is known to be an intent at or below T. Then it has
-//!   committed for ever: nobody removes these intents before the record says what became of them, and whoever has to know finds the same
-//!   (`server::recovery`).
-//! - G2. Until then nobody has been told, and the record may be overwritten, or aborted. But others may have finished it meanwhile: so nothing
-//!   fails that was staged before the record has said that it is aborted. (What certainly never got to the anchor was not staged.)
-//! - G3. No intent is resolved as committed before the record says so: who recovers the transaction would miss it. Those of the
-//!   anchor's range are resolved by the same command.
+//! - G1. The client is acknowledged once the record is staged at T and every write is a confirmed
+//!   intent at or below T. The commit is then final: the intents stay until the record is
+//!   finalized, so `server::recovery` reaches the same result.
+//! - G2. Until then the record may be overwritten or aborted, but recovery may also have committed
+//!   it. A staged commit therefore reports failure only after the record is aborted. (A request
+//!   that definitely never reached the anchor does not count as staged.)
+//! - G3. No intent is resolved as committed before the record is, because recovery would find it
+//!   missing. Intents on the anchor's range are resolved in the same command.
 //!
-//! HAZARD: whoever meets the intents of a gateway that dies between the two waits until it is taken for dead, although the transaction has
-//! committed.
+//! HAZARD: if the gateway dies between the implicit and the explicit commit, its intents block
+//! other transactions until it expires.
 
 use std::sync::Arc;
 
@@ -36,8 +37,9 @@ use super::spans::named_or_covered;
 use crate::api::{EndTxn, ErrorKind, InFlight, RequestKind, Stage, TXN_EXPIRY, TxnStatus};
 
 impl Txn {
-    /// Lays what is buffered, and the record beside it. The time of the commit, or none: all writes are intents, and the record is still to be
-    /// written. The anchor must be held. After an error [`Txn::unstage`] has to follow.
+    /// Sends the buffered writes and the staging record in parallel. Returns the commit timestamp,
+    /// or `None` if all intents exist but the record must still be committed. The anchor must be
+    /// held. Call [`Txn::unstage`] after an error.
     pub(super) async fn stage(&mut self, keys: &[Bytes]) -> Result<Option<Timestamp>, TxnError> {
         let deadline = self.op_deadline();
         let ts = self.state.write_ts();
@@ -60,7 +62,8 @@ impl Txn {
         let (sender, anchor) = (self.sender.clone(), self.state.meta.anchor.clone());
         self.staged = Some(sender.env.clock.monotonic());
         let staging = async {
-            // Whether it has arrived is known of what is sent once.
+            // Send without retries first, so that an error shows whether the request may have
+            // arrived.
             let batch = Arc::new(batch);
             match sender.send_to_key(&anchor, batch.clone(), false, deadline).await {
                 Err(SendError::Unknown) => {
@@ -75,13 +78,13 @@ impl Txn {
             self.staged = None;
         }
         laid?;
-        // What has not arrived is written once more.
+        // Staging is unconfirmed, so write the record in a second phase.
         let Ok(answer) = staged else { return Ok(None) };
         if let Some(error) = &answer.response.error
             && error.kind != ErrorKind::Aborted as i32
         {
             return match error.kind() {
-                // A node of an earlier build.
+                // An older build that does not support staging.
                 ErrorKind::Invalid => Ok(None),
                 _ => Err(TxnError::from_server(error)),
             };
@@ -95,7 +98,8 @@ impl Txn {
         })
     }
 
-    /// The commit has failed. If it was staged, that is true once the record says so (G2); or it has committed after all.
+    /// Handles a commit error. A staged commit fails only once its record is aborted (G2), and may
+    /// turn out to have committed.
     pub(super) async fn unstage(
         &mut self,
         keys: &[Bytes],
@@ -110,12 +114,13 @@ impl Txn {
         let (keys, spans) = named_or_covered(keys, &self.laid, &self.sender.config);
         let end = EndTxn { keys, spans, ..EndTxn::default() };
         let batch = self.state.fixed_batch(vec![request(RequestKind::EndTxn(end))]);
-        // Its own time: the failure may have taken all of the operation's.
+        // Use a fresh deadline, since the failure may have exhausted the old one.
         let deadline = self.sender.deadline_in(self.sender.config.op_timeout);
         let anchor = self.state.meta.anchor.clone();
         let sent = self.sender.send_to_key(&anchor, Arc::new(batch), true, deadline).await;
         let Ok(answer) = sent else { return Err(TxnError::Ambiguous) };
-        // A record that is not there may have been finished by others, and collected since. Not before they take the gateway for dead.
+        // A missing record may have been recovered and collected, but only after the transaction
+        // expired.
         let clock = &self.sender.env.clock;
         let is_alive = self
             .heartbeater

@@ -1,11 +1,13 @@
-//! A transaction's place in time: its timestamps, what it read there, and what it knows of the nodes' clocks.
+//! A transaction's timestamps, read set and observed clock readings.
 //!
-//! - T1. `read_ts <= write_ts`; neither goes back; `min_ts` and the id never change once anything is held by them, and `global_limit` rises only where a
-//!   statement of READ COMMITTED begins, or the transaction catches up: to what is said here of transactions, that is a beginning.
-//! - T2. Everything in `reads` would read the same at `read_ts` as it did when it was read.
-//! - T3. `observed[n]` is the first reading of node n's own clock after the transaction began. It is never used
-//!   for another node: the server picks its own.
-//! - T4. What reads the past is uncertain of nothing: its time was chosen, and whatever lies later is not to be seen.
+//! - T1. `read_ts <= write_ts`, and neither decreases. `min_ts` and the ID are fixed once the
+//!   transaction holds a lock or intent. `global_limit` rises only when a READ COMMITTED statement
+//!   begins or the transaction catches up. These rules treat both as a new beginning.
+//! - T2. Every read in `reads` would return the same result at `read_ts`.
+//! - T3. `observed[n]` is the first reading of node n's clock after the transaction began. It
+//!   applies only to that node: each server picks its own entry.
+//! - T4. A historical read has no uncertainty interval: it must not see versions above its chosen
+//!   timestamp.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +20,11 @@ use super::sender::Answer;
 use super::spans::SpanSet;
 use crate::api::{BatchRequest, ObservedTs, Request, SequenceRange, TxnMeta};
 
-/// See the module.
+/// A transaction's timestamps and read set.
 pub(crate) struct TxnState {
     pub(crate) meta: TxnMeta,
     pub(crate) reads: SpanSet,
-    /// It reads as of a time that was chosen for it, and never of another (T4).
+    /// A historical transaction, whose read timestamp is fixed (T4).
     pub(crate) is_past: bool,
     /// Other transactions read the same snapshot, so a read must not advance it.
     pub(crate) is_shared: bool,
@@ -65,8 +67,8 @@ impl TxnState {
         }
     }
 
-    /// The same transaction under another id, for who holds nothing by the old one and cannot commit by it: it counts as
-    /// having begun now, and all that it has read stays as it is.
+    /// Assigns a new ID and `min_ts`, keeping the read set. For a transaction that holds nothing
+    /// under its old ID and cannot commit with it.
     pub(crate) fn renew(&mut self, env: &Env) {
         let now = env.clock.now();
         (self.meta.id, self.meta.min_ts) = (new_id(env), now.raw());
@@ -95,8 +97,8 @@ impl TxnState {
         Timestamp::from_raw(self.meta.write_ts)
     }
 
-    /// A statement begins that has to see all that was acknowledged before, and is bound to no time by what was read
-    /// earlier but for what holds now.
+    /// Begins a statement that must see all previously acknowledged commits. Only the remaining
+    /// read set constrains its timestamp.
     pub(crate) fn begin_statement(&mut self, env: &Env) {
         let now = env.clock.now();
         if self.reads.is_empty() {
@@ -105,7 +107,8 @@ impl TxnState {
         self.renew_uncertainty(env, now);
     }
 
-    /// What is read from here on has all that was acknowledged before `now`, a reading of this node's clock. Not of the past (T4).
+    /// Restarts the uncertainty interval at the local clock reading `now`, so that reads see all
+    /// commits acknowledged before it. Ignored for historical (T4) and shared snapshots.
     pub(crate) fn renew_uncertainty(&mut self, env: &Env, now: Timestamp) {
         if self.is_past || self.is_shared {
             return;
@@ -127,7 +130,7 @@ impl TxnState {
         Timestamp::from_raw(self.meta.global_limit)
     }
 
-    /// The reads hold at `ts`: T2 is the caller's to prove.
+    /// Advances the read timestamp. The caller must have validated the reads at `ts` (T2).
     pub(crate) fn forward(&mut self, ts: Timestamp) {
         self.meta.read_ts = self.meta.read_ts.max(ts.raw());
         self.forward_writes(Timestamp::from_raw(self.meta.read_ts));
@@ -138,8 +141,8 @@ impl TxnState {
         self.meta.write_ts = self.meta.write_ts.max(ts.raw());
     }
 
-    /// Writes that may have been sent are undone. They are later than all that were undone and are still ignored, or
-    /// around them.
+    /// Marks possibly sent writes as rolled back. `undone` must follow or enclose each existing
+    /// ignored range.
     pub(crate) fn ignore(&mut self, undone: SequenceRange) {
         let ignored = &mut self.meta.ignored;
         ignored.retain(|range| range.first < undone.first);
@@ -149,7 +152,7 @@ impl TxnState {
         }
     }
 
-    /// True iff the write of this number is one of those.
+    /// Returns whether the write with this sequence number was rolled back.
     pub(crate) fn is_undone(&self, sequence: u32) -> bool {
         let ignored = &self.meta.ignored;
         let around = ignored.get(ignored.partition_point(|range| range.last < sequence));
@@ -161,7 +164,7 @@ impl TxnState {
         self.observed.get(&node).copied()
     }
 
-    /// A batch of this transaction. With nothing read, the server may move it in time by itself.
+    /// Builds a batch. If the read set is empty, the server may advance its timestamp.
     pub(crate) fn batch(&self, requests: Vec<Request>) -> BatchRequest {
         let observed = self.observed.iter();
         BatchRequest {
@@ -183,8 +186,8 @@ impl TxnState {
         BatchRequest { can_forward: false, ..self.batch(requests) }
     }
 
-    /// Learns from an answer, be it an error or not. Before the reads of that answer are recorded: only what
-    /// was read earlier forbids the server to have moved the read timestamp.
+    /// Updates the timestamps from a response or error. Call before recording that response's
+    /// reads, since only earlier reads stop the server from advancing the read timestamp.
     pub(crate) fn learn(&mut self, answer: &Answer) {
         let response = &answer.response;
         if response.now != 0 {

@@ -1,13 +1,13 @@
-//! Waiting for others, as the gateway sees it.
+//! The gateway's side of lock waits.
 //!
-//! A server waits with a batch only for a while ([`crate::db::Config::lock_poll`]); then it answers that others are still
-//! in the way, and is asked again. So a node that dies is noticed although somebody waits there, nobody waits for a client
-//! that has gone, and how long to wait is decided here: until `lock_timeout`, or until the caller drops the operation.
-//! Every answer is a sign of life, and gives the operation its whole time anew.
+//! A server waits at most [`crate::db::Config::lock_poll`] and then answers `Waiting`, and the
+//! gateway resends the batch. This detects dead nodes during a wait and ends the waits of departed
+//! clients. The gateway keeps waiting until `lock_timeout` or until the caller drops the operation.
+//! Each response resets the operation timeout.
 //!
-//! - N1. An answer `Waiting` says that nothing was done, and that this delivery does nothing any more: a batch that must
-//!   not be executed twice may be sent again.
-//! - N2. `lock_timeout` counts for each key by itself, from when a request began to wait for it.
+//! - N1. `Waiting` guarantees that this delivery had and will have no effect, so even a
+//!   non-idempotent batch may be resent.
+//! - N2. `lock_timeout` applies per key, from when the request began to wait for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,10 +25,11 @@ use crate::api::{
     Wait,
 };
 
-/// Completes when what was given back is free for others, or will not be before its owner's end.
+/// Completes when the locks are released, or the release has failed and they stay until their owner
+/// ends.
 pub type Released = oneshot::Receiver<()>;
 
-/// Longest wait for a release that others are waiting for anyway.
+/// Maximum time to wait for a background lock release.
 const RELEASE: Duration = Duration::from_secs(1);
 
 /// Lets a layer with waits of its own take part in deadlock detection.
@@ -38,16 +39,16 @@ pub trait LockWaitObserver: Send + Sync {
     fn is_waiting(&self, txn: &TxnMeta);
 }
 
-/// What an operation waits for.
+/// An operation's lock waits across resends.
 #[derive(Debug, Default)]
 pub(super) struct LockWait {
-    /// As of the last answers: the place in the key's queue, and since when.
+    /// Queue position and start of the wait for each key, from the previous round.
     last: BTreeMap<Bytes, (u64, Duration)>,
     next: BTreeMap<Bytes, (u64, Duration)>,
 }
 
 impl LockWait {
-    /// Takes note of an answer; true iff others are in the way.
+    /// Records a response. Returns true if it is `Waiting`.
     pub(super) fn note(&mut self, response: &BatchResponse, now: Duration) -> bool {
         let Some(error) = response.error.as_ref() else { return false };
         if error.kind != ErrorKind::Waiting as i32 {
@@ -60,7 +61,7 @@ impl LockWait {
         true
     }
 
-    /// All answers of a round have been noted.
+    /// Ends a round of responses.
     pub(super) fn turn(&mut self) {
         self.last = std::mem::take(&mut self.next);
     }
@@ -70,7 +71,7 @@ impl LockWait {
         since.map_or(Duration::ZERO, |since| now.saturating_sub(since))
     }
 
-    /// How long a server may wait with the next batch, or that it is too late.
+    /// Returns how long the next batch may wait at the server, or `LockTimeout`.
     pub(super) fn budget(
         &self,
         sender: &Sender,
@@ -82,13 +83,13 @@ impl LockWait {
         let of_txn = deadline.map(|deadline| deadline.saturating_sub(now));
         match of_lock.into_iter().chain(of_txn).min() {
             Some(Duration::ZERO) if !self.last.is_empty() => Err(TxnError::LockTimeout),
-            // A millisecond at least: the batch is sent in whole ones.
+            // The batch carries whole milliseconds.
             Some(left) => Ok(left.clamp(Duration::from_millis(1), sender.config.lock_poll)),
             None => Ok(sender.config.lock_poll),
         }
     }
 
-    /// Lets a batch wait so long.
+    /// Adds the wait limit and queue tickets to a batch.
     pub(super) fn complete(&self, batch: BatchRequest, longest: Duration) -> BatchRequest {
         let ticket = |(key, (number, _)): (&Bytes, &(u64, Duration))| Ticket {
             key: key.clone(),
@@ -100,7 +101,8 @@ impl LockWait {
     }
 }
 
-/// Releases locks with these numbers, in the background; what is received says that it is done, or will not be.
+/// Releases the locks with these numbers in the background. The receiver signals when the attempt
+/// ends.
 pub(super) fn release(
     sender: &Sender,
     txn_id: Bytes,
@@ -121,16 +123,16 @@ pub(super) fn release(
             let requests = vec![request(RequestKind::Resolve(Box::new(resolve)))];
             BatchRequest { requests, ..BatchRequest::default() }
         });
-        // What is not released now is found to be nobody's after the transaction's end.
+        // On failure, waiters detect the locks as orphaned once the transaction has ended.
         let _ = sent.await;
-        // Nobody may want to know.
+        // The receiver may have been dropped.
         let _ = done.send(());
     };
     sender.env.tasks.spawn("release-locks", Box::pin(release));
     released
 }
 
-/// Tells the graph of waits that `waiter` goes on only when `holder` does.
+/// Reports an edge from `waiter` to `holder` to the wait-for graph.
 pub(crate) fn tell(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
     if waiter.anchor.is_empty() || holder.anchor.is_empty() {
         return;
@@ -145,14 +147,14 @@ pub(crate) fn tell(sender: &Sender, waiter: &TxnMeta, holder: &TxnMeta) {
     let tasks = sender.env.tasks.clone();
     let told = async move {
         let deadline = sender.deadline_in(sender.config.heartbeat_interval);
-        // If it gets lost, it is said again.
+        // Reports are repeated, so a loss is harmless.
         let _ = sender.send_to_key(&anchor, Arc::new(batch), true, deadline).await;
     };
     tasks.spawn("tell-session", Box::pin(told));
 }
 
 impl Txn {
-    /// How long a server may wait with a batch, or that it is too late.
+    /// Returns how long the next batch may wait at the server, or `LockTimeout`.
     pub(super) fn wait_budget(&self, wait: &LockWait) -> Result<Duration, TxnError> {
         if let Some(owner) = self.session.as_ref().filter(|_| !wait.last.is_empty()) {
             tell(&self.sender, owner, &self.state.meta);
@@ -168,23 +170,23 @@ impl Txn {
         self.wait_observer = Some(observer);
     }
 
-    /// The transaction is of a session that has locks of its own ([`super::SessionLocks::owner`]): who waits for those waits
-    /// for what it does.
+    /// Links the transaction to its session's locks ([`super::SessionLocks::owner`]) for deadlock
+    /// detection: their waiters also wait for this transaction.
     pub fn belongs_to(&mut self, owner: Option<TxnMeta>) {
         self.session = owner;
     }
 
-    /// A lock is not waited for beyond it, from now on; none is without end.
+    /// Sets the lock timeout. `None` waits indefinitely.
     pub fn set_lock_timeout(&mut self, limit: Option<Duration>) {
         self.lock_timeout = limit;
     }
 
-    /// The number of the client's connection, from now on, for people who want to know who waits for whom.
+    /// Sets the client's connection ID, for lock diagnostics.
     pub fn set_connection(&mut self, connection: i32) {
         self.state.meta.connection = connection;
     }
 
-    /// What an answer says was locked, although it is an error.
+    /// Records the keys that a failed batch locked.
     pub(super) fn note_locked(&mut self, response: &BatchResponse) {
         let number = self.lock_numbers.current;
         for key in &response.locked {
@@ -192,7 +194,7 @@ impl Txn {
         }
     }
 
-    /// Gives back what was locked since a savepoint, in the background.
+    /// Releases the locks taken since a savepoint, in the background.
     pub(super) fn release_since(&mut self, savepoint: Savepoint) {
         let Some(numbers) = self.lock_numbers.roll_back(savepoint) else { return };
         let mut keys = Vec::new();
@@ -211,18 +213,18 @@ impl Txn {
         self.releasing = Some(release(&self.sender, txn_id, keys, numbers));
     }
 
-    /// Waits until what [`Txn::rollback_to`] or [`Txn::rollback`] gives back is free for others, a second at most: whoever
-    /// does not want to wait for a lock should not meet one that is gone.
+    /// Waits up to a second for [`Txn::rollback_to`] or [`Txn::rollback`] to release locks, so that
+    /// a subsequent non-waiting request does not meet them.
     pub async fn released(&mut self) {
         if let Some(released) = &mut self.releasing {
-            // In time or not, and if the node ends: there is nothing more to do.
+            // A timeout or node shutdown needs no handling.
             let _ = self.sender.env.clock.timeout(RELEASE, released).await;
         }
         self.releasing = None;
     }
 }
 
-/// Numbers of locks by savepoints: a lock has the number of the time between two savepoints in which it was taken.
+/// Numbers locks by the interval between savepoints in which they were taken.
 #[derive(Debug)]
 pub(super) struct NumberLine {
     current: u32,
@@ -251,7 +253,7 @@ impl NumberLine {
         self.marks.push((savepoint, self.current));
     }
 
-    /// Later savepoints are gone, and the locks stay.
+    /// Drops later savepoints but keeps their locks.
     pub(super) fn keep_since(&mut self, savepoint: Savepoint) {
         if let Some(at) = self.marks.iter().rposition(|(mark, _)| *mark == savepoint) {
             self.marks.truncate(at + 1);
@@ -264,7 +266,7 @@ impl NumberLine {
         }
     }
 
-    /// Which numbers are void, if any.
+    /// Returns the lock numbers to release, if any.
     fn roll_back(&mut self, savepoint: Savepoint) -> Option<LockNumbers> {
         let at = self.marks.iter().rposition(|(mark, _)| *mark == savepoint)?;
         self.marks.truncate(at + 1);

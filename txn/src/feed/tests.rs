@@ -1,4 +1,4 @@
-//! Feeds beside random clients, and commits that are larger than a portion.
+//! Tests of feeds with random concurrent clients and oversized commits.
 
 #![expect(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 
@@ -32,13 +32,13 @@ async fn sleep(millis: u64) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
-/// Writes, deletes and erases for a while.
+/// Runs random writes, deletions and span deletions.
 async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
     let db = db(&cluster);
     for n in 0..30 {
         let mut txn = db.begin(TxnOptions::default());
         let (a, c) = (rng.below(12), rng.below(12));
-        // Of what is refused nothing may be heard.
+        // Ignore errors: failed writes must not appear in the feed.
         let _ = match rng.below(8) {
             0 => txn.delete_spans([(key(a.min(c)), key(a.max(c) + 1))]),
             1 => txn.delete(key(a)),
@@ -59,7 +59,8 @@ async fn client(cluster: Arc<LocalCluster>, rng: TestRng) {
     }
 }
 
-/// Follows a feed, and begins anew now and then. What it has heard is what a reader of the resolved time finds. False: it is not.
+/// Follows a feed, resubscribing at random. Returns whether it always matched a scan at the
+/// resolved timestamp.
 async fn follow(cluster: &Arc<LocalCluster>, rng: &TestRng, behind: Duration) -> bool {
     let (db, options) = (db(cluster), FeedOptions { behind });
     let span = key(0)..key(20);
@@ -142,7 +143,8 @@ async fn a_feed_that_keeps_nobody_off_misses_commits() {
     assert!(missed > 1, "{missed}");
 }
 
-/// What is too much for one portion comes in pieces of time, and one commit in parts that are resolved together.
+/// Oversized batches are split by timestamp, and an oversized commit into parts that resolve
+/// together.
 #[tokio::test(start_paused = true)]
 async fn large_commits_come_in_parts() {
     let cluster = LocalCluster::with_splits(&["c"]);

@@ -1,9 +1,9 @@
-//! What was committed in a span between two times: for feeds.
+//! Finds a span's committed changes between two timestamps, for change feeds.
 //!
-//! - C1. A change is a version above the first time and not above the second, with the value that it gave its key; or the deletion of
-//!   a key that had one. A deletion that changed nothing is none: it may be kept, or be part of an erasure, or not.
-//! - C2. What is found of a portion of the span is complete. An intent in it that may be committed up to the second time is a
-//!   conflict, and while there are any nothing else counts.
+//! - C1. A change is a version in `(from, to]` that sets a value or deletes an existing one.
+//!   Deleting an absent key is not a change, because such a tombstone may or may not be stored.
+//! - C2. The result is complete for the part of the span that it covers. An intent there that may
+//!   commit at or below `to` is a conflict, and any conflict invalidates the rest of the result.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -23,29 +23,29 @@ use super::version::{Seen, Version};
 use crate::api::Change;
 use crate::mvcc::Intent;
 
-/// Keys that one portion looks at: some milliseconds, in which nobody writes to them.
+/// Maximum keys scanned per batch. Writers are blocked for these few milliseconds.
 const VISITS: usize = 20_000;
-/// Changed keys of a portion.
+/// Maximum changed keys per batch.
 const KEYS: usize = 4_096;
-/// Bytes of a portion's changes, about. Of one key alone there may not be more.
+/// Approximate size limit for a batch of changes, and for the changes of one key.
 const BYTES: usize = 4 << 20;
-/// What a change takes beside its key and value.
+/// Overhead per change, excluding key and value.
 const OVERHEAD: usize = 32;
 
-/// The changes of a portion.
+/// One batch of changes.
 #[derive(Debug, Default)]
 pub(crate) struct Changed {
     /// By key, then by time.
     pub(crate) changes: Vec<Change>,
-    /// Where to go on.
+    /// The resume key.
     pub(crate) resume: Option<Bytes>,
-    /// Intents that have to be out of the way first.
+    /// Conflicting intents that must be resolved first.
     pub(crate) conflicts: Vec<(Bytes, Intent)>,
-    /// The first key alone was changed more often than a portion holds. Less time has less changes.
+    /// The first key's changes alone exceed a batch. Retry with a shorter interval.
     pub(crate) is_too_much: bool,
 }
 
-/// The changes in the first portion of a half-open span, behind `from` and up to `to`.
+/// Returns the first batch of changes in `(from, to]` within a half-open span.
 pub(crate) fn changes(
     snapshot: &RangeSnapshot,
     finished: &BTreeMap<Bytes, Finished>,
@@ -54,7 +54,8 @@ pub(crate) fn changes(
 ) -> Result<Changed, EngineError> {
     let erasures = Erasures::over(snapshot, start, end)?;
     let is_within = |ts: Timestamp| from < ts && ts <= to;
-    // Keys that may have changed: the newest version that is stored, and the one that an intent has become.
+    // Possibly changed keys, each with its newest stored version and the version of a committed but
+    // unresolved intent.
     let mut touched: BTreeMap<Bytes, (Option<Version>, Option<Version>)> = BTreeMap::new();
     let (mut visits, mut reach) = (0, end.clone());
     snapshot.visit(Space::Data, (start, end), false, &mut |key, stored| {
@@ -113,7 +114,7 @@ pub(crate) fn changes(
                 }
                 size += key.len() + version.value.as_ref().map_or(0, Bytes::len) + OVERHEAD;
                 older.push(version.clone());
-                // One alone is never too much, whatever it holds.
+                // Always accept a single version, however large.
                 size > BYTES && older.len() > 1
             })?;
         }

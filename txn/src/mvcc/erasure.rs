@@ -1,15 +1,15 @@
-//! Erasures: deletions of whole spans, an entry each whatever lies beneath.
+//! Range tombstones (`Erasure`): one entry deletes a whole span.
 //!
-//! Promise: a key's versions are those that are stored under it, and for every erasure that covers it a tombstone with
-//! the erasure's timestamps. A tombstone that changes nothing need not be found: of a key under which nothing is stored, or
-//! whose next older version is a tombstone, too.
+//! A key's versions are its stored versions plus a tombstone for each covering range tombstone.
+//! Redundant tombstones may be omitted: those for a key without stored versions, or directly above
+//! another tombstone.
 //!
-//! - I1. When an erasure is made there is no intent beneath it, and nothing stored beneath it that is as new. Later
-//!   versions beneath it are newer: so by timestamps the tombstone has its place among them, and nothing has to be moved.
-//! - I2. Who looks at a span sees every erasure that has keys in common with it: whoever makes one latches its whole span,
-//!   and the range keeps what it has ([`kv::range::spans`]).
-//! - I3. What is stored where nothing has changed since an erasure was made is older than it (I1), and need not be looked
-//!   at: behind the deletion of a table a scan costs nothing, until something is written there or the process is a new one.
+//! - I1. A new range tombstone covers no intent and only older versions, and later writes are
+//!   newer. Timestamps alone therefore order it among the versions, and no data moves.
+//! - I2. A reader sees every range tombstone that overlaps its span: the writer latches the
+//!   tombstone's whole span, and the range tracks its tombstones ([`kv::range::spans`]).
+//! - I3. Parts not written since a range tombstone hold only older versions (I1) and can be
+//!   skipped. Scanning a deleted table is thus free until it is written or the process restarts.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
@@ -20,19 +20,19 @@ use kv::seam::RangeSnapshot;
 
 use super::version::Times;
 
-/// The deletion of whatever had been in a half-open span.
+/// A range tombstone over a half-open span.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Erasure {
     /// First key.
     pub start: Bytes,
     /// End key, exclusive.
     pub end: Bytes,
-    /// When.
+    /// The deletion's timestamps.
     pub at: Times,
 }
 
 impl Erasure {
-    /// As it is stored: newer ones of a key come first.
+    /// Returns the stored form. Entries with the same start key sort newest first.
     pub fn entry(&self) -> SpanEntry {
         let mut value = BytesMut::with_capacity(16);
         value.put_u64(self.at.ts.raw());
@@ -54,7 +54,7 @@ fn times(entry: &SpanEntry) -> Result<Times, EngineError> {
     Ok(Times { ts: read()?, local_ts: read()? })
 }
 
-/// What is said of spans that have keys in the half-open one.
+/// Returns the range tombstones that overlap a half-open span.
 pub(super) fn entries<'s>(
     snapshot: &'s RangeSnapshot,
     start: &'s [u8],
@@ -63,16 +63,17 @@ pub(super) fn entries<'s>(
     snapshot.spans(start, end).map(|entry| Ok((entry, times(entry)?))).collect()
 }
 
-/// The tombstones of the keys of a span, for who goes through it.
+/// A span's range tombstones, indexed for lookup by key.
 #[derive(Debug, Default)]
 pub(crate) struct Erasures {
     /// Ascending and disjoint.
     parts: Vec<Part>,
-    /// Half-open spans in which everything that is stored is older than something that erased it then.
+    /// Half-open spans in which all stored versions are older than a range tombstone at the given
+    /// timestamp.
     quiet: Vec<(Timestamp, Bytes, Bytes)>,
 }
 
-/// Keys that the same erasures cover.
+/// A span of keys covered by the same range tombstones.
 #[derive(Debug)]
 struct Part {
     start: Bytes,
@@ -82,7 +83,7 @@ struct Part {
 }
 
 impl Erasures {
-    /// Those over the keys of a half-open span.
+    /// Loads the range tombstones that overlap a half-open span.
     pub(crate) fn over(
         snapshot: &RangeSnapshot,
         start: &[u8],
@@ -113,7 +114,7 @@ impl Erasures {
         Ok(Erasures { parts: bounds.windows(2).map(part).collect(), quiet })
     }
 
-    /// Those over one key.
+    /// Loads the range tombstones that cover one key.
     pub(crate) fn over_key(snapshot: &RangeSnapshot, key: &[u8]) -> Result<Erasures, EngineError> {
         match snapshot.span_entries() {
             0 => Ok(Erasures::default()),
@@ -135,7 +136,8 @@ impl Erasures {
         }
     }
 
-    /// The parts of a half-open span, ascending, that may have a version stored which is not erased by a timestamp.
+    /// Returns the ascending parts of a half-open span that may hold versions not deleted by a
+    /// range tombstone at or below `by`.
     pub(crate) fn rest_of(
         &self,
         (start, end): (&[u8], &[u8]),
@@ -156,7 +158,7 @@ impl Erasures {
         rest
     }
 
-    /// All of them.
+    /// Iterates over all tombstones.
     pub(crate) fn tombstones(&self) -> impl Iterator<Item = &Times> {
         self.parts.iter().flat_map(|part| &part.tombstones)
     }

@@ -1,4 +1,4 @@
-//! What became of a transaction, and what that makes of its intents.
+//! Final transaction outcomes and their effect on intents.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -12,12 +12,12 @@ use crate::api::{Resolve, SequenceRange, TxnRecord, TxnStatus};
 pub struct Finished {
     /// When it committed, if it did.
     pub commit_ts: Option<Timestamp>,
-    /// Writes that were not committed with the others.
+    /// Rolled-back writes.
     pub ignored: Vec<SequenceRange>,
 }
 
 impl Finished {
-    /// What a record says, if it is that of a finished transaction.
+    /// Returns the outcome in a finalized record, otherwise `None`.
     pub fn of_record(record: &TxnRecord) -> Option<Finished> {
         match record.status() {
             TxnStatus::Committed => Some(Finished {
@@ -29,16 +29,16 @@ impl Finished {
         }
     }
 
-    /// What a resolution says.
+    /// Returns the outcome in a `Resolve` request.
     pub fn of_resolution(resolve: &Resolve) -> Finished {
         let commit_ts = (resolve.commit_ts != 0).then_some(Timestamp::from_raw(resolve.commit_ts));
         Finished { commit_ts, ignored: resolve.ignored.clone() }
     }
 
-    /// The version that an intent of the transaction becomes, if any.
+    /// Returns the version that an intent resolves to, if any.
     ///
-    /// An intent above the commit timestamp is not part of what was committed: it is a late delivery of a write
-    /// whose first delivery has already been resolved (the version made of it pushed this one above).
+    /// An intent above the commit timestamp is not committed. It is a late duplicate of a write
+    /// that was already resolved, whose version pushed the duplicate above it.
     pub fn version_of(&self, intent: &Intent) -> Option<Version> {
         let commit_ts = self.commit_ts.filter(|commit_ts| intent.ts() <= *commit_ts)?;
         let (_, value): (u32, Option<Bytes>) = intent.visible_at(u32::MAX, &self.ignored)?;

@@ -1,12 +1,13 @@
-//! Garbage: what nobody can see any more, and how it goes.
+//! Finds and removes MVCC garbage.
 //!
-//! Nobody reads at or below a range's floor. So of the versions of a key at or below it the newest is seen, unless it is a deletion,
-//! and the older ones are not; and whatever an erasure hides that is not above the floor.
+//! Reads at or below a range's GC threshold (`floor`) are refused. Of a key's versions at or below
+//! it, only the newest is needed, and only if it is not a tombstone. Versions hidden by a range
+//! tombstone at or below the threshold are garbage too.
 //!
-//! - G1. What goes is seen by no read above the floor.
-//! - G2. What a deletion hides goes before the deletion does, and the newest version of a key last (I1 of `mvcc::layout`): so
-//!   garbage may go in portions.
-//! - G3. An erasure goes when nothing is left that is older and beneath it: when everything beneath was gone through.
+//! - G1. No read above the GC threshold can see a removed version.
+//! - G2. Versions are removed before the tombstone that hides them, and a key's newest version last
+//!   (I1 of `mvcc::layout`), so collection can proceed in batches.
+//! - G3. A range tombstone is removed only after its whole span has been cleared of older versions.
 
 use std::ops::ControlFlow;
 
@@ -20,33 +21,33 @@ use super::erasure::Erasures;
 use super::layout;
 use super::version::{Seen, Times};
 
-/// Versions that are looked at in a portion.
+/// Maximum versions scanned per batch.
 const VISITS: usize = 4_096;
-/// Bytes of the changes that a portion makes, about.
+/// Approximate size limit for a batch of removals.
 const BYTES: usize = 128 << 10;
-/// Keys of which the newest version goes in a portion: others wait for them meanwhile.
+/// Maximum newest versions removed per batch. Other requests wait for these keys meanwhile.
 const KEYS: usize = 256;
 
-/// True iff an erasure that is not above the floor hides what was written at `ts`.
+/// Returns whether a range tombstone at or below the GC threshold hides a version at `ts`.
 fn is_erased(tombstones: &[Times], ts: Timestamp, floor: Timestamp) -> bool {
     tombstones.iter().any(|at| ts < at.ts && at.ts <= floor)
 }
 
-/// A walk through the older versions of a span, by one floor.
+/// A resumable pass over a span's history at a fixed GC threshold.
 pub(crate) struct HistoryWalk {
     floor: Timestamp,
-    /// A key, and a suffix under it.
+    /// The key and suffix to resume from.
     next: (Bytes, Bytes),
     end: Bytes,
     here: Option<Here>,
 }
 
-/// The key that the walk has come to.
+/// State for the current key.
 struct Here {
     key: Bytes,
-    /// A newer version, or a deletion, is at or below the floor: the rest is garbage.
+    /// A newer version is at or below the GC threshold, so the remaining ones are garbage.
     is_covered: bool,
-    /// A deletion that is garbage once the rest is gone: its suffix, and the length of its value.
+    /// The suffix and value length of a tombstone to remove after the older versions.
     deletion: Option<(Bytes, usize)>,
 }
 
@@ -55,13 +56,14 @@ impl HistoryWalk {
         HistoryWalk { floor, next: (start.clone(), Bytes::new()), end: end.clone(), here: None }
     }
 
-    /// Where it stands, and where it ends.
+    /// Returns the remaining span.
     pub(crate) fn rest(&self) -> (Bytes, Bytes) {
         let key = self.here.as_ref().map_or(&self.next.0, |here| &here.key);
         (key.clone(), self.end.clone())
     }
 
-    /// Adds the removal of garbage. False: that was all. The next portion is for a snapshot that has the changes of this one.
+    /// Adds the next removals to `batch`. Returns false when done. The next call needs a snapshot
+    /// that includes this batch.
     pub(crate) fn portion(
         &mut self,
         snapshot: &RangeSnapshot,
@@ -96,7 +98,7 @@ impl HistoryWalk {
         Ok(false)
     }
 
-    /// The older versions of the key that are garbage are gone, or go with this batch.
+    /// Removes the current key's pending tombstone, now that its older versions are removed.
     fn leave(&mut self, batch: &mut WriteBatch) {
         if let Some(Here { key, deletion: Some((suffix, len)), .. }) = self.here.take() {
             batch.remove(Space::History, key, suffix, len);
@@ -104,7 +106,8 @@ impl HistoryWalk {
     }
 }
 
-/// Keys of a half-open span whose newest version is garbage, ascending; and where to go on, if these were not all.
+/// Returns the ascending keys of a half-open span whose newest version is garbage, and a resume key
+/// if incomplete.
 pub(crate) fn dead_keys(
     snapshot: &RangeSnapshot,
     (start, end): (&Bytes, &Bytes),
@@ -131,8 +134,8 @@ fn is_dead(newest: Seen<'_>, tombstones: &[Times], floor: Timestamp) -> bool {
     is_deletion || is_erased(tombstones, newest.ts, floor)
 }
 
-/// Adds the removal of a key's newest version, if it is garbage and the last. To be called with the key latched. False: something
-/// is left.
+/// Removes a key's newest version if it is garbage. Call with the key latched. Returns false if
+/// older versions prevent the removal.
 pub(crate) fn remove_dead(
     snapshot: &RangeSnapshot,
     batch: &mut WriteBatch,
@@ -152,7 +155,7 @@ pub(crate) fn remove_dead(
     Ok(true)
 }
 
-/// Adds the removal of the erasures of a range that are not above the floor. By G3.
+/// Removes range tombstones at or below the GC threshold. Call after collecting their spans (G3).
 pub(crate) fn remove_erasures(
     snapshot: &RangeSnapshot,
     batch: &mut WriteBatch,

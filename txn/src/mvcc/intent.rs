@@ -1,4 +1,4 @@
-//! Intents: writes of unfinished transactions, and the exclusive locks that they are.
+//! Intents: provisional writes that also act as exclusive locks.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
@@ -19,7 +19,7 @@ pub struct Earlier {
     /// Its number within the transaction.
     #[prost(uint32, tag = "1")]
     pub sequence: u32,
-    /// Its value; none deleted.
+    /// The value, or `None` for a deletion.
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub value: Option<Bytes>,
 }
@@ -27,7 +27,7 @@ pub struct Earlier {
 /// The write of an unfinished transaction to a key.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Intent {
-    /// Whose it is: id, anchor, beginning, priority; `write_ts` is the intent's timestamp.
+    /// The owner's ID, anchor, start and priority. `write_ts` is the intent's timestamp.
     #[prost(message, required, tag = "1")]
     pub txn: TxnMeta,
     /// The lease holder's clock when it was written.
@@ -75,8 +75,8 @@ impl Intent {
         Timestamp::from_raw(self.local_ts)
     }
 
-    /// What a read of the own transaction at `sequence` sees of it, with the write's number, if it does not see the
-    /// writes in `ignored`. `None`: nothing.
+    /// Returns the newest write up to `sequence` that is not in `ignored`, with its sequence
+    /// number.
     pub fn visible_at(
         &self,
         sequence: u32,
@@ -93,17 +93,18 @@ impl Intent {
         Some((earlier.sequence, earlier.value.clone()))
     }
 
-    /// True iff it has the transaction's write of this number, or one that has taken its place.
+    /// Returns whether the intent holds this write or a later one.
     pub(crate) fn has(&self, sequence: u32) -> bool {
         sequence <= self.sequence
     }
 
-    /// Adds a write of the same transaction, if it is not there: requests are delivered again, and late. What it supersedes stays in
-    /// the history if its number is `keep` at most.
+    /// Adds a write of the same transaction, tolerating duplicate and late delivery. The superseded
+    /// write stays in the history if its number is at most `keep`.
     ///
-    /// The intent stays where it lies in time. The key is the transaction's since its first write, and nobody has read or written there
-    /// since; and a gateway that does not hear of a later write (its statement was cancelled, or has failed elsewhere) commits at the
-    /// time that it knows: an intent above that would be nobody's.
+    /// The timestamp does not change. This is safe because the intent has excluded other
+    /// transactions since the first write. It is also necessary: a gateway that misses the response
+    /// (after a cancelled or failed statement) commits at the timestamp it knows, and an intent
+    /// above that would be discarded.
     pub fn add(&mut self, (sequence, value): (u32, Option<Bytes>), keep: u32) {
         if sequence == self.sequence || self.history.iter().any(|e| e.sequence == sequence) {
             return;
@@ -153,7 +154,7 @@ pub(crate) fn scan<'s>(
     order.entries(snapshot, Space::Lock, (start, end), Intent::decode_stored)
 }
 
-/// As [`scan`], but for spans in which there are none, ascending.
+/// Like [`scan`], but skips the ascending `dead` spans, which contain no intents.
 pub(crate) fn scan_all<'s>(
     snapshot: &'s RangeSnapshot,
     (start, end): &(Bytes, Bytes),
@@ -209,7 +210,7 @@ mod tests {
         assert_eq!(intent.visible_at(9, &ignored(5, 5)), Some((4, value("four"))));
         assert_eq!(intent.visible_at(9, &ignored(3, 9)), Some((2, value("two"))));
         assert_eq!(intent.visible_at(9, &ignored(1, 9)), None);
-        // Nothing goes back to what was written after the latest savepoint.
+        // No rollback can restore a write made after the latest savepoint.
         let mut pruned = intent.clone();
         pruned.add((7, value("seven")), 4);
         assert_eq!(pruned.visible_at(6, &[]), Some((4, value("four"))));

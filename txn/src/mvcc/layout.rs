@@ -1,12 +1,13 @@
-//! Where the versions of a key are kept. Nothing outside of this module knows.
+//! The storage layout of versions, private to this module.
 //!
-//! The newest version lies in the data space under the bare key; when a newer one arrives it moves to the
-//! history space, under the key and its inverted timestamp, so that newer versions come first. A current read
-//! is one point lookup, a scan of current rows passes over no old version, and a queue's deleted head costs
-//! one entry a key whatever its past. Tombstones that a whole span of keys has in common are an entry each, an
-//! [`super::erasure`], and lie between the versions that are stored under a key by their timestamps alone.
+//! The newest version is in the data space under the bare key. When superseded, it moves to the
+//! history space under the key and its inverted timestamp, so newer versions sort first. A current
+//! read is thus one point lookup, a current scan meets no old versions, and a deleted key costs one
+//! entry however long its history. A range tombstone ([`super::erasure`]) is one entry, ordered
+//! among a key's versions by timestamp alone.
 //!
-//! - I1. A key with any stored version has its newest in the data space; every version in the history is older.
+//! - I1. A key with stored versions has its newest in the data space, and only older ones in the
+//!   history.
 
 use std::ops::ControlFlow;
 
@@ -28,7 +29,7 @@ pub(crate) fn newest(snapshot: &RangeSnapshot, key: &[u8]) -> Result<Option<Vers
     snapshot.get(Space::Data, key, &[])?.map(Version::decode).transpose()
 }
 
-/// When a key was last erased together with others; zero if never.
+/// Returns the timestamp of the newest range tombstone over a key, or zero.
 pub(crate) fn erased_at(snapshot: &RangeSnapshot, key: &[u8]) -> Result<Timestamp, EngineError> {
     let erasures = Erasures::over_key(snapshot, key)?;
     Ok(erasures.of(key).first().map_or(Timestamp::ZERO, |newest| newest.ts))
@@ -44,7 +45,7 @@ fn older(
     stored.map(|entry| Version::decode(entry?.1))
 }
 
-/// True iff a version of the key is stored that is older than the newest one, at most `at_most` and later than `after`.
+/// Returns whether the key's history has a version in `(after, at_most]`.
 pub(crate) fn has_older(
     snapshot: &RangeSnapshot,
     key: &[u8],
@@ -55,8 +56,8 @@ pub(crate) fn has_older(
     Ok(newest.is_some_and(|version| version.ts > after))
 }
 
-/// The first version that is `wanted`, of those at most `at_most`, newest first. `newest` is the newest that is stored under
-/// the key, and the tombstones are those of its erasures.
+/// Returns the newest version at or below `at_most` that `wanted` accepts. `newest` is the key's
+/// newest stored version, and `tombstones` are its range tombstones.
 pub(crate) fn find(
     snapshot: &RangeSnapshot,
     key: &[u8],
@@ -66,7 +67,7 @@ pub(crate) fn find(
     mut wanted: impl FnMut(&Version) -> bool,
 ) -> Result<Option<Version>, EngineError> {
     let newest = Some(newest).filter(|newest| newest.ts <= at_most);
-    // The history is not looked at before it is needed.
+    // Open the history lazily.
     let history = std::iter::once_with(|| older(snapshot, key, at_most)).flatten();
     let mut stored = newest.into_iter().map(Ok).chain(history).peekable();
     let mut tombstones = tombstones.iter().filter(|at| at.ts <= at_most).peekable();
@@ -87,8 +88,8 @@ pub(crate) fn find(
     }
 }
 
-/// The greatest timestamp of what is stored or erased in a half-open span, looking at so many keys at most; and where to
-/// go on, if these were not all.
+/// Returns the highest version or range tombstone timestamp in a half-open span. Stops with a
+/// resume key after `most` keys.
 pub(crate) fn newest_ts_of_span(
     snapshot: &RangeSnapshot,
     (start, end): (&[u8], &[u8]),
@@ -127,20 +128,20 @@ pub(crate) fn newest_of_span<'s>(
     order.entries(snapshot, Space::Data, (start, end), Version::decode)
 }
 
-/// What a span has, by key.
+/// An iterator over a span's entries.
 pub(crate) type Entries<'s, T> = Box<dyn Iterator<Item = Result<(Bytes, T), EngineError>> + 's>;
 
-/// Which key of a span comes first.
+/// A scan direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// The least.
+    /// Smallest key first.
     Ascending,
-    /// The greatest.
+    /// Largest key first.
     Descending,
 }
 
 impl Order {
-    /// What a space without suffixes has in a span. Lazy.
+    /// Lazily iterates over a span in a space without suffixes.
     pub(crate) fn entries<'s, T: 's>(
         self,
         snapshot: &'s RangeSnapshot,
@@ -159,20 +160,21 @@ impl Order {
     }
 }
 
-/// True iff a span has room for one key only. Such a span is looked up and not scanned: the engine's scans pass over
-/// everything that was written to a key since its last flush, and the keys that are refreshed most are those that are
-/// written most.
+/// Returns whether a span can contain only one key. Such spans use a point lookup: an engine scan
+/// visits every write to the key since the last flush, and the most refreshed keys are also the
+/// most written.
 pub(crate) fn is_key(start: &[u8], end: &[u8]) -> bool {
     end.strip_prefix(start) == Some(&[0])
 }
 
-/// What was found under the only key of a span.
+/// Wraps the result of a point lookup as an iterator.
 pub(crate) fn one<'s, T: 's>(key: &[u8], found: Result<Option<T>, EngineError>) -> Entries<'s, T> {
     let key = Bytes::copy_from_slice(key);
     Box::new(found.transpose().into_iter().map(move |found| Ok((key.clone(), found?))))
 }
 
-/// Adds a version to a key whose newest stored one is `newest`. A version with the same timestamp is replaced.
+/// Adds a version to a key whose newest stored version is `newest`. Replaces a version with the
+/// same timestamp.
 pub(crate) fn put(batch: &mut WriteBatch, key: Bytes, version: &Version, newest: Option<&Version>) {
     match newest {
         Some(newest) if version.ts < newest.ts => {

@@ -1,5 +1,4 @@
-//! Replicated locks: under the locked key in a space of their own, suffix the transaction's id. A key has as many as there are
-//! transactions that share it.
+//! Storage of replicated locks: a separate space with one entry per locked key and transaction ID.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::engine::EngineError;
@@ -30,7 +29,7 @@ pub fn scan<'s>(
     })
 }
 
-/// Writes a transaction's locks on a key, in the place of what it had there.
+/// Writes a transaction's locks on a key, replacing its previous entry.
 pub fn put(batch: &mut WriteBatch, key: Bytes, locks: &KeyLocks) {
     let mut out = BytesMut::with_capacity(1 + locks.encoded_len());
     out.put_u8(FORMAT);

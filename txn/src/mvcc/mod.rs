@@ -1,19 +1,19 @@
-//! Versions, intents and transaction records over a range's entries.
+//! Versions, intents and transaction records on top of a range's entries.
 //!
-//! Promise: pure functions from a snapshot to answers and batches. Nothing here waits, and nothing here knows
-//! who else is running: that the snapshot holds everything that counts is the latches' business.
+//! These are pure functions from a snapshot to results and write batches. They never wait and are
+//! unaware of concurrency: latches ensure that the snapshot contains all relevant writes.
 //!
-//! A write of a running transaction is an [`Intent`] in the lock space, at most one a key. Committing turns it
-//! into a [`Version`]; aborting removes it. The two have two timestamps each: `ts` orders them among
-//! all reads and writes, `local_ts` says by which reading of the lease holder's clock they had been written,
-//! which lets most readers rule out that they should have seen them.
+//! A running transaction's write is an [`Intent`] in the lock space, at most one per key. Commit
+//! turns it into a [`Version`], and abort removes it. Both have two timestamps. `ts` is the MVCC
+//! timestamp. `local_ts` is the leaseholder's clock at the write, which lets most readers rule out
+//! uncertainty.
 //!
-//! - I1. The newest version of a key is older than the intent on it, until that is resolved.
+//! - I1. A key's newest version is older than its unresolved intent.
 //! - I2. A transaction commits at or above each of its intents.
-//! - I3. What becomes of the intents of a finished transaction is decided ([`Finished`]): to read one as what it becomes is
-//!   to read it resolved.
+//! - I3. A finished transaction's outcome ([`Finished`]) determines how its intents resolve, so
+//!   readers may treat them as already resolved.
 //!
-//! What nobody can read any more is [`garbage`].
+//! [`garbage`] removes versions that can no longer be read.
 
 mod changes;
 mod erasure;

@@ -1,14 +1,16 @@
 //! Reads of a snapshot at a timestamp.
 //!
-//! - I1. A version is uncertain iff it is above the read timestamp, not above the global limit, and was not
-//!   certainly written after the reader took its first reading of this lease holder's clock.
-//! - I2. An intent that may commit at or below the read timestamp, or as an uncertain version, is a conflict.
-//!   It does not end the search beneath it.
-//! - I3. The own transaction's intents are seen up to the reader's sequence, and hide what is beneath.
-//! - I4. An intent of a transaction that is known to be finished is read as what its resolution makes of it.
-//! - I6. What was read of a dead span is that there is nothing ([`crate::concurrency::DeadSpans`]).
-//! - I5. A limited scan has looked at every key between its beginning (its end, if it descends) and its resume key, and
-//!   at none beyond: neither for a version nor for an intent.
+//! - I1. A version is uncertain if and only if it is above the read timestamp, at or below the
+//!   global limit, and not known to be written after the reader's observed timestamp for this
+//!   leaseholder.
+//! - I2. An intent that may commit at or below the read timestamp, or as an uncertain version, is a
+//!   conflict. The versions below it are still examined.
+//! - I3. A transaction's own intents are visible up to the reader's sequence number, and hide older
+//!   versions.
+//! - I4. An intent of a transaction known to be finished is read as if resolved.
+//! - I5. A limited scan examines the versions and intents of every key from its starting point to
+//!   its resume key, and of no key beyond.
+//! - I6. A dead span is read as empty ([`crate::concurrency::DeadSpans`]).
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -30,19 +32,19 @@ use crate::concurrency::{DeadSpan, without};
 use crate::mvcc::Intent;
 use crate::rows::RowsBuilder;
 
-/// So many conflicts are reported together; they are resolved together if their transaction is finished.
+/// Maximum conflicts reported at once. Those of a finished transaction are resolved together.
 pub(super) const MAX_CONFLICTS: usize = 256;
-/// A scan stops, with a resume key, once it has so many bytes.
+/// Result size at which a scan stops with a resume key.
 const MAX_BYTES: usize = 4 << 20;
-/// A scan reads so many versions before it looks for the intents among them.
+/// Maximum versions that a scan reads before checking their span for intents.
 const PORTION: usize = 1_024;
 
-/// How far above its read timestamp a reader has to look.
+/// The limits of a reader's uncertainty interval.
 #[derive(Clone, Copy, Debug)]
 pub struct Uncertainty {
     /// No version above it can have been acknowledged when the transaction began.
     pub global_limit: Timestamp,
-    /// No version with a local timestamp above it can have been acknowledged when the transaction began.
+    /// No version with a higher local timestamp was acknowledged before the transaction began.
     pub local_limit: Timestamp,
 }
 
@@ -56,53 +58,53 @@ impl Uncertainty {
     }
 }
 
-/// Who reads, and when.
+/// The context of an MVCC read.
 pub struct Reader<'a> {
-    /// What is read.
+    /// The snapshot to read.
     pub snapshot: &'a RangeSnapshot,
-    /// There may be intents where it reads a key.
+    /// Whether point reads must check for intents.
     pub has_intents: bool,
     /// Intents written earlier in the same batch.
     pub overlay: &'a BTreeMap<Bytes, Intent>,
     /// The reading transaction.
     pub txn_id: &'a Bytes,
-    /// Own writes are seen up to it.
+    /// The highest visible sequence number of the transaction's own writes.
     pub sequence: u32,
-    /// But for these.
+    /// Rolled-back writes, which are hidden.
     pub ignored: &'a [SequenceRange],
-    /// Transactions that are known to be finished: a plain reader takes their intents for what they become.
+    /// Transactions known to be finished. A non-locking reader treats their intents as resolved.
     pub finished: &'a BTreeMap<Bytes, Finished>,
-    /// Versions are seen up to it.
+    /// The read timestamp.
     pub read_ts: Timestamp,
     /// Ignored by a locking reader.
     pub uncertainty: Uncertainty,
-    /// Half-open spans in which there is nothing for this reader, ascending.
+    /// Ascending half-open spans known to be empty for this reader.
     pub dead: &'a [(Bytes, Bytes)],
-    /// So many deleted keys in a row are worth knowing of.
+    /// Minimum run of deleted keys to report as a dead span.
     pub dead_min: usize,
-    /// The reader wants the newest version of a key or none at all: everything above `read_ts` counts as
-    /// uncertain, every foreign intent as a conflict.
+    /// The reader needs the newest version: every version above `read_ts` is uncertain, and every
+    /// foreign intent conflicts.
     pub locking: bool,
 }
 
-/// What a read found.
+/// The result of a read.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Keys with their values, in the scan's order.
     pub rows: RowsBuilder,
     /// Bytes of the keys and values.
     pub bytes: usize,
-    /// Where a limited scan has to go on: the start of what is left, or its end (exclusive) if the scan descends.
+    /// The resume key: the start of the remainder, or its exclusive end for a reverse scan.
     pub resume: Option<Bytes>,
-    /// The greatest timestamp of a version that the reader must move to.
+    /// The highest uncertain timestamp, to which the reader must advance.
     pub uncertain: Option<Timestamp>,
     /// Keys with a current value that the reader does not see yet. Only for locking readers.
     pub newer: Vec<Bytes>,
-    /// Intents that have to be out of the way first. While there are any, nothing else counts.
+    /// Conflicting intents. If there are any, the rest of the result is invalid.
     pub conflicts: Vec<(Bytes, Intent)>,
     /// The number of the last own write that was seen.
     pub own_sequence: u32,
-    /// Where the scan has passed over many deleted keys.
+    /// Long runs of deleted keys that the scan found.
     pub dead: Vec<DeadSpan>,
 }
 
@@ -119,14 +121,14 @@ impl Outcome {
     }
 }
 
-/// Newest versions that were read of a span and not looked at, as they are stored.
+/// A buffer of encoded newest versions that a scan has yet to process.
 #[derive(Default)]
 struct Portion {
     bytes: Vec<u8>,
     entries: Vec<PortionEntry>,
 }
 
-/// Where a key and its stored version end; each begins where the one before ends.
+/// Offsets of a key and its encoded version in the buffer.
 struct PortionEntry {
     start: usize,
     key_end: usize,
@@ -134,7 +136,7 @@ struct PortionEntry {
 }
 
 impl Portion {
-    /// Takes a version that has been looked at.
+    /// Appends a version whose encoding has been validated.
     fn push(&mut self, key: &[u8], stored: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
@@ -164,7 +166,7 @@ impl Portion {
     }
 }
 
-/// Deleted keys one after the other, as a scan passes over them.
+/// Tracks a run of consecutive deleted keys during a scan.
 struct DeadRun {
     order: Order,
     /// Where the engine's scan began, or the first of the keys.
@@ -172,7 +174,7 @@ struct DeadRun {
     /// The last of the keys.
     last: Vec<u8>,
     keys: usize,
-    /// It goes on where a dead span ends that is known.
+    /// The run continues a known dead span.
     goes_on: bool,
     ts: Timestamp,
 }
@@ -183,13 +185,13 @@ impl DeadRun {
         DeadRun { order, from, last, keys: 0, goes_on: false, ts }
     }
 
-    /// A scan of a half-open span begins.
+    /// Starts tracking the scan of a half-open span.
     fn begin(&mut self, (start, end): (&Bytes, &Bytes), goes_on: bool) {
         let from = if self.order == Order::Ascending { start } else { end };
         (self.from, self.goes_on) = (Some(from.clone()), goes_on);
     }
 
-    /// The next key was deleted at `ts`, or before.
+    /// Extends the run by a key deleted at or before `ts`.
     fn add(&mut self, key: &[u8], ts: Timestamp) {
         if self.from.is_none() {
             self.from = Some(match self.order {
@@ -203,7 +205,7 @@ impl DeadRun {
         self.ts = self.ts.max(ts);
     }
 
-    /// No further key is. `to`: there was nothing up to there.
+    /// Ends the run. If `to` is given, the span is known to be empty up to it.
     fn end(&mut self, to: Option<&Bytes>, least: usize, found: &mut Vec<DeadSpan>) {
         let from = self.from.take().filter(|_| self.keys > 0);
         let is_worth_it = self.keys >= least || self.goes_on;
@@ -232,7 +234,7 @@ impl Reader<'_> {
         Ok(outcome)
     }
 
-    /// Reads a key: its value, and whatever else there is to say.
+    /// Reads a key, returning its value separately from conflicts and uncertainty.
     pub fn value(&self, key: &Bytes) -> Result<(Option<Bytes>, Outcome), EngineError> {
         let mut outcome = Outcome::default();
         let intent = match self.overlay.get(key) {
@@ -246,11 +248,11 @@ impl Reader<'_> {
         Ok((value, outcome))
     }
 
-    /// Reads a span, at most `limit` rows.
+    /// Reads at most `limit` rows of a span.
     ///
-    /// Intents are looked for only as far as the versions reach that have been read. The engine keeps what was
-    /// removed from the lock space for a while: after a large transaction, to look beyond would be to pass over all
-    /// that it has left, once for every page of the table.
+    /// It checks for intents only as far as it has read versions. The engine keeps tombstones of
+    /// resolved intents for a while, so after a large transaction an unbounded check would pass
+    /// over all of them for every page.
     pub fn scan(
         &self,
         start: &[u8],
@@ -263,7 +265,7 @@ impl Reader<'_> {
         }
         let mut outcome = Outcome::default();
         let erasures = Erasures::over(self.snapshot, start, end)?;
-        // What is left of the span.
+        // The unread remainder of the span.
         let (mut from, mut to) = (Bytes::copy_from_slice(start), Bytes::copy_from_slice(end));
         let mut portion = Portion::default();
         let mut size = limit.clamp(1, PORTION);
@@ -335,13 +337,13 @@ impl Reader<'_> {
         Ok(outcome)
     }
 
-    /// True iff all that the reader may see of a key with this newest stored version has been erased.
+    /// Returns whether a visible range tombstone hides all of a key's stored versions.
     fn is_erased(&self, newest: Timestamp, tombstones: &[Times]) -> bool {
         tombstones.first().is_some_and(|erased| newest < erased.ts && erased.ts <= self.read_ts)
     }
 
-    /// Reads a part of a span whose newest versions are known, but for those that are erased. Returns the last key that was
-    /// read if the answer is full, and whether there are intents.
+    /// Reads part of a span, given its newest versions that no range tombstone hides. Returns the
+    /// last key read if the result is full, and whether there were intents.
     fn part(
         &self,
         part: &(Bytes, Bytes),
@@ -376,8 +378,8 @@ impl Reader<'_> {
         Ok((None, false))
     }
 
-    /// Reads a part of a span whose newest versions are known, with the intents in it. Returns the last key that was
-    /// read if the answer is full.
+    /// Merges the newest versions of part of a span with its intents. Returns the last key read if
+    /// the result is full.
     fn merge(
         &self,
         (from, to): &(Bytes, Bytes),
@@ -476,11 +478,12 @@ impl Reader<'_> {
             version.ts <= self.read_ts
         })?;
         outcome.uncertain = outcome.uncertain.max(uncertain);
-        // The newest state is what a locking reader answers with, once it has moved to it.
+        // A locking reader returns a value only after advancing to the newest version.
         Ok(if self.locking { None } else { visible.and_then(|version| version.value) })
     }
 
-    /// Whoever locks or writes a key needs the intent gone.
+    /// Returns the outcome of the intent's transaction, except to locking readers, which need the
+    /// intent resolved.
     fn finished_owner(&self, intent: &Intent) -> Option<&Finished> {
         self.finished.get(&intent.txn.id).filter(|_| !self.locking)
     }
@@ -536,7 +539,7 @@ mod tests {
     use crate::mvcc::put_version;
     use crate::testing::TestEngine;
 
-    /// Keeps the far ends of the spans that were asked for.
+    /// Records the far bound of every engine scan.
     struct Watched(Arc<dyn EngineSnapshot>, Mutex<Vec<Bytes>>);
 
     impl EngineSnapshot for Watched {
@@ -557,7 +560,7 @@ mod tests {
         format!("k{n:04}").into()
     }
 
-    /// 600 rows of which every third has an intent of another transaction beside it, and every tenth of its own.
+    /// Of 600 rows, every tenth has an own intent next to it and every third a foreign intent.
     #[test]
     fn a_scan_looks_for_intents_as_far_as_its_rows_reach() {
         let engine = TestEngine::default();
@@ -632,7 +635,7 @@ mod tests {
         let starts = std::mem::take(&mut *watched.1.lock().unwrap());
         let reach = keys::engine_span(Space::Lock, &key(2 * 597), b"z").start;
         assert_eq!(starts[1..], [reach], "backwards as well");
-        // A span of one key is no scan.
+        // A single-key span needs no engine scan.
         let end = keys::successor(&key(20));
         for order in [Order::Ascending, Order::Descending] {
             assert_eq!(reader.scan(&key(20), &end, order, 9).unwrap().rows.len(), 1);

@@ -1,5 +1,5 @@
-//! Transaction records: under the anchor key in the range-local space, suffix the transaction's id, so that
-//! a split divides them with the keys.
+//! Storage of transaction records: in the range-local space, keyed by anchor and transaction ID, so
+//! that they follow their anchor in a split.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::engine::EngineError;
@@ -10,7 +10,8 @@ use prost::Message;
 use crate::api::{TxnRecord, TxnStatus};
 
 const FORMAT: u8 = 1;
-/// Of a staging record: builds that do not know what that is must not take it for one that nobody has touched.
+/// Staging records have their own format, so that builds without parallel commit reject them
+/// instead of misreading their status.
 const FORMAT_STAGING: u8 = 2;
 
 /// The record of a transaction.

@@ -1,4 +1,4 @@
-//! What is stored, for people.
+//! Formats stored entries for debugging.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,7 @@ use kv::range::span_entry::SpanEntry;
 use super::version::Version;
 use super::{Intent, record};
 
-/// What an entry of a keyed space says.
+/// Describes an entry of a keyed space.
 pub fn describe(space: Space, suffix: &Bytes, stored: &Bytes) -> String {
     let shown: Result<String, EngineError> = match space {
         Space::Data | Space::History => {

@@ -1,4 +1,5 @@
-//! Reads, refreshes and writes over versions, intents and erasures, held to a model that has every tombstone by itself.
+//! Checks reads, refreshes and writes against a model that expands range tombstones into point
+//! tombstones.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,29 +31,29 @@ fn key(n: u64) -> Bytes {
     Bytes::from(vec![b'c' + n as u8])
 }
 
-/// What a key has, version by version.
+/// The expected versions and intents of each key.
 #[derive(Clone, Default)]
 struct Model {
     versions: BTreeMap<Bytes, BTreeMap<Timestamp, Version>>,
     intents: BTreeMap<Bytes, Intent>,
-    /// When there was an erasure over a span.
+    /// The range tombstones.
     erased: Vec<(Bytes, Bytes, Times)>,
 }
 
-/// What a read may answer.
+/// The result of a read.
 #[derive(Debug, Default, PartialEq)]
 struct Answer {
     rows: Vec<(Bytes, Bytes)>,
     resume: Option<Bytes>,
     uncertain: Option<Timestamp>,
-    /// Of the model: the same without tombstones upon tombstones, which change nothing.
+    /// Model only: `uncertain` without redundant tombstones.
     needed: Option<Timestamp>,
     newer: Vec<Bytes>,
     conflicts: Vec<Bytes>,
 }
 
 impl Answer {
-    /// Is this as the model has it?
+    /// Asserts that the result matches the model's.
     fn check(mut self, expected: &Answer, what: &str) {
         let possible = expected.needed..=expected.uncertain;
         assert!(possible.contains(&self.uncertain), "{:?} of {possible:?}, {what}", self.uncertain);
@@ -73,7 +74,7 @@ impl Model {
         self.versions.get(key)?.values().next_back()
     }
 
-    /// Nothing may be written to a key at or below it.
+    /// Returns the timestamp that a write to the key must exceed.
     fn floor(&self, key: &Bytes) -> Timestamp {
         let erased = self.tombstones(key).map(|at| at.ts);
         erased.chain(self.newest(key).map(|version| version.ts)).max().unwrap_or_default()
@@ -83,7 +84,7 @@ impl Model {
         self.erased.iter().filter(move |(start, end, _)| start <= key && key < end).map(|e| e.2)
     }
 
-    /// With the key's first version its tombstones count, too.
+    /// Adds a version, and a point tombstone for each covering range tombstone.
     fn put(&mut self, key: Bytes, version: Version) {
         let tombstones: Vec<_> = self.tombstones(&key).map(Version::tombstone).collect();
         let versions = self.versions.entry(key).or_default();
@@ -174,13 +175,13 @@ fn answer(outcome: Outcome) -> Answer {
     }
 }
 
-/// A range, or what splits have made of it: one engine, and what is said of its spans.
+/// An engine with its range tombstones, and the model.
 struct World {
     engine: TestEngine,
     spans: Arc<SpanEntries>,
     model: Model,
     rng: TestRng,
-    /// Nobody reads at or below it, and nothing is written there.
+    /// The GC threshold.
     floor: Timestamp,
     size: Size,
     dead: DeadSpans,
@@ -217,7 +218,7 @@ impl World {
         assert_eq!(self.size, measure.size(), "the batches say by how much the range grows");
     }
 
-    /// Everything goes that is seen by no read above a floor, which is higher than before.
+    /// Raises the GC threshold at random and collects all garbage.
     fn collect(&mut self) {
         self.floor = ts(self.floor.raw().max(self.rng.below(self.last_ts() + 2)));
         let whole = (Bytes::from_static(b"a"), Bytes::from_static(b"z"));
@@ -239,7 +240,7 @@ impl World {
         }
         remove_erasures(&self.snapshot(), &mut batch, span, self.floor).unwrap();
         self.apply(batch);
-        // Of what is stored at or below the floor somebody still sees each.
+        // Every remaining version at or below the GC threshold must still be visible.
         for space in [Space::Data, Space::History] {
             for entry in self.snapshot().scan(space, span.0, span.1) {
                 let (key, _, stored) = entry.unwrap();
@@ -281,7 +282,7 @@ impl World {
         (self.rng.below(4) > 0).then(|| Bytes::from(self.rng.below(1_000).to_string()))
     }
 
-    /// Changes something.
+    /// Applies a random change.
     fn change(&mut self) {
         let mut batch = WriteBatch::default();
         let snapshot = self.snapshot();
@@ -345,7 +346,7 @@ impl World {
                 self.model.erase(&start, &end, at);
             }
             _ => {
-                // The process begins anew: nothing is known of what has changed.
+                // Simulate a restart, which forgets which parts of range tombstones are unwritten.
                 let all = (Bytes::from_static(b"a"), Bytes::from_static(b"z"));
                 let loaded = SpanEntries::load(&*self.engine.snapshot(), (&all.0, &all.1)).unwrap();
                 assert_eq!(loaded.len(), self.spans.len());
@@ -441,7 +442,7 @@ fn what_is_read_is_what_a_tombstone_on_every_key_would_show() {
                 world.read(&snapshot, (&everything.0, &everything.1));
             }
         }
-        // The same from both sides of a split.
+        // Repeat the checks on both sides of a split.
         let at = key(1 + world.rng.below(KEYS - 1));
         let bounds = [Bytes::from_static(b"a"), at, Bytes::from_static(b"z")];
         for side in bounds.windows(2) {

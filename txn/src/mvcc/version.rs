@@ -13,8 +13,8 @@ const FLAG_LOCAL_TS: u8 = 2;
 pub struct Version {
     /// When it takes effect: the commit timestamp of its transaction.
     pub ts: Timestamp,
-    /// The lease holder's clock when it was written, at most `ts`. A reader who took a reading of that clock
-    /// before has begun before the write was acknowledged.
+    /// The leaseholder's clock at the write, capped at `ts`. A reader with an earlier observed
+    /// timestamp began before the write was acknowledged.
     pub local_ts: Timestamp,
     /// The value; none says that the key was deleted.
     pub value: Option<Bytes>,
@@ -46,14 +46,14 @@ impl Version {
         Times { ts: self.ts, local_ts: self.local_ts }
     }
 
-    /// A version written at `ts` while the lease holder's clock showed `clock`. A clock beyond `ts` is
-    /// recorded as `ts`: that makes the version look older than it is, which costs a reader a needless retry
-    /// at worst, and most versions eight bytes less.
+    /// Creates a version at `ts`, written when the leaseholder's clock showed `clock`. Capping
+    /// `clock` at `ts` saves eight bytes for most versions, and at worst costs a reader an
+    /// unnecessary retry.
     pub fn new(ts: Timestamp, clock: Timestamp, value: Option<Bytes>) -> Self {
         Version { ts, local_ts: clock.min(ts), value }
     }
 
-    /// Bytes that it takes: see [`Version::encode`].
+    /// Returns the length of [`Version::encode`]'s result.
     pub(super) fn stored_len(&self) -> usize {
         let local_ts = if self.local_ts == self.ts { 0 } else { 8 };
         10 + local_ts + self.value.as_ref().map_or(0, Bytes::len)
@@ -89,7 +89,7 @@ impl Version {
     }
 }
 
-/// A [`Version`] as it is stored, looked at where it lies.
+/// A zero-copy view of an encoded [`Version`].
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen<'a> {
     pub(super) ts: Timestamp,

@@ -1,4 +1,4 @@
-//! What becomes of intents, and whether a span has changed.
+//! Intent resolution and read refresh.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +28,8 @@ pub fn put_version(
     Ok(())
 }
 
-/// Turns the intent of a finished transaction on a key into the version that it becomes, or removes it if that is none.
-/// Does nothing when the transaction has no intent there. `known`: the key's intent and newest version, if they were looked up before.
+/// Commits or removes a finished transaction's intent on a key. Returns false if it has none there.
+/// `known` supplies the key's intent and newest version if already fetched.
 pub fn resolve(
     snapshot: &RangeSnapshot,
     batch: &mut WriteBatch,
@@ -51,24 +51,24 @@ pub fn resolve(
     Ok(true)
 }
 
-/// What happened to a span since it was read.
+/// The result of refreshing a span.
 #[derive(Debug, PartialEq)]
 pub enum Refreshed {
-    /// Nothing: a read at the later timestamp sees the same.
+    /// A read at the later timestamp returns the same result.
     Unchanged,
     /// Another transaction committed something, at or after this key.
     Changed(Bytes),
-    /// Other transactions may yet commit something, or have: some of their intents.
+    /// Some of the conflicting intents, whose outcome is unknown.
     Intents(Vec<(Bytes, Intent)>),
 }
 
 /// A half-open span of keys.
 type Bounds<'a> = (&'a [u8], &'a [u8]);
 
-/// Would a read of the span by `txn_id` see the same at `to` as it did at `from`? The transaction is not
-/// committed, so every version is another's. Intents of `finished` transactions are what they become. What was erased
-/// meanwhile counts as changed, be there anything beneath it or not. In spans that were `dead` at `from` and still are, nothing
-/// has happened.
+/// Checks whether `txn_id` would read the same from the span at `to` as at `from`. It is
+/// uncommitted, so all versions belong to others. Intents of `finished` transactions count as
+/// resolved. A range tombstone in the interval is a change even if it deleted nothing. Spans `dead`
+/// since `from` are skipped.
 pub fn refresh(
     snapshot: &RangeSnapshot,
     (txn_id, finished): (&[u8], &BTreeMap<Bytes, Finished>),

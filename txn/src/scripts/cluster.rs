@@ -1,6 +1,6 @@
-//! What both kinds of scripts do to the cluster beneath, and how time passes.
+//! Cluster and clock commands shared by both kinds of scripts.
 //!
-//! The time is tokio's, paused: it passes only where everybody waits.
+//! Tokio's clock is paused, so time advances only when all tasks wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) fn runtime() -> Runtime {
         .expect("a runtime")
 }
 
-/// Lets everybody go on who can, without time passing.
+/// Runs all ready tasks without advancing time.
 pub(super) fn settle(runtime: &Runtime) {
     runtime.block_on(async {
         for _ in 0..200 {
@@ -37,7 +37,7 @@ pub(super) fn mutant(name: &str) -> Answer<Mutant> {
     Ok(*found.ok_or_else(|| format!("no mutant {name}"))?)
 }
 
-/// Does what a line asks of the cluster; none if it is about something else.
+/// Runs a cluster command. Returns `None` for other commands.
 pub(super) fn command(
     (runtime, cluster): (&Runtime, &Arc<LocalCluster>),
     shown: &Shown,
@@ -57,20 +57,20 @@ pub(super) fn command(
             let passed = cluster.env.clock.now().wall_ms() - shown.begin().wall_ms();
             return Ok(Some(format!("{passed} ms\n")));
         }
-        // Nothing is written any more at so many milliseconds, or before.
+        // Sets the closed timestamp, in milliseconds.
         "close" => cluster.close(shown.at(first.parse()?)),
-        // Nobody reads any more as of so many milliseconds, or before.
+        // Sets the GC threshold, in milliseconds.
         "keep" => cluster.keep_since(shown.at(first.parse()?)),
-        // What becomes of the next proposal.
+        // Sets the outcome of the next proposal.
         "fate" => cluster.next_proposal(match first {
             "rejected" => Fate::Rejected,
             "applied" => Fate::UnknownApplied,
             "lost" => Fate::UnknownLost,
             other => return Err(format!("no fate {other}").into()),
         }),
-        // Proposals take so long from now on.
+        // Sets the delay for applying proposals.
         "delay" => cluster.set_apply_delay(Duration::from_millis(first.parse()?)),
-        // The lease passes to another node and back: memory of locks and reads is void.
+        // Moves the lease away and back, which discards in-memory locks and reads.
         "lease" => cluster.change_lease(first.as_bytes()),
         "split" => cluster.split(first),
         _ => return Ok(None),

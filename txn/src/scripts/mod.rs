@@ -1,10 +1,11 @@
-//! Golden scripts of this crate: one scenario a file, what is done above the line, what comes of it beneath.
-//! `UPDATE_GOLDENFILES=1` writes what they show.
+//! Golden scripts: one scenario per file, with commands above each separator and expected output
+//! below. `UPDATE_GOLDENFILES=1` updates them.
 //!
-//! - `txn/testdata/transactions`: whole transactions, with the messages that leave their gateways ([`transactions`]).
-//! - `txn/testdata/server`: single requests as gateways send them, and the server's answers ([`server`]).
+//! - `txn/testdata/transactions`: whole transactions and the messages that they send
+//!   ([`transactions`]).
+//! - `txn/testdata/server`: individual requests and the server's responses ([`server`]).
 //!
-//! The scripts of the lock table are beside it, in `txn/testdata/locks`.
+//! The lock table's scripts are in `txn/testdata/locks`.
 
 mod cluster;
 mod server;

@@ -1,8 +1,9 @@
-//! Scripts over the transaction server: requests one by one, as gateways send them, and what is answered.
+//! Golden scripts that send individual requests to the transaction server.
 //!
-//! `a: begin` makes a transaction up, and its other lines are requests of it. An answer ends with the transaction's times
-//! where they have moved. Whoever has to wait asks again, as a gateway does, unless the line says `once=yes`; with the tag `[bg]`
-//! others go on meanwhile, until `wait a`. `a: move` is what gateways do when they are told to read at a later time.
+//! `a: begin` creates a transaction, and later `a:` lines are its requests. Each response ends with
+//! the timestamps that changed. A blocked request is resent unless the line has `once=yes`. With
+//! `[bg]` it runs in the background until `wait a`. `a: move` advances the read timestamp, as a
+//! gateway does after `RetryAt`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,31 +22,31 @@ use super::{Answer, cluster};
 use crate::api::*;
 use crate::testing::{LocalCluster, MAX_OFFSET};
 
-/// One node, or two, and who speaks to it.
+/// A cluster of one or two nodes, and its clients.
 pub(super) struct World {
     runtime: Runtime,
     cluster: Arc<LocalCluster>,
-    /// Who takes leases over that are handed over.
+    /// The target of lease transfers.
     heir: Arc<LocalCluster>,
     shown: Arc<Shown>,
     clients: BTreeMap<String, Arc<Mutex<Client>>>,
-    /// By the numbers of their connections, from one.
+    /// Client names by connection ID, starting at 1.
     names: Vec<String>,
     running: BTreeMap<String, JoinHandle<String>>,
 }
 
-/// What a gateway knows of its transaction.
+/// The gateway-side state of a transaction.
 #[derive(Clone)]
 struct Client {
     meta: TxnMeta,
     observed: Vec<ObservedTs>,
     can_forward: bool,
-    /// Where the last answer wants it to be.
+    /// The `retry_ts` of the last error.
     told: u64,
-    /// Where it has read before it moved.
+    /// The read timestamp before the last `move`.
     moved_from: u64,
     committed_at: u64,
-    /// What it has sent, by the names of the lines.
+    /// The last batch sent, by command name.
     sent: BTreeMap<String, Sent>,
 }
 
@@ -53,7 +54,7 @@ struct Client {
 struct Sent {
     at: Bytes,
     batch: BatchRequest,
-    /// Asks again for as long as others are in the way.
+    /// Resend while the response is `Waiting`.
     again: bool,
 }
 
@@ -97,7 +98,7 @@ impl Client {
             ..TxnMeta::default()
         };
         Client {
-            // On the gateway's own node the beginning is the first reading.
+            // The start timestamp is the observed timestamp for the gateway's node.
             observed: vec![ObservedTs { node_id: 1, ts: meta.min_ts }],
             meta,
             can_forward: false,
@@ -189,7 +190,7 @@ impl Client {
         Ok((at.unwrap_or_else(|| self.meta.anchor.clone()), kinds))
     }
 
-    /// Locks and intents are given back, or become versions if it has committed.
+    /// Builds the request that releases locks and resolves intents.
     fn resolution(&self, line: &Line) -> Answer<Sent> {
         let mut args = line.consume_args();
         let number: Option<u32> = args.take_key("number").map(str::parse).transpose()?;
@@ -217,7 +218,7 @@ impl Client {
         let (at, kinds) = self.requests(line, now)?;
         let mut txn = self.meta.clone();
         let mut args = line.consume_args();
-        // As of an earlier write of its own.
+        // Read as of an earlier sequence number.
         if let Some(sequence) = args.take_key("after") {
             txn.sequence = sequence.parse()?;
         }
@@ -234,7 +235,7 @@ impl Client {
         Ok(sent)
     }
 
-    /// Sends a batch, and says what comes back.
+    /// Sends a batch and formats the response.
     async fn ask(&mut self, cluster: &LocalCluster, shown: &Shown, sent: Sent) -> String {
         let Sent { at, mut batch, again } = sent;
         let response = loop {
@@ -281,7 +282,7 @@ impl Client {
     }
 }
 
-/// Why nothing was done.
+/// Formats a batch error.
 fn refused(shown: &Shown, error: &BatchError, locked: &[Bytes]) -> String {
     let mut line = format!("refused: {:?}", error.kind());
     if error.retry_ts > 0 {
@@ -301,7 +302,7 @@ fn refused(shown: &Shown, error: &BatchError, locked: &[Bytes]) -> String {
     line
 }
 
-/// What came of a request.
+/// Formats the response to one request.
 fn answered(shown: &Shown, kind: &RequestKind, answer: Response) -> String {
     let (skipped, resume) = (answer.skipped, answer.resume.clone());
     match kind {
@@ -356,14 +357,14 @@ impl World {
 
     fn begin(&mut self, name: &str, line: &Line) -> Answer<String> {
         let mut args = line.consume_args();
-        // Another view of the same transaction: what its gateway has sent before.
+        // Copy an existing transaction, to replay requests that its gateway sent earlier.
         if let Some(other) = args.take_key("as") {
             let client = self.peek(other)?;
             self.clients.insert(name.into(), Arc::new(Mutex::new(client)));
             return Ok(String::new());
         }
         let mut now = self.cluster.env.clock.now();
-        // By the clock of a gateway that is ahead.
+        // Simulate a gateway whose clock is ahead.
         if let Some(ms) = args.take_key("ahead") {
             now = now.saturating_add(Duration::from_millis(ms.parse()?));
         }
@@ -373,7 +374,7 @@ impl World {
         self.names.push(name.into());
         let mut client = Client::new(self.names.len() as u8, now);
         client.can_forward = args.take_key("forward").is_some();
-        // It has not heard of this node's clock yet.
+        // Start without an observed timestamp.
         if args.take_key("unsure").is_some() {
             client.observed.clear();
         }
@@ -386,7 +387,7 @@ impl World {
         Ok(format!("at {at}\n"))
     }
 
-    /// What a gateway does by itself.
+    /// Runs the commands that send no request.
     fn alone(&mut self, client: &Arc<Mutex<Client>>, line: &Line) -> Option<String> {
         let mut client = self.runtime.block_on(client.lock());
         match &line.name[..] {
@@ -399,7 +400,7 @@ impl World {
                 (client.meta.read_ts, client.meta.write_ts) = (to, to);
                 Some(format!("to {}\n", self.shown.ts(to)))
             }
-            // Writes up to here may come back.
+            // A rollback may restore writes up to this sequence number.
             "savepoint" => {
                 client.meta.keep = client.meta.sequence;
                 Some(String::new())
@@ -433,7 +434,7 @@ impl World {
         Ok(self.runtime.block_on(run) + "\n")
     }
 
-    /// Asks what became of another, or ends it if it gives no sign of life.
+    /// Builds a push of another transaction.
     fn push(&self, name: &str, line: &Line) -> Answer<Sent> {
         let pushee = self.peek(line.consume_args().next_pos().ok_or("whom?")?)?.meta;
         let at = pushee.anchor.clone();
@@ -447,7 +448,7 @@ impl World {
         })
     }
 
-    /// All locks of the node, and who waits for one.
+    /// Lists the held and awaited locks.
     fn locks(&self) -> Answer<String> {
         let span = Span { start: key("\x01"), end: key("\x7f") };
         let range = self.cluster.range_of(b"\x01");
@@ -466,7 +467,7 @@ impl World {
         Ok(if out.is_empty() { "no locks\n".into() } else { out })
     }
 
-    /// Another cluster from here on.
+    /// Replaces the cluster.
     fn build(&mut self, line: &Line) -> Answer<()> {
         let mut args = line.consume_args();
         let mutant = args.take_key("mutant").map(cluster::mutant);
@@ -487,7 +488,7 @@ impl goldenscript::Runner for World {
     type Command = Line;
 
     fn run(&mut self, line: &Line, context: &goldenscript::Context) -> Answer<String> {
-        // Outside of the runtime its time would be the real one.
+        // The paused clock applies only inside the runtime.
         let runtime = self.runtime.handle().clone();
         let _within = runtime.enter();
         if let Some(name) = &context.prefix {
@@ -504,26 +505,26 @@ impl goldenscript::Runner for World {
                 let run = self.running.remove(first).ok_or("nothing runs")?;
                 return Ok(format!("{first}: {}\n", self.runtime.block_on(run)?));
             }
-            // Has it not been answered yet?
+            // Reports whether the request is still pending.
             "waiting" => {
                 let run = self.running.get(first).ok_or("nothing runs")?;
                 return Ok(if run.is_finished() { "no\n" } else { "yes\n" }.into());
             }
-            // Its gateway wants no answer any more.
+            // Cancels the request.
             "drop" => {
                 self.running.remove(first).ok_or("nothing runs")?.abort();
                 cluster::settle(&self.runtime);
             }
             "cluster" => self.build(line)?,
             "locks" => return self.locks(),
-            // That transactions are over is forgotten some day.
+            // Clears the cache of finished transactions.
             "forget" => self.cluster.server().forget_ended(),
             // From now on commits are answered before they are applied.
             "answer_first" => self.cluster.answer_first(),
             "first_lease" => self.cluster.delay_first_lease(first.as_bytes()),
-            // What begins at a key was another node's until now, and becomes a part of what is before it.
+            // Merges the range at this key, as if served by another node, into its left neighbour.
             "merge" => self.cluster.merge(first.as_bytes()),
-            // The lease goes to another node, which everybody speaks to from here on.
+            // Transfers the lease to another node, which receives all further requests.
             "hand_over" => {
                 let summary = self.runtime.block_on(self.cluster.hand_over(first.as_bytes()));
                 self.heir.take_over(first.as_bytes(), summary);

@@ -1,4 +1,4 @@
-//! How scripts show things: transactions by their names, times in milliseconds since the beginning.
+//! Formats script output: transactions by name, timestamps in milliseconds since the start.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,14 +14,14 @@ use crate::api::{KeyLocks, TxnRecord, TxnStatus};
 use crate::mvcc::{Intent, Version};
 use crate::testing::TestEngine;
 
-/// Names and the beginning.
+/// Transaction names and the script's start time.
 #[derive(Clone)]
 pub(super) struct Shown {
     begin: Timestamp,
     names: BTreeMap<Bytes, String>,
 }
 
-/// A value, if people can read it.
+/// Formats a value, or `...` if it is not printable.
 pub(super) fn text(value: &[u8]) -> String {
     match value.is_ascii() && !value.iter().any(u8::is_ascii_control) {
         true => value.escape_ascii().to_string(),
@@ -51,7 +51,7 @@ impl Shown {
         self.begin
     }
 
-    /// So many milliseconds after the beginning.
+    /// Returns the timestamp `ms` milliseconds after the start.
     pub(super) fn at(&self, ms: u64) -> Timestamp {
         Timestamp::from_wall_ms(self.begin.wall_ms() + ms)
     }
@@ -68,7 +68,7 @@ impl Shown {
         since(self.begin, Timestamp::from_raw(ts))
     }
 
-    /// Everything that is stored.
+    /// Formats all stored entries.
     pub(super) fn stored(&self, engine: &TestEngine) -> Answer<String> {
         let mut out = String::new();
         let snapshot = engine.snapshot();

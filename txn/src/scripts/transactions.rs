@@ -1,10 +1,9 @@
-//! Scripts over transactions, from the gateway to what is stored: reads, writes, waits, commits, and how others find out
-//! what became of a commit.
+//! Golden scripts for whole transactions: reads, writes, waits, commits and recovery.
 //!
-//! A command of a transaction (`a: put k v`) shows the batches that left the gateway while it ran, and its answer. With the
-//! tag `[bg]` it goes on by itself, until `wait a`. `a: hold k` and `a: free k` are about the locks of A's session.
-//! With the tag `[quiet]` only the answer is shown: whoever waits for long asks often.
-//! `meet commit lost` says what happens to the next batch that ends with such a request.
+//! A command such as `a: put k v` prints its result and the batches that the gateway sent. With
+//! `[bg]` it runs in the background until `wait a`. With `[quiet]` it omits the batches, which long
+//! waits repeat. `a: hold k` and `a: free k` take and release session locks. `meet commit lost`
+//! injects a fault into the next batch that ends with such a request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,7 +56,7 @@ struct Held {
     numbers: BTreeMap<Bytes, u32>,
 }
 
-/// What a transaction is to do.
+/// A script operation on a transaction.
 enum Step {
     Get {
         keys: Vec<Bytes>,
@@ -73,15 +72,15 @@ enum Step {
         key: Bytes,
         value: Option<Bytes>,
     },
-    /// Deletes whatever is in spans.
+    /// Deletes whole spans.
     Erase(Vec<(Bytes, Bytes)>),
-    /// Waits for locks no longer than that.
+    /// Sets the lock timeout.
     Timeout(Duration),
-    /// Commits before that time, or not at all.
+    /// Sets a commit deadline.
     Deadline(Timestamp),
     Flush,
     Send,
-    /// Of READ COMMITTED.
+    /// Begins a READ COMMITTED statement.
     Statement,
     Repeat(String),
     Replicate,
@@ -116,7 +115,7 @@ fn lock(line: &Line) -> Answer<RowLock> {
     Ok(RowLock { strength, policy })
 }
 
-/// A portion of a feed.
+/// Formats a batch of feed changes.
 fn given(begin: Timestamp, portion: &Portion) -> String {
     let mut shown = String::new();
     for Change { key, ts, value } in &portion.changes {
@@ -205,7 +204,6 @@ impl Open {
                     return Ok("not held".into());
                 };
                 let locks = self.session.locks.as_ref().expect("something is held");
-                // Nobody may want to know.
                 let _ = locks.unlock(number, &key).await;
                 "free".into()
             }
@@ -229,7 +227,7 @@ impl Open {
     }
 }
 
-/// What the keys of protections begin with, as it is shown.
+/// The escaped key prefix of GC protections.
 const PROTECTIONS: &str = "\\x02\\x01";
 
 impl World {
@@ -260,7 +258,7 @@ impl World {
         self.seen = 0;
     }
 
-    /// The batches that left since the last look.
+    /// Formats the batches sent since the last call.
     fn sent(&mut self) -> String {
         let sent = self.cluster.sent();
         let mut lines: Vec<(String, usize)> = Vec::new();
@@ -283,11 +281,11 @@ impl World {
         let requests = batch.requests.iter().filter_map(|request| request.kind.as_ref());
         let requests: Vec<String> = requests.map(|kind| self.request(kind)).collect();
         match &batch.txn {
-            // A feed's: it names its times itself.
+            // Feed requests print their own timestamps.
             Some(_) if requests.iter().any(|request| request.starts_with("changes")) => {
                 requests.join(", ")
             }
-            // The queue of garbage, about what is protected: when that is does not matter.
+            // The timestamps of the collector's protection requests are irrelevant.
             Some(_) if requests.iter().any(|request| request.contains(PROTECTIONS)) => {
                 requests.join(", ")
             }
@@ -456,7 +454,8 @@ impl World {
         if line.name == "begin" {
             let gateway = Arc::new(Mortal::default());
             let env = Env { tasks: gateway.clone(), ..self.cluster.env.clone() };
-            // Most stories are of two phases: `staged=8` lets a commit of so many writes take one round.
+            // Scripts default to two-phase commit. `staged=8` enables parallel commit for up to 8
+            // writes.
             let staged_writes = line.consume_args().take_key("staged").unwrap_or("0").parse()?;
             let config = Config { staged_writes, ..Config::default() };
             let db = Db::new(env, self.cluster.clone(), config);
@@ -473,7 +472,7 @@ impl World {
             let txn = db.begin(options);
             let at = self.shown.ts(txn.read_ts().raw());
             self.shown.call(txn.id(), name);
-            // Transactions of one name are of one session.
+            // Transactions with the same name share a session.
             let before = self.txns.remove(name).and_then(Arc::into_inner).map(Mutex::into_inner);
             let session = before.map(|before| before.session).unwrap_or_default();
             let open = Open { txn, db, gateway, savepoints: BTreeMap::new(), session };
@@ -522,7 +521,7 @@ impl goldenscript::Runner for World {
 
 impl World {
     fn run_line(&mut self, line: &Line, context: &goldenscript::Context) -> Answer<String> {
-        // Outside of the runtime its time would be the real one.
+        // The paused clock applies only inside the runtime.
         let runtime = self.runtime.handle().clone();
         let _within = runtime.enter();
         if let Some(name) = &context.prefix {
@@ -544,17 +543,17 @@ impl World {
                 cluster::settle(&self.runtime);
                 return Ok(format!("{first}: {answer}\n{}", self.sent()));
             }
-            // The gateway of a transaction ends without a word.
+            // Crashes the transaction's gateway.
             "crash" => {
                 if let Some(run) = self.running.remove(first) {
                     run.abort();
                 }
                 let gone = self.txns.remove(first).ok_or("no such transaction")?;
                 self.runtime.block_on(async { gone.lock().await.gateway.crash() });
-                // What it would do when it is dropped it does no more.
+                // Skip the rollback on drop.
                 std::mem::forget(gone);
             }
-            // The queue of garbage begins, on the node that is the transaction's gateway.
+            // Starts the garbage collector on the transaction's gateway.
             "collector" => {
                 let gateway = self.txns.get(first).ok_or("no such transaction")?.clone();
                 let db = self.runtime.block_on(async { gateway.lock().await.db.clone() });
@@ -569,7 +568,7 @@ impl World {
                 };
                 self.runtime.spawn(collector.run());
             }
-            // The only rule: for how many seconds old versions are kept from one key to another.
+            // Replaces all zone configurations with one that sets a span's GC age.
             "rule" => {
                 let end = args.next_pos().ok_or("up to where?")?;
                 let span = Bytes::from(first.to_owned())..Bytes::from(end.to_owned());
@@ -579,7 +578,7 @@ impl World {
             // The next answer gets lost.
             "lose" => self.cluster.lose_answers(1),
             "twice" => self.cluster.deliver_twice(),
-            // Who waits for an answer does no longer.
+            // Cancels a background operation.
             "interrupt" => {
                 self.running.remove(first).ok_or("nothing runs")?.abort();
                 cluster::settle(&self.runtime);
@@ -590,7 +589,7 @@ impl World {
                 fate: args.next_pos().ok_or("what?")?.parse()?,
                 times: args.take_key("times").unwrap_or("1").parse()?,
             }),
-            // Another cluster from here on: its ranges begin at these keys.
+            // Replaces the cluster with one split at these keys.
             "ranges" => {
                 let mut splits = Vec::from([first]);
                 splits.extend(std::iter::from_fn(|| args.next_pos()));
@@ -601,7 +600,7 @@ impl World {
                 let mutant = cluster::mutant(first)?;
                 self.build(|| LocalCluster::with_mutant(mutant));
             }
-            // Two nodes from here on, the second from this key: what one learns of a transaction, the other does not.
+            // Replaces the cluster with two nodes that share no memory, split at this key.
             "pair" => {
                 let mutant = args.take_key("mutant").map(cluster::mutant).transpose()?;
                 self.build(|| LocalCluster::pair_with(first, mutant));

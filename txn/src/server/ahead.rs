@@ -1,12 +1,13 @@
-//! What the keys of a batch's next writes, or of a resolution, have: their intents and newest versions, by a few scans instead of lookups key by
-//! key. Statements write in the order of keys, so the scans pass over little else.
+//! Prefetches the intents and newest versions for a batch's next writes or resolutions, using a few
+//! scans instead of point lookups. Statements write in key order, so the scans meet few other keys.
 //!
-//! - I1. A window says what lookups in the evaluation's snapshot would. It covers its keys and nothing else: of what it
-//!   does not cover, nothing is known.
-//! - I2. What it says of locks and readers holds for as long as the batch has its latches: others enter under latches of
-//!   theirs. (Not so a request that queues for a lock, and that has no claim before its turn.)
+//! - I1. For its keys, a window returns the same as lookups in the evaluation's snapshot. It has no
+//!   information about other keys.
+//! - I2. Its lock and read flags stay valid while the batch holds its latches, because other
+//!   requests need latches to change them. (Joining a lock queue needs no latch, but grants nothing
+//!   yet.)
 //!
-//! Bounds: so many entries and bytes, also of those in between, for each write.
+//! The entries scanned per write, including unrelated ones, and the bytes kept are bounded.
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -21,29 +22,30 @@ use crate::mvcc::{Intent, Order, Version, intent};
 
 /// Fewer writes are looked up one by one.
 const LEAST: usize = 32;
-/// Entries that are passed over for each write at most.
+/// Maximum entries scanned per write.
 const ENTRIES_PER_WRITE: usize = 4;
-/// Bytes of versions that a window keeps; its last may go beyond. With its intents, twice as many.
+/// Limit for a window's version bytes, which the last version may exceed. Including intents, the
+/// limit is twice this.
 const BYTES: usize = 1 << 20;
 
-/// What a key has: its intent, its newest version.
+/// A key's intent and newest version.
 pub(super) type Found = (Option<Intent>, Option<Version>);
 
-/// What is known of the keys of a half-open span that are about to be written.
+/// Prefetched state of the keys about to be written in a half-open span.
 #[derive(Default)]
 pub(super) struct Window {
     pub(super) start: Bytes,
     pub(super) end: Bytes,
-    /// Ascending. A key without either is not in it.
+    /// Ascending. Omits keys with neither an intent nor a version.
     found: VecDeque<(Bytes, Found)>,
-    /// Nobody has a lock within the span, or queues for one.
+    /// The span has no lock holders or waiters.
     pub(super) is_free: bool,
-    /// Nobody else has read within the span at or above the batch's write timestamp.
+    /// No other transaction has read in the span at or above the batch's write timestamp.
     pub(super) is_unread: bool,
 }
 
 impl Window {
-    /// Looks at what the first of these keys have, as far as they ascend. Of locks and readers it knows nothing.
+    /// Prefetches the ascending prefix of `next`. Leaves `is_free` and `is_unread` false.
     pub(super) fn over<'k>(
         snapshot: &RangeSnapshot,
         next: impl Iterator<Item = &'k Bytes>,
@@ -78,7 +80,7 @@ impl Window {
             end = keys::successor(key);
             Ok(ControlFlow::Break(()))
         })?;
-        // As the lock space was left by others, it may hold more than the data do.
+        // Bound this scan too: the lock space may hold more entries than the data space.
         let mut left = ENTRIES_PER_WRITE * ascending.len();
         let mut at = 0;
         for entry in intent::scan(snapshot, &start, &end.clone(), Order::Ascending) {
@@ -104,10 +106,11 @@ impl Window {
         self.start <= *key && *key < self.end
     }
 
-    /// What the key has, if that is known. To be asked for ascending keys: of those before, nothing is known any more.
+    /// Returns the key's state if prefetched. Call in ascending order: earlier keys are discarded.
     pub(super) fn find(&mut self, key: &Bytes) -> Option<Found> {
         if !self.covers(key) {
-            // Whoever comes back from beyond the end may ask for a key that was not looked for.
+            // Drop the window: a later out-of-order key could fall inside it without having been
+            // prefetched.
             *self = Window::default();
             return None;
         }

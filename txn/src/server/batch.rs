@@ -1,7 +1,7 @@
-//! The evaluation of a whole batch: its requests in turn, each by its [`command`].
+//! Evaluates a batch by running each request's [`command`] in order.
 //!
-//! A batch of very many requests gives way to others of its thread now and then. What it reads does not change meanwhile:
-//! it is the snapshot's, and the latches hold off whoever would write it.
+//! A large batch yields periodically. Its view stays consistent, because it reads a snapshot and
+//! its latches exclude writers.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -15,7 +15,7 @@ use crate::api::{ErrorKind, Request, RequestKind, Response};
 use crate::concurrency::owned;
 use crate::mvcc::intent;
 
-/// Requests between two times that others go first: about a millisecond of work.
+/// Requests between yields: about a millisecond of work.
 const SLICE: usize = 512;
 
 impl Evaluation<'_> {
@@ -49,12 +49,13 @@ impl Evaluation<'_> {
             return Err(self.must_refresh(self.refresh_ts, "a newer version may have to be seen"));
         }
         if let Some(txn) = &request.txn {
-            // An intent keeps others off as well.
+            // The intents replace the replicated locks.
             let written: Vec<Bytes> = self.intents.keys().cloned().collect();
             self.remove_locks(&written, &txn.id, Timestamp::ZERO);
         }
         for (key, intent) in std::mem::take(&mut self.intents) {
-            // The command itself lies above what is closed, wherever the intent was written first.
+            // The command must be above the closed timestamp, even if the intent keeps an older
+            // timestamp.
             self.batch_ts = self.batch_ts.max(intent.ts()).max(self.write_ts);
             let replaced = self.replaced_intents.remove(&key);
             intent::put(&mut self.batch, key, &intent, replaced);
@@ -64,7 +65,7 @@ impl Evaluation<'_> {
         Ok(responses)
     }
 
-    /// Looks at what is beneath the writes at the head of these requests, as far as they ascend.
+    /// Prefetches the leading ascending writes of `requests`.
     fn look_ahead(&mut self, requests: &[Request]) -> Result<(), EngineError> {
         let written = requests.iter().map_while(|request| match &request.kind {
             Some(RequestKind::Put(put)) => Some(&put.key),
@@ -88,8 +89,9 @@ impl Evaluation<'_> {
         command::evaluate(kind, self).await
     }
 
-    /// Some of the batch's keys are not to be had yet. Those that are free stay so: or a batch of many keys, each of which
-    /// is often locked, would never find all of them free. (A one-phase commit that fails cleans up after nothing.)
+    /// After a conflict, locks the keys that were free. Otherwise a batch of many contended keys
+    /// might never find them all free. Skipped for one-phase commits, whose failure triggers no
+    /// cleanup.
     fn keep_writes(&mut self) -> Result<(), Stop> {
         if self.one_phase || self.intents.is_empty() {
             return Ok(());
@@ -101,7 +103,7 @@ impl Evaluation<'_> {
         Ok(())
     }
 
-    /// A one-phase commit may arrive a second time, or after its transaction was given up.
+    /// Detects a one-phase commit that is a duplicate or whose transaction was aborted.
     fn delivered_before(&mut self) -> Result<Option<Vec<Response>>, Stop> {
         let txn = self.txn()?;
         match self.server.markers.creation(&txn.anchor, &txn.id, txn.min_ts) {

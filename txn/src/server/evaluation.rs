@@ -1,5 +1,5 @@
-//! One attempt at a batch: from a snapshot to answers, a write batch, and what has to happen in memory.
-//! Under latches. This is what commands work on; [`super::batch`] runs them.
+//! The state of one evaluation of a batch. Under latches, it turns a snapshot into responses, a
+//! write batch and in-memory effects. [`super::batch`] runs the commands on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ pub(super) struct Mode {
 }
 
 impl Mode {
-    /// A write's: whoever deletes has locked the row more strongly before.
+    /// The mode of a write. A deletion has already taken a stronger lock.
     pub(super) const WRITE: Mode = Mode {
         strength: LockStrength::NoKeyUpdate,
         policy: WaitPolicy::Block,
@@ -38,21 +38,21 @@ impl Mode {
         replicated: false,
     };
 
-    /// A read's, if it is to lock.
+    /// Returns the mode of a locking read.
     pub(super) fn of_read(lock: bool, mode: Option<LockMode>) -> Option<Mode> {
         let mode = mode.unwrap_or_default();
         let (strength, policy, number) = (mode.strength(), mode.policy(), mode.number);
         lock.then_some(Mode { strength, policy, number, replicated: mode.replicated })
     }
 
-    /// How a read would lock that only looks whether it could: it leaves out what others keep it from.
+    /// Returns the mode of a non-locking read that skips locked rows.
     pub(super) fn of_look(lock: bool, mode: Option<LockMode>) -> Option<Mode> {
         Mode::of_read(!lock && mode.is_some(), mode)
             .map(|mode| Mode { policy: WaitPolicy::Skip, ..mode })
     }
 }
 
-/// What is in the way of a batch.
+/// A conflict that blocks a batch.
 #[derive(Debug)]
 pub(super) enum Conflict {
     /// A lock, or an earlier request for it.
@@ -61,23 +61,24 @@ pub(super) enum Conflict {
     Intents {
         /// By key.
         found: Vec<(Bytes, Intent)>,
-        /// The batch wants to lock or write the first of the keys.
+        /// Set if the batch wants to lock or write the first key.
         mode: Option<Mode>,
     },
-    /// Intents in a span that is refreshed: nobody waits for them, but if they are finished they may not count.
+    /// Intents met by a refresh. It does not wait for them, but those of finished transactions may
+    /// be harmless.
     Refresh(Vec<(Bytes, Intent)>),
 }
 
-/// Why an evaluation came to nothing.
+/// Why an evaluation stopped without a result.
 #[derive(Debug)]
 pub(super) enum Stop {
     /// Wait, and evaluate again.
     Conflict(Conflict),
     /// Evaluate again at this read timestamp.
     Forward(Timestamp),
-    /// The range's locks have to be read first.
+    /// The range's replicated locks must be loaded first.
     UnreadLocks,
-    /// Answer with this.
+    /// Respond with this error.
     Error(BatchError),
     /// The engine failed.
     Engine(EngineError),
@@ -89,7 +90,7 @@ impl From<EngineError> for Stop {
     }
 }
 
-/// An answer without effect.
+/// Builds an error that fails the batch without effect.
 pub(super) fn error(kind: ErrorKind, retry_ts: Timestamp, message: &str) -> Stop {
     Stop::Error(BatchError {
         kind: kind as i32,
@@ -108,36 +109,36 @@ pub(super) fn committed_answers(request: &BatchRequest, ts: Timestamp) -> Vec<Re
     answers
 }
 
-/// What happens in this node's memory once the batch is applied, before the latches are released.
+/// An in-memory change made when the batch takes effect, before its latches are released.
 #[derive(Debug)]
 pub(super) enum Effect {
     /// The transaction's record must not be created any more.
     Refuse { anchor: Bytes, id: Bytes, ts: Timestamp },
     /// The transaction committed in one phase.
     Committed { anchor: Bytes, id: Bytes, ts: Timestamp, min_ts: Timestamp },
-    /// The transaction has ended so.
+    /// The transaction finished with this outcome.
     Finished { id: Bytes, finished: Finished },
     /// The transaction is over, and has no lock on the keys any more.
     Release { id: Bytes, keys: Vec<Bytes> },
-    /// The range has the transaction's locks on the key as they are in memory.
+    /// The transaction's locks on the key are now replicated.
     Replicated { id: Bytes, key: Bytes },
-    /// The range has none of the transaction's locks on the key any more.
+    /// The transaction's replicated locks on the key were removed.
     Unreplicated { id: Bytes, key: Bytes },
-    /// The transaction has gone back to a savepoint before it locked the keys with these numbers.
+    /// A savepoint rollback released the locks with these numbers.
     RollBack { id: Bytes, keys: Vec<Bytes>, numbers: LockNumbers },
 }
 
-/// What a one-phase commit makes of a key.
+/// A pending write of a one-phase commit.
 pub(super) struct NewVersion {
     /// Number of the write.
     pub(super) sequence: u32,
     /// None deletes.
     pub(super) value: Option<Bytes>,
-    /// What it supersedes.
+    /// The version that it supersedes.
     pub(super) newest: Option<Version>,
 }
 
-/// An attempt.
+/// One evaluation of a batch.
 pub(super) struct Evaluation<'a> {
     pub(super) server: &'a Inner,
     pub(super) eval: &'a Eval,
@@ -146,17 +147,17 @@ pub(super) struct Evaluation<'a> {
     pub(super) place: Option<&'a Place>,
     /// Transactions that are not finished, as far as is known.
     pub(super) alive: &'a BTreeSet<Bytes>,
-    /// Transactions in the way that are known to be finished.
+    /// Conflicting transactions known to be finished.
     pub(super) finished: &'a BTreeMap<Bytes, Finished>,
     /// There may be intents on the range.
     pub(super) has_intents: bool,
-    /// Who lacks room for the batch's writes.
+    /// The replica's node that is low on disk space, if any.
     pub(super) shortage: Option<Shortage>,
     /// Keys that this attempt has locked.
     pub(super) locked: BTreeSet<Bytes>,
     /// The transaction as the lock table keeps it, if this attempt has locked a key.
     pub(super) owner: Option<TxnMeta>,
-    /// A reading of the clock, below the lease's stasis if the plan says that it is acted upon.
+    /// A clock reading, below the lease's stasis period if `Plan::acts` is set.
     pub(super) now: Timestamp,
     pub(super) read_ts: Timestamp,
     pub(super) write_ts: Timestamp,
@@ -169,12 +170,12 @@ pub(super) struct Evaluation<'a> {
     pub(super) versions: BTreeMap<Bytes, NewVersion>,
     /// Spans that a one-phase commit deletes.
     pub(super) deleted: Vec<Span>,
-    /// What is known of the writes that come next.
+    /// Prefetched state for the next writes.
     pub(super) ahead: Window,
     pub(super) batch: WriteBatch,
     /// The highest timestamp in `batch`.
     pub(super) batch_ts: Timestamp,
-    /// What was read, at `read_ts`.
+    /// The spans read at `read_ts`.
     pub(super) reads: Vec<(Bytes, Bytes)>,
     /// Bytes of keys and values in the answers so far.
     pub(super) answer_bytes: usize,
@@ -184,7 +185,7 @@ pub(super) struct Evaluation<'a> {
 }
 
 impl<'a> Evaluation<'a> {
-    /// An attempt that has not begun.
+    /// Creates an empty evaluation.
     pub(super) fn new(
         server: &'a Inner,
         eval: &'a Eval,
@@ -223,7 +224,7 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// By which reading of this node's clock the batch's writes are made.
+    /// Returns the local timestamp for the batch's writes.
     pub(super) fn written_by(&self) -> Timestamp {
         match self.server.env.mutation(Mutant::WrittenAtItsTimestamp) {
             true => Timestamp::MAX,
@@ -231,7 +232,7 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// Stops what would make a command that is too large to be replicated.
+    /// Fails if the command is too large to replicate.
     pub(super) fn fits(&self) -> Result<(), Stop> {
         if self.batch.bytes() <= MAX_BATCH_BYTES {
             return Ok(());
@@ -240,8 +241,8 @@ impl<'a> Evaluation<'a> {
         Err(error(ErrorKind::TooLarge, Timestamp::ZERO, message))
     }
 
-    /// What a write must be at or above for what is closed. One that is too late moves to the present: by the time that its
-    /// transaction has refreshed its reads, more is closed, and it would be too late again.
+    /// Returns the minimum write timestamp that the closed timestamp requires. A write below it
+    /// moves to the present, or the closed timestamp would overtake it again during the refresh.
     pub(super) fn above_closed(&self) -> Timestamp {
         let min = self.eval.min_write_ts();
         if self.write_ts < min { min.max(self.now) } else { Timestamp::ZERO }
@@ -253,7 +254,8 @@ impl<'a> Evaluation<'a> {
         self.request.txn.as_ref().ok_or_else(missing)
     }
 
-    /// The transaction has to read at `ts`: forwards it here if nothing it read stands against it.
+    /// Requires a read timestamp of `ts`: retries here if there are no earlier reads, otherwise
+    /// asks the gateway to refresh.
     pub(super) fn must_refresh(&self, ts: Timestamp, why: &str) -> Stop {
         if self.request.can_forward {
             Stop::Forward(ts)
@@ -262,7 +264,7 @@ impl<'a> Evaluation<'a> {
         }
     }
 
-    /// Enters intents into the lock table, under the latches, so that a resolution comes after.
+    /// Adds intents to the lock table. The latches order this before their resolution.
     pub(super) fn discovered(&self, found: &[(Bytes, Intent)]) {
         for (key, intent) in found {
             self.server.locks.discover(key, &intent.txn, intent.local_ts());

@@ -1,9 +1,9 @@
-//! Transactions that are known to be finished, of late.
+//! A cache of recent transaction outcomes.
 //!
-//! Whoever meets intents of such a one has nobody to ask and nothing to wait for. What a large transaction leaves behind
-//! is met by every reader until it is resolved.
+//! A request that meets a cached transaction's intents needs no push and no wait. This matters
+//! after a large transaction, whose intents every reader meets until they are resolved.
 //!
-//! - I1. What is remembered is final, so that forgetting and remembering are both right at any time.
+//! - I1. Cached outcomes are final, so keeping or evicting them is always safe.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +14,7 @@ use crate::sync::Mutex;
 
 /// Transactions that are remembered.
 const CAPACITY: usize = 10_000;
-/// One that went back to savepoints more often after it had sent its writes is not.
+/// Outcomes with more ignored sequence ranges are not cached.
 const MAX_IGNORED: usize = 100;
 
 /// A node's memory of finished transactions.
@@ -24,12 +24,12 @@ pub(super) struct FinishedTxns(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     by_id: BTreeMap<Bytes, Finished>,
-    /// By the order of arrival.
+    /// Insertion order, for eviction.
     order: VecDeque<Bytes>,
 }
 
 impl FinishedTxns {
-    /// A transaction has ended.
+    /// Caches a transaction's outcome.
     pub(super) fn learn(&self, id: &[u8], finished: &Finished) {
         if finished.ignored.len() > MAX_IGNORED {
             return;
@@ -38,7 +38,7 @@ impl FinishedTxns {
         if state.by_id.contains_key(id) {
             return;
         }
-        // Not a part of some request, which would stay in memory with it.
+        // Copy the ID so that it does not keep the request's buffer alive.
         let id = Bytes::copy_from_slice(id);
         state.by_id.insert(id.clone(), finished.clone());
         state.order.push_back(id);

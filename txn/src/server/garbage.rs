@@ -1,14 +1,15 @@
-//! What a lease holder does about garbage in its ranges, portion by portion: versions that nobody sees any more, and what is
-//! left of transactions whose gateways are gone. When it does is decided above ([`crate::garbage`]).
+//! Removes obsolete versions and the leftovers of abandoned transactions, in batches.
+//! [`crate::garbage`] schedules this.
 //!
-//! - X1. What is collected lies beneath the range's floor as it was applied before: `begin` says so, and refuses whoever would
-//!   miss it.
-//! - X2. A key's newest version goes under the key's latch: who writes the key has seen it, or sees that it is gone. Older ones go
-//!   without: nobody who writes looks there. Two collections of one span do not meet, so no byte is taken off twice.
-//! - X3. A transaction without signs of life is given up as by anybody whom it is in the way of: `command::push_txn` decides.
-//! - X4. An erasure goes when nothing is left of what it hides, wherever that is: whoever writes a key moves its newest version into the
-//!   history, also one that is erased, and also behind a walk through the history. So that is gone through once more when the newest versions
-//!   beneath the erasures are gone.
+//! - X1. Collection uses the range's already applied GC threshold, which `begin` reports and
+//!   enforces on readers.
+//! - X2. A key's newest version is removed under the key's latch, so writers see a consistent
+//!   state. Older versions need no key latch, since writers never read them. Collections of one
+//!   span exclude each other, so no size is subtracted twice.
+//! - X3. An inactive transaction is aborted by an ordinary push (`command::push_txn`).
+//! - X4. A range tombstone is removed only after all versions that it hides. A concurrent write can
+//!   move a hidden version into history that was already scanned, so the history is scanned again
+//!   after the hidden newest versions are gone.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,24 +30,24 @@ use crate::concurrency::{LatchGuard, LatchSpan};
 use crate::mvcc::garbage::{HistoryWalk, dead_keys, remove_dead, remove_erasures};
 use crate::mvcc::{Finished, Order, intent, record};
 
-/// Between two portions, for everybody else.
+/// Pause between batches, to let other requests run.
 const PAUSE: Duration = Duration::from_millis(2);
-/// Intents and records that are looked at in a round.
+/// Maximum intents or records scanned per pass.
 const VISITS: usize = 10_000;
-/// Transactions that are asked about in a round.
+/// Maximum transactions pushed per pass.
 const OWNERS: usize = 100;
 
 /// A record, by its anchor and its transaction's id.
 pub(crate) type Record = (Bytes, Bytes, TxnRecord);
 
 impl Server {
-    /// Removes everything from a range that nobody sees who reads above its floor. Says how many bytes that were.
+    /// Removes the data that no read above the GC threshold can see. Returns the bytes freed.
     pub(crate) async fn collect(&self, range: &RangeDescriptor) -> Result<u64, Refusal> {
         self.0.collect(range).await
     }
 
-    /// Intents of a range that are older than `before` go, if their transactions are finished or have been given up. True: there was none,
-    /// however young.
+    /// Resolves intents older than `before` whose transactions are finished or abandoned. Returns
+    /// true if the range had no intents at all.
     pub(crate) async fn resolve_abandoned(
         &self,
         range: &RangeDescriptor,
@@ -55,8 +56,8 @@ impl Server {
         self.0.resolve_abandoned(range, before).await
     }
 
-    /// Records in a range of transactions that ended before `before`. Others that show no sign of life since then are given up. And
-    /// whether there was none, however young.
+    /// Returns the finalized records older than `before`, and whether the range had no records at
+    /// all. Pushes unfinished transactions inactive since then.
     pub(crate) async fn old_records(
         &self,
         range: &RangeDescriptor,
@@ -67,7 +68,7 @@ impl Server {
 }
 
 impl Inner {
-    /// Begins an evaluation that removes things from a span, if it is still the range's.
+    /// Begins an evaluation that removes data from a span, if the range still contains it.
     fn begin_removal(
         &self,
         range: RangeId,
@@ -79,7 +80,7 @@ impl Inner {
         self.ranges.begin(range, &access)
     }
 
-    /// A view of a span wherever in time.
+    /// Returns a snapshot of a span, without a GC threshold check.
     pub(super) fn look(
         &self,
         range: RangeId,
@@ -140,7 +141,7 @@ impl Inner {
             let mut batch = WriteBatch::default();
             self.sound(remove_erasures(&self.look(id, whole)?, &mut batch, whole, floor))?;
             if !batch.is_empty() {
-                // By X4.
+                // Concurrent writes may have moved hidden versions into the history (X4).
                 if !self.env.mutation(Mutant::ErasuresGoFirst) {
                     bytes += self.collect_history(range, floor).await?;
                 }
@@ -151,7 +152,7 @@ impl Inner {
         Ok(u64::try_from(bytes).unwrap_or(0))
     }
 
-    /// Removes what nobody sees of the older versions, and says how many bytes that were. When it returns all of that is applied.
+    /// Removes garbage from the history and waits until that is applied. Returns the bytes freed.
     async fn collect_history(
         self: &Arc<Self>,
         range: &RangeDescriptor,
@@ -183,7 +184,7 @@ impl Inner {
         before: Timestamp,
     ) -> Result<bool, Refusal> {
         let (id, whole) = (range.id(), (&range.start, &range.end));
-        // Transactions, and the first of the keys on which they have something.
+        // Each transaction with the first key on which it has an intent.
         let mut owners: BTreeMap<Bytes, (TxnMeta, Timestamp, Bytes)> = BTreeMap::new();
         let (snapshot, mut has_none) = (self.look(id, whole)?, true);
         for entry in intent::scan(&snapshot, whole.0, whole.1, Order::Ascending).take(VISITS) {
@@ -228,7 +229,7 @@ impl Inner {
                 ended.push((anchor, id, record));
                 continue;
             }
-            // Its record says so then, and the next round finds that.
+            // The push finalizes the record, and the next pass cleans it up.
             let (min_ts, priority) = (record.min_ts, record.priority);
             let txn = TxnMeta { id, anchor, min_ts, priority, ..TxnMeta::default() };
             self.push(None, &txn, Timestamp::from_raw(record.heartbeat_ts)).await;
@@ -236,7 +237,7 @@ impl Inner {
         Ok((ended, has_none))
     }
 
-    /// A read that fails stops the store.
+    /// Stops the store if an engine read failed.
     pub(super) fn sound<T>(&self, read: Result<T, kv::engine::EngineError>) -> Result<T, Refusal> {
         read.map_err(|error| {
             self.ranges.damaged(&error);

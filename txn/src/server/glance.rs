@@ -1,14 +1,15 @@
-//! Plain reads of a key that are answered within the gateway's own call, without a request.
+//! The fast path for local non-locking point reads, called directly by the gateway.
 //!
-//! Most reads find nobody in their way, and what a batch takes (a request, latches, a place among those who wait, an answer) costs more
-//! than the read. So it is tried without them. Whatever is not plain is left to a batch: then nothing has happened.
+//! Most reads are uncontended, and a batch's overhead (request, latches, queueing, response)
+//! exceeds the cost of the read. On any complication, the read falls back to a batch.
 //!
-//! - I1. The read is in the timestamp cache before it is looked whether somebody writes the key. Who comes for a latch after that look
-//!   finds the read there and writes above it; who was there before is seen. So this needs no latch.
-//! - I2. The range is looked up, and the snapshot taken, behind that look: latches are held until a write is applied, so that what was
-//!   written before is there.
-//! - I3. It looks for an intent unless the range has been free of them since before the snapshot ([`super::intents`]): without a latch, one that the snapshot has may be
-//!   resolved, and the range found to be free, before that is asked.
+//! - I1. The read enters the timestamp cache before checking for write latches. The check sees
+//!   earlier writers, and later writers see the read and write above it, so no latch is needed.
+//! - I2. The range lookup and snapshot follow that check. Writers hold latches until applied, so
+//!   the snapshot contains all earlier writes.
+//! - I3. The intent lookup is skipped only if the range was known to be free of intents before the
+//!   snapshot ([`super::intents`]). Without a latch, an intent in the snapshot could be resolved
+//!   and the range marked free in between.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +32,7 @@ impl AtHand for Inner {
         key: &Bytes,
         to_write: bool,
     ) -> Option<Sight> {
-        // What this bug takes is that others run in between.
+        // This mutant needs the batch path, where other tasks can interleave.
         let is_slow = self.env.mutation(Mutant::LatchesOffBeforeReads);
         if is_slow || !self.env.tasks.is_running() {
             return None;
@@ -66,7 +67,7 @@ impl AtHand for Inner {
             dead_min: usize::MAX,
             locking: to_write,
         };
-        // A batch meets the same error, and stops the store for it.
+        // The fallback batch meets the same error and stops the store.
         let (value, outcome) = reader.value(key).ok()?;
         if is_late {
             self.reads.add_key(key, read_ts, Some(&txn.id));

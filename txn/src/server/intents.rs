@@ -1,14 +1,17 @@
-//! Which ranges have no intent, as far as that is known: most never have one for long, since a transaction on one range commits without.
-//! Whoever has the latch of a key there need not look for one, which costs as much as to read the key.
+//! Tracks which ranges are known to have no intents. That is common, since one-phase commits write
+//! none. A latched request on such a range skips the intent lookup, which costs as much as the
+//! read.
 //!
-//! - N1. A range counts as free once a snapshot of it was, if nobody has proposed an intent since, and no such proposal was under way then.
-//!   So it is noted when one is proposed, and again when it is settled, before its latches go: whoever gets its latches behind that
-//!   sees the note.
-//! - N2. Of a proposal with an unknown outcome nobody hears any more: the range does not count as free before its lease has changed hands.
+//! - N1. A range is free if a snapshot had no intents, and no intent proposal was pending then or
+//!   made since. Each such proposal clears the flag when proposed and again when settled, before it
+//!   releases its latches, so later latch holders see this.
+//! - N2. After a proposal with an unknown outcome, the range cannot become free until its lease
+//!   changes.
 //! - N3. A scan proves nothing about other bounds, so its result holds only for evaluations with
 //!   the descriptor generation that it scanned.
 //!
-//! To look costs a walk over what the engine keeps of former intents: so it is done after many reads, and after twice as many each time.
+//! The scan passes over the engine's tombstones of old intents, so it runs only after many reads,
+//! with exponential backoff.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,12 +25,12 @@ use super::Inner;
 use crate::mvcc::{Order, intent};
 use crate::sync::{Mutex, MutexGuard};
 
-/// At last there are so many times more reads between two looks.
+/// Maximum backoff factor for the number of reads between scans.
 const PATIENCE: u64 = 1 << 10;
 
-/// What is known of this node's ranges.
+/// The intent status of this node's ranges.
 pub(super) struct Intents {
-    /// Reads of a range before it is looked for the first time whether it has intents.
+    /// Reads of a range before its first scan.
     reads_min: u64,
     state: Mutex<State>,
     /// See [`Intents::findings`]. Grows under the lock.
@@ -36,30 +39,31 @@ pub(super) struct Intents {
 
 #[derive(Default)]
 struct State {
-    /// Of the last note, whatever its range is.
+    /// Change counter across all ranges.
     number: u64,
     ranges: BTreeMap<RangeId, Known>,
 }
 
 struct Known {
-    /// Of the last note on this range.
+    /// The change counter at this range's last `note`.
     number: u64,
     /// The descriptor generation that is known to have no intents (N3).
     free_generation: Option<u64>,
-    /// See N2.
+    /// A proposal's outcome is unknown (N2).
     is_lost: bool,
-    /// Reads until the next look, and how many there were before the last.
+    /// Reads until the next scan. `pause` is the current interval.
     left: u64,
     pause: u64,
 }
 
 impl Intents {
-    /// Nothing is known, and it is looked after so many reads of a range.
+    /// Creates a tracker that first scans a range after `reads_min` reads.
     pub(super) fn new(reads_min: u64) -> Self {
         Intents { reads_min, state: Mutex::default(), findings: AtomicU64::new(0) }
     }
 
-    /// How often a range was found to be free. While that stays the same, a range that is free has been so all the time.
+    /// Counts the scans that found a range free. While it is unchanged, a free range has been free
+    /// throughout.
     pub(super) fn findings(&self) -> u64 {
         self.findings.load(Ordering::SeqCst)
     }
@@ -68,7 +72,8 @@ impl Intents {
         self.state.lock().expect("no panic under this lock")
     }
 
-    /// Somebody reads the range: has it no intent, for sure? If not, a number says that it is time to look.
+    /// Counts a read and returns whether the range is known to be free. If a scan is due, also
+    /// returns the number to pass to `learn`.
     fn is_free(&self, range: RangeId, generation: u64) -> (bool, Option<u64>) {
         let mut state = self.state();
         let number = state.number;
@@ -85,7 +90,7 @@ impl Intents {
         (false, Some(known.number))
     }
 
-    /// An intent is proposed on the range, or what was proposed is settled. `is_lost`: nobody knows how.
+    /// Records that an intent was proposed or settled. `is_lost` means that the outcome is unknown.
     pub(super) fn note(&self, range: RangeId, is_lost: bool) {
         let mut state = self.state();
         state.number += 1;
@@ -95,7 +100,7 @@ impl Intents {
         known.is_lost |= is_lost;
     }
 
-    /// A snapshot had none that was taken after this number was said.
+    /// Marks a range free after an empty scan, unless it has changed since `number` was issued.
     fn learn(&self, range: RangeId, generation: u64, number: u64) {
         if let Some(known) = self.state().ranges.get_mut(&range)
             && known.number == number
@@ -106,10 +111,10 @@ impl Intents {
         }
     }
 
-    /// The range is another's, or another one.
+    /// Forgets a range after a lease change, snapshot or merge.
     pub(super) fn forget(&self, range: RangeId) {
         let mut state = self.state();
-        // What was found out before does not count.
+        // Invalidate scans in progress.
         state.number += 1;
         state.ranges.remove(&range);
     }
@@ -122,7 +127,8 @@ impl Known {
 }
 
 impl Inner {
-    /// May there be intents on the range, for somebody who has latched what is looked at? Nobody resolves one there meanwhile.
+    /// Returns whether the range may have intents. The caller must have latched its keys, which
+    /// excludes concurrent resolution.
     pub(super) fn may_have_intents(&self, range: &Arc<RangeDescriptor>) -> bool {
         let (is_free, due) = self.intents.is_free(range.id(), range.generation);
         if let Some(number) = due
@@ -151,7 +157,7 @@ mod tests {
     const RANGE: RangeId = RangeId(7);
     const READS_MIN: u64 = 1_000;
 
-    /// Reads until it is time to look, and says with which number.
+    /// Reads until a scan is due. Returns the read count and the scan's number.
     fn wait(intents: &Intents) -> (u64, u64) {
         for reads in 1.. {
             match intents.is_free(RANGE, 1) {

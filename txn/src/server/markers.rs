@@ -1,17 +1,19 @@
-//! Tombstone markers: which transaction records must not be created any more.
+//! Tombstone markers, which prevent the creation of transaction records.
 //!
-//! A marker is a timestamp under a record's key, in a timestamp cache of its own. A record may be created iff its
-//! marker is below the transaction's `min_ts`. Only the coordinator creates its record, so that it learns at
-//! the latest at commit that somebody gave it up; who gives it up while there is no record leaves a marker.
+//! A marker is a timestamp under a record's key in a separate timestamp cache. A record may be
+//! created only if its marker is below the transaction's `min_ts`. Aborting a transaction without a
+//! record leaves a marker. Only the coordinator creates the record, so it learns of the abort by
+//! commit time.
 //!
-//! - I1. A marker that blocks never unblocks: a later lease holder's low-water mark is the start of its lease,
-//!   above everything that was marked under the lease before; or it was told of them ([`super::summary`]). (A range's
-//!   first lease has none before it, and no mark.) So nobody marks but who serves.
-//! - I2. A blocking marker with an owner says that the transaction committed in one phase. The
-//!   owner field holds the commit timestamp, which may be below the marker's own.
-//!   Without an owner it says nothing about what became of it, only that nothing more will.
-//! - I3. A hand-over raises the low-water mark to the markers that its summary has room for. Lock
-//!   holders without a marker are exempt from that mark until they get one or the lease ends.
+//! - I1. A blocking marker blocks forever. The next leaseholder either receives the markers
+//!   ([`super::summary`]) or uses its lease start, which is above them, as a low-water mark. (A
+//!   range's first lease needs none.) Only the serving leaseholder may therefore set markers.
+//! - I2. A blocking marker with an owner means that the transaction committed in one phase. The
+//!   owner field holds the commit timestamp, which may be below the marker's. A marker without an
+//!   owner says only that the outcome can no longer change.
+//! - I3. A lease transfer raises the low-water mark over the markers that do not fit in its
+//!   summary. Lock holders without a marker are exempt from that mark until they get one or the
+//!   lease ends.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,7 +46,7 @@ pub(super) enum Creation {
     Allowed,
     /// No: the transaction committed in one phase.
     Committed(Timestamp),
-    /// No: it is finished, or has been given up.
+    /// No: the transaction has finished or was aborted.
     Refused,
 }
 
@@ -104,12 +106,12 @@ impl Markers {
         result
     }
 
-    /// As the timestamp cache that they are.
+    /// Returns the underlying timestamp cache.
     pub(super) fn cache(&self) -> &TimestampCache {
         &self.cache
     }
 
-    /// A lease on the span began at `ts`: what was marked before is not known.
+    /// Sets the span's low-water mark to the lease start `ts`, since earlier markers are unknown.
     pub(super) fn lease_began(&self, start: &[u8], end: &[u8], ts: Timestamp) {
         let span = keys::engine_span(Space::RangeLocal, start, end);
         self.cache.add(&span.start, &span.end, ts, None);

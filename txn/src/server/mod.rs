@@ -1,29 +1,35 @@
-//! The lease holder's side of transactions: evaluates batches of requests.
+//! The leaseholder's side of transactions: evaluates batches of requests.
 //!
-//! Promise: what the batches of all transactions read and write is equivalent to their running one after the
-//! other, in the order of their commit timestamps, as long as coordinators commit at a timestamp at which all
-//! their reads have been made or refreshed.
+//! Transactions are serializable in commit timestamp order, provided that coordinators commit at a
+//! timestamp at which all their reads were made or refreshed.
 //!
-//! Flow of a batch: checked and its spans declared ([`plan`]) → latches → may this replica serve? (`begin`) →
-//! evaluated over a snapshot ([`batch`]: each [`command`] on one [`evaluation`]) → in the way of another: latches off,
-//! wait, from the top ([`wait`]) → what was read goes into the timestamp cache → proposed and applied
-//! ([`propose`]) → what follows from it in memory → answer, and latches off when it is applied.
+//! A batch passes through these steps:
 //!
-//! - I1. Reads go into the timestamp cache after evaluation and before the latches are released.
-//! - I2. A batch takes effect whole or not at all; an answer with an error says that it did not (but for locks
-//!   of locking reads, which stay).
-//! - I3. Every batch may be delivered again, or late, and changes nothing then that was not already decided.
-//! - I4. The clock readings that are acted upon lie below the lease's expiration: what they leave behind in
-//!   memory, a later lease's start covers; or whoever hands the lease over says what it is ([`summary`]).
+//! 1. Validate it and declare its spans ([`plan`]).
+//! 2. Acquire latches and check that this replica may serve it (`begin`).
+//! 3. Evaluate it on a snapshot ([`batch`] runs each [`command`] on one [`evaluation`]). On a
+//!    conflict, release the latches, [`wait`] and retry.
+//! 4. Add its reads to the timestamp cache.
+//! 5. Replicate its writes ([`propose`]), apply the in-memory effects and respond. Release the
+//!    latches once the writes are applied.
+//!
+//! Invariants:
+//!
+//! - I1. Reads enter the timestamp cache after evaluation and before the latches are released.
+//! - I2. A batch is atomic. An error response means that it had no effect, except that locking
+//!   reads keep their locks.
+//! - I3. Any batch may be delivered late or repeatedly without changing a decided outcome.
+//! - I4. Clock readings that the server acts on are below the lease's expiration. The resulting
+//!   in-memory state is covered by the next lease's start, or sent with a lease transfer
+//!   ([`summary`]).
 //! - I5. Requests may be dropped at any await.
-//! - I6. A transaction that is known to be over locks nothing any more.
+//! - I6. A transaction known to be finished acquires no more locks.
 //!
-//! HAZARD: the answers name timestamps that coordinators act upon. A batch's answer must carry the clock's
-//! reading from its beginning: one from the end would hide what was acknowledged meanwhile.
+//! HAZARD: coordinators act on the timestamps in responses. A response must carry the clock reading
+//! from the start of the batch. One from the end would hide writes acknowledged meanwhile.
 //!
-//! A plain read of one key by a gateway of this node is mostly answered without any of that, too ([`glance`]).
-//!
-//! What reads the past needs little of all that ([`past`]), and no lease. A scan may get by with a part of its latches ([`near`]).
+//! Most local point reads bypass these steps ([`glance`]). Follower reads skip most of them and
+//! need no lease ([`past`]). A scan may latch only part of its span ([`near`]).
 
 mod ahead;
 mod backpressure;
@@ -91,30 +97,32 @@ use crate::concurrency::{
 use crate::mvcc::Finished;
 use crate::sync::Mutex;
 
-/// Larger batches, as they are encoded, are refused: what they ask for would not go into one command.
+/// Maximum encoded batch size. A larger batch would not fit in one command.
 const MAX_REQUEST_BYTES: usize = MAX_COMMAND_BYTES;
-/// Longest wait for latches. They are held over one consensus round; longer means that the range is stuck.
+/// Latch wait timeout. Latches are held for one consensus round, so a longer wait means that the
+/// range is stuck.
 const MAX_LATCH_WAIT: Duration = Duration::from_secs(10);
-/// A batch that has been evaluated so often pauses before each further time: whatever keeps it from getting ahead, it does not keep a
-/// core busy until its time is over.
+/// After this many evaluations a batch pauses before each retry, so that it cannot spin until its
+/// deadline.
 const HASTY_EVALUATIONS: u32 = 1_000;
 const EVALUATION_PAUSE: Duration = Duration::from_millis(1);
-/// The sequence of the first lease that a range ever had. What a split makes inherits its lease, and its sequence.
+/// The sequence of a range's first lease. A range created by a split inherits its lease and
+/// sequence.
 const FIRST_LEASE: u64 = 1;
 
 /// The transaction server of a node.
 pub struct Server(Arc<Inner>);
 
 struct Inner {
-    /// Itself, for what it starts.
+    /// A self-reference for spawned tasks.
     own: Weak<Inner>,
     env: Env,
     ranges: Arc<dyn Ranges>,
     routing: Arc<dyn Routing<Batches>>,
     latches: Latches,
-    /// Over transaction records. Acquired after `latches`.
+    /// Latches on transaction records. Acquired after `latches`.
     record_latches: Latches,
-    /// Over what is being collected of the history.
+    /// Latches on history spans under garbage collection.
     collections: Latches,
     locks: LockTable,
     waits: Waits,
@@ -123,7 +131,7 @@ struct Inner {
     reads: TimestampCache,
     dead: DeadSpans,
     intents: Intents,
-    /// So many deleted keys in a row are entered there.
+    /// Minimum run of deleted keys recorded in `dead`.
     dead_min: usize,
     markers: Markers,
     quarantine: Quarantine,
@@ -133,27 +141,27 @@ struct Inner {
     sweeps: Mutex<BTreeSet<Bytes>>,
 }
 
-/// Resolves when it is certain what becomes of a proposal, or that nobody knows.
+/// Completes when a proposal has committed, failed or been declared unknown.
 type Proposed = BoxFuture<'static, Result<(), ProposeError>>;
 
-/// What a batch carries from one evaluation to the next.
+/// State that a batch keeps between evaluations.
 struct Attempt {
     read_ts: Timestamp,
     write_ts: Timestamp,
     place: Option<Place>,
-    /// Transactions in the way that are known to be finished.
+    /// Conflicting transactions known to be finished.
     finished: BTreeMap<Bytes, Finished>,
-    /// Transactions in the way that are not: for who does not want to wait.
+    /// Conflicting transactions found to be live, for requests that do not wait.
     alive: BTreeSet<Bytes>,
     /// Places in queues from earlier deliveries.
     tickets: BTreeMap<Bytes, u64>,
     /// The key that is waited for, and since when.
     waiting: Option<(Bytes, Duration)>,
-    /// No waiting for locks beyond it.
+    /// Deadline for lock waits.
     deadline: Duration,
-    /// The sender knows what `Waiting` is, and asks again.
+    /// The sender supports `Waiting` and will resend.
     asks_again: bool,
-    /// Keys that the batch has locked, and that were not its transaction's before.
+    /// Keys newly locked by this batch.
     locked: BTreeSet<Bytes>,
 }
 
@@ -190,7 +198,7 @@ impl Server {
         })))
     }
 
-    /// For gateways of this node.
+    /// Returns the direct-call interface for local gateways.
     pub fn at_hand(&self) -> Weak<dyn AtHand> {
         let inner: Arc<dyn AtHand> = self.0.clone();
         Arc::downgrade(&inner)
@@ -202,7 +210,7 @@ impl Server {
         self.0.locks.len()
     }
 
-    /// That transactions are over is forgotten some day: now.
+    /// Clears the cache of finished transactions, as eviction eventually would.
     #[cfg(test)]
     pub(crate) fn forget_ended(&self) {
         self.0.ended.forget();
@@ -231,7 +239,8 @@ impl RangeObserver for Server {
     fn hand_over(&self, range: &RangeDescriptor) -> BoxFuture<'static, Served> {
         let (inner, range) = (self.0.clone(), range.clone());
         async move {
-            // Whoever has begun on these keys has latches, and keeps them until all is remembered that follows.
+            // Wait for requests in progress, which hold latches until their in-memory effects are
+            // recorded.
             let keys = (range.start.clone(), range.end.clone());
             let records = keys::engine_span(Space::RangeLocal, &range.start, &range.end);
             let whole = |(start, end)| vec![LatchSpan { start, end, write: true }];
@@ -261,8 +270,8 @@ impl RangeObserver for Server {
                     }
                 } else if !inner.env.mutation(Mutant::TimestampCacheLostOnLeaseChange) {
                     inner.reads.add(start, end, began, None);
-                    // The markers are timestamp caches too: what is left of them would hide the loss. Before a range's
-                    // first lease nobody has marked anything; a client may have begun its transaction then.
+                    // Markers are a timestamp cache too, so the mutant skips them, or they would
+                    // mask it. No markers precede a range's first lease, but a transaction may.
                     if lease.sequence > FIRST_LEASE {
                         inner.markers.lease_began(start, end, began);
                     }
@@ -283,14 +292,15 @@ impl RangeObserver for Server {
                 inner.intents.forget(descriptor.id());
                 inner.locks.clear(&descriptor.start, &descriptor.end);
                 inner.quarantine.release_range(descriptor.id());
-                // They have to ask the next lease holder.
+                // Watchers must move to the next leaseholder.
                 inner.watchers.wake_within(&descriptor.start, &descriptor.end);
             }
-            // Everything else is keyed by user key, and the lease goes on.
+            // All other state is keyed by user key, and the lease continues.
             RangeEvent::Split { left, right } => inner.unread.divided(left, right),
             RangeEvent::Merged { merged, right, served_until } => {
                 let (start, end) = (&right.start, &right.end);
-                // What this node has served of it, it remembers by key.
+                // If this node served the right range, its state is already here, keyed by user
+                // key.
                 if let Some(until) = *served_until {
                     inner.markers.end_exemptions(start, end);
                     if !inner.env.mutation(Mutant::MergedReadsForgotten) {
@@ -304,7 +314,7 @@ impl RangeObserver for Server {
                 inner.intents.forget(merged.id());
                 inner.intents.forget(right.id());
                 inner.quarantine.release_range(right.id());
-                // They ask for a range that is no more.
+                // The watched range no longer exists.
                 inner.watchers.wake_within(start, end);
             }
         }
@@ -334,7 +344,7 @@ fn span_answer(now: Timestamp, answer: Result<Bytes, BatchError>) -> BatchRespon
 }
 
 impl Inner {
-    /// For what runs a batch within a batch.
+    /// Boxes `run` for recursive calls.
     fn run_boxed<'a>(
         self: &'a Arc<Self>,
         range: RangeId,
@@ -350,7 +360,7 @@ impl Inner {
     ) -> Result<BatchResponse, Refusal> {
         for one in &request.requests {
             if let Some(RequestKind::PushTxn(push)) = &one.kind {
-                // A clock that is too far ahead is not followed.
+                // Ignore a clock that is too far ahead.
                 let _ = self.env.clock.update(Timestamp::from_raw(push.now));
             }
         }
@@ -479,8 +489,8 @@ impl Inner {
         }
     }
 
-    /// One evaluation under latches. Outer error: this replica may not serve. With a proposal, the latches are
-    /// in it.
+    /// Evaluates once under latches. The outer error means that this replica may not serve. A
+    /// returned proposal owns the latches.
     #[allow(clippy::type_complexity)]
     async fn evaluate(
         self: &Arc<Self>,
@@ -491,7 +501,7 @@ impl Inner {
         mut guards: Vec<LatchGuard>,
     ) -> Result<Result<(Vec<Response>, Option<Proposed>), Stop>, Refusal> {
         let now = self.env.clock.now();
-        // A transaction from a node whose clock is ahead may have begun later than it is here.
+        // A transaction from a node with a fast clock may have a `min_ts` above `now`.
         let now_served = plan.acts.map(|at_least| now.max(at_least));
         let serve_ts = match now_served {
             Some(acts) if plan.reads => acts.max(attempt.read_ts),
@@ -575,8 +585,8 @@ impl Inner {
         Ok(guard)
     }
 
-    /// Answers a one-phase commit with a failure. No other delivery of it may succeed after that, and if one
-    /// already has, that is the answer.
+    /// Fails a one-phase commit and prevents other deliveries of it from succeeding. If one already
+    /// has, returns its success.
     async fn give_up(
         &self,
         range: RangeId,
@@ -587,7 +597,7 @@ impl Inner {
         error: BatchError,
     ) -> Result<Result<Vec<Response>, BatchError>, Refusal> {
         let _guard = self.latch_in_time(&self.record_latches, &plan.records).await?;
-        // A mark that is left where nobody serves any more would hold nobody off.
+        // Check the lease: a marker on a node that no longer serves would block nothing.
         let (now, min_ts) = (self.env.clock.now(), Timestamp::from_raw(txn.min_ts));
         let end = keys::successor(&txn.anchor);
         let access = Access {

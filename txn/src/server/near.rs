@@ -1,17 +1,20 @@
-//! A scan does not wait for writers that it never gets to.
+//! Lets a scan avoid waiting for writers beyond the page that it returns.
 //!
-//! A scan asks for all that is left of its span, and mostly stops after a page of rows. With a latch on all of it each page would wait for
-//! whoever writes anywhere ahead: the head of a queue for its tail, a count for the resolution of what it counts. So where somebody does,
-//! the scan is first tried as far as the nearest of them.
+//! A scan requests its whole remaining span but usually stops after one page. Latching all of it
+//! would make a queue's head wait for writes at its tail, or a count wait for intent resolution far
+//! ahead. If the span has writers, the scan is therefore first tried up to the nearest one.
 //!
-//! - I1. The shorter scan is a request like any other, under latches on all that it looks at. Who writes where is a hint, and may be stale.
-//! - I2. Its answer counts only if it is full before its span ends: then it is what the whole scan would have answered (I5 of
-//!   `mvcc::read`). Otherwise the whole scan waits its turn, and a page was read in vain, once.
+//! - I1. The shortened scan is an ordinary request that latches all it reads. The writers'
+//!   positions are only a hint and may be stale.
+//! - I2. Its result is used only if the page fills before the shortened span ends, in which case it
+//!   equals the full scan's (I5 of `mvcc::read`). Otherwise the full scan waits as usual, and one
+//!   page read is wasted.
 //!
-//! CockroachDB's optimistic evaluation has the same aim, but evaluates without latches and checks afterwards. Here an evaluation leaves
-//! things behind (dead spans, intents that it has met) which are true only under latches.
+//! CockroachDB's optimistic evaluation has the same aim, but evaluates without latches and checks
+//! afterwards. Here evaluation records state (dead spans, discovered intents) that is valid only
+//! under latches.
 //!
-//! Not for locking scans: they would keep the locks of an answer that does not count.
+//! Locking scans are excluded, because they would keep the locks of a discarded result.
 
 use super::evaluation::Stop;
 use super::plan::Plan;
@@ -19,7 +22,8 @@ use super::{Inner, command};
 use crate::api::{BatchRequest, Request, RequestKind, Response};
 
 impl Inner {
-    /// Of a batch that is one plain scan, and would wait for a writer: the part of it before that one, if there is any.
+    /// If the batch is one non-locking scan that would wait for a writer, returns the part before
+    /// that writer.
     pub(super) fn near_part(&self, request: &BatchRequest) -> Option<Box<(BatchRequest, Plan)>> {
         let [Request { kind: Some(RequestKind::Scan(scan)) }] = &request.requests[..] else {
             return None;
@@ -41,11 +45,11 @@ impl Inner {
     }
 }
 
-/// True iff what has come of a near part holds for its whole: I2.
+/// Returns whether the shortened scan's result is valid for the full scan (I2).
 pub(super) fn suffices<P>(evaluated: &Result<(Vec<Response>, P), Stop>) -> bool {
     match evaluated {
         Ok((responses, _)) => responses.iter().all(|response| !response.resume.is_empty()),
-        // The whole may have to move further in time, and a gateway moves only so often.
+        // The full scan may need a later timestamp, and a gateway's refreshes are limited.
         Err(Stop::Error(_)) => false,
         Err(_) => true,
     }

@@ -1,12 +1,11 @@
-//! Reads in the past: of what is closed, on any replica.
+//! Follower reads: historical reads at closed timestamps, on any replica.
 //!
-//! A batch [`BatchRequest::of_past`] reads as of a time that its caller has chosen. Where that is closed nothing is written at or
-//! below it any more: it is read from a view of the range, without latches, and nobody has to remember that it was read. So a
-//! replica that holds no lease can do it as well. Whatever is not to be had so goes the common way, which the lease holder alone
-//! can go: a time that is not closed yet, and intents that may belong to what the reader is to see.
+//! A [`BatchRequest::of_past`] batch reads at a timestamp chosen by its caller. If that is closed,
+//! no write can occur at or below it, so the read needs no latches, timestamp cache entry or lease.
+//! If it is not closed, or an intent conflicts, the batch takes the normal path on the leaseholder.
 //!
-//! - H1. What such a batch shows is what everybody is shown who reads as of that time, whenever and wherever. So nothing is
-//!   uncertain to it, and it never moves in time.
+//! - H1. All reads at that timestamp return the same data, at any time and on any replica. The
+//!   batch has no uncertainty interval and never changes its timestamp.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +25,7 @@ use crate::mvcc::{Order, Outcome, Reader, Uncertainty};
 use crate::observer::{self, TxnEvent};
 
 impl Inner {
-    /// The answers to a batch that reads the past, if all of it can be read here without asking anybody.
+    /// Serves a historical batch if this replica can answer all of it alone.
     pub(super) fn look_back(
         &self,
         range: RangeId,
@@ -63,7 +62,7 @@ impl Inner {
                     bytes += outcome.bytes;
                     answers.push(answer(request, outcome));
                 }
-                // Who is in the way, the lease holder finds out.
+                // Leave conflicts to the leaseholder.
                 _ => return Ok(None),
             }
         }
@@ -75,7 +74,7 @@ impl Inner {
 }
 
 impl Inner {
-    /// What was committed up to `ts`, if none of it is undecided.
+    /// Returns the changes up to `ts`, unless an intent conflicts or they are too large.
     fn changes_of_past(
         &self,
         range: RangeId,
@@ -87,7 +86,7 @@ impl Inner {
         let from = Timestamp::from_raw(changes.from_ts);
         let found = crate::mvcc::changes(view, &BTreeMap::new(), (start, end), (from, ts));
         let found = self.sound(found)?;
-        // What is missing since was there when the view was taken: the floor only rises.
+        // The GC threshold only rises, so if `from` is readable now, the snapshot was complete.
         if self.ranges.look_back(range, (start, end), from)?.is_none() {
             return Ok(None);
         }
@@ -96,7 +95,7 @@ impl Inner {
     }
 }
 
-/// What a request finds; none if it does not only read.
+/// Evaluates a non-locking get or scan. Returns `None` for other requests.
 fn read(
     view: &RangeSnapshot,
     txn: &TxnMeta,

@@ -1,5 +1,5 @@
-//! What a batch is going to touch, worked out before anything is held. Everything that arrives from the
-//! network is checked here; evaluation relies on it.
+//! The spans that a batch will access, determined before latching. All network input is validated
+//! here, and evaluation relies on that.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -8,31 +8,31 @@ use kv::keys::{self, Space};
 use crate::api::{BatchRequest, MAX_KEY_BYTES, Span, TxnMeta};
 use crate::concurrency::LatchSpan;
 
-/// Spans that a batch may delete as a whole: those of a table's indexes.
+/// Maximum span deletions per batch, sized for a table's indexes.
 const MAX_DELETED_SPANS: usize = 64;
 /// Timestamps at or above it are refused: arithmetic on the others cannot overflow.
 const TS_END: u64 = 1 << 63;
 
-/// What a batch touches.
+/// The spans and kinds of access that a batch declares.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// Spans of user keys.
     pub(super) spans: Vec<LatchSpan>,
     /// Spans of transaction records, as [`record_key`]s.
     pub(super) records: Vec<LatchSpan>,
-    /// Smallest span that covers all of it.
+    /// Start of the smallest span that covers all declared keys.
     pub(super) start: Bytes,
-    /// Its end.
+    /// End of that span, exclusive.
     pub(super) end: Bytes,
     /// The batch reads at the transaction's read timestamp.
     pub(super) reads: bool,
-    /// The earliest timestamp that it has read at before, if it checks that.
+    /// The earliest `from_ts` of the batch's `Refresh` and `Changes` requests.
     pub(super) refreshes_from: Option<Timestamp>,
     /// The batch may write something.
     pub(super) writes: bool,
     /// It writes at the transaction's write timestamp.
     pub(super) puts: bool,
-    /// The batch acts at the present time or at this one, whichever is later (records, resolutions).
+    /// The batch acts at the later of this and the current time (records, resolutions).
     pub(super) acts: Option<Timestamp>,
     /// The batch is a one-phase commit.
     pub(super) one_phase: bool,
@@ -42,13 +42,13 @@ pub(super) struct Plan {
     pub(super) resolves: usize,
 }
 
-/// Where the record of a transaction lies among all records; what it is latched and marked under.
+/// Returns the key under which a transaction's record is stored, latched and marked.
 pub(super) fn record_key(anchor: &[u8], id: &[u8]) -> Bytes {
     keys::engine_key(Space::RangeLocal, anchor, id)
 }
 
 impl Plan {
-    /// Checks a batch by what its requests have declared. The error is for people.
+    /// Validates the combination of requests in a batch. Errors are human-readable.
     pub(super) fn check(&self, request: &BatchRequest) -> Result<(), String> {
         let requests = request.requests.len();
         if self.records.len() > 1 {
@@ -67,19 +67,19 @@ impl Plan {
         Ok(())
     }
 
-    /// Of what is only remembered: by the lease holder of a key, without latches.
+    /// Declares access to a key's in-memory state, which needs the lease but no latch.
     pub(super) fn memory(&mut self, key: &Bytes) -> Result<(), String> {
         self.acts = self.acts.max(Some(Timestamp::ZERO));
         self.cover(key, &keys::successor(key))
     }
 
-    /// The same of a span.
+    /// Like `memory`, for a span.
     pub(super) fn memory_of(&mut self, span: &Span) -> Result<(), String> {
         self.acts = self.acts.max(Some(Timestamp::ZERO));
         self.cover(&span.start, &span.end)
     }
 
-    /// The batch writes locks.
+    /// Declares that the batch writes replicated locks.
     pub(super) fn replicates(&mut self) {
         self.acts = self.acts.max(Some(Timestamp::ZERO));
         self.writes = true;
@@ -111,7 +111,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Half-open, of user keys that are written at the transaction's write timestamp.
+    /// Declares a write of a half-open span at the transaction's write timestamp.
     pub(super) fn put(&mut self, start: &Bytes, end: &Bytes) -> Result<(), String> {
         (self.writes, self.puts) = (true, true);
         self.cover(start, end)?;

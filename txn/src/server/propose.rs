@@ -1,16 +1,16 @@
-//! From an evaluated batch to an applied one, and what follows from it in this node's memory.
+//! Proposes an evaluated batch and applies its in-memory effects.
 //!
 //! ```text
-//!  evaluated ──▶ proposed, with its latches ──▶ committed ─▶ locks off, marks left ─▶ answer
-//!                                                   └──────▶ applied ─▶ latches off
+//!  evaluated ─▶ proposed with latches ─▶ committed ─▶ locks released, markers set ─▶ response
+//!                                            └──────▶ applied ─▶ latches released
 //! ```
 //!
-//! - I1. Latches are held until the batch is applied here, or certainly never will be, whether or not anybody waits for the
-//!   answer: whoever is evaluated after must see it. So they go with the proposal.
-//! - I2. What follows in memory, follows before the latches are released, and before anybody is told that the batch has taken
-//!   effect: whoever hears of a commit finds its locks free.
-//! - I3. After an unknown outcome everything is assumed that would be wrong to miss, and nothing that would be
-//!   wrong to claim; the latches stay for as long as it may still happen ([`super::quarantine`]).
+//! - I1. The proposal owns the latches until the batch is applied here or definitely never will be,
+//!   even if the request is cancelled, because later evaluations must see it.
+//! - I2. In-memory effects precede both the latch release and the response, so the locks of an
+//!   acknowledged commit are free.
+//! - I3. After an unknown outcome, only the effects that are safe in both cases are applied. The
+//!   latches are kept while the batch may still apply ([`super::quarantine`]).
 
 use std::sync::Arc;
 
@@ -26,17 +26,17 @@ use super::evaluation::Effect;
 use super::quarantine::quarantine_time;
 use crate::concurrency::{LatchGuard, Wake};
 
-/// What hangs on a proposed batch.
+/// The latches and effects attached to a proposal.
 struct Hanging {
     inner: Arc<Inner>,
     range: RangeId,
-    /// Of the lease under which it was evaluated.
+    /// Expiration of the lease under which the batch was evaluated.
     expiration: Timestamp,
     effects: Vec<Effect>,
     guards: Vec<LatchGuard>,
-    /// Who wants to hear of what is written.
+    /// Watchers of the written keys.
     watchers: Vec<Wake>,
-    /// It has intents.
+    /// The batch writes intents.
     has_intents: bool,
 }
 
@@ -55,7 +55,7 @@ impl Consequences for Hanging {
         match outcome {
             Settled::Applied => {
                 self.certain();
-                // They look at it at once.
+                // Release the latches first, because the watchers read immediately.
                 self.guards.clear();
                 self.watchers.iter().for_each(|watcher| watcher.notify_one());
             }
@@ -71,7 +71,7 @@ impl Consequences for Hanging {
 }
 
 impl Inner {
-    /// Proposes a batch; the latches live as long as that takes.
+    /// Proposes a batch, holding its latches until it is settled.
     pub(super) fn propose(
         self: &Arc<Self>,
         range: RangeId,
@@ -101,7 +101,7 @@ impl Inner {
         self.ranges.propose(eval, batch, batch_ts, Box::new(hanging))
     }
 
-    /// What follows from a batch that takes effect.
+    /// Applies the in-memory effects of a successful batch.
     pub(super) fn apply(&self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
@@ -124,7 +124,7 @@ impl Inner {
         }
     }
 
-    /// The batch may take effect, or not: whatever would be wrong after it must not happen any more.
+    /// After an unknown outcome, applies the restrictions needed in case the batch takes effect.
     fn assume_applied(&self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
@@ -151,7 +151,7 @@ impl Inner {
         let now = self.env.clock.now();
         let left_ms = expiration.wall_ms().saturating_sub(now.wall_ms());
         let inner = self.clone();
-        // The timer is made where there are timers: this may be any thread.
+        // Create the timer inside the task, since this thread may have no runtime.
         let release = async move {
             inner.env.clock.sleep(quarantine_time(left_ms)).await;
             inner.quarantine.release(range, number);

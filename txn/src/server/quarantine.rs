@@ -1,8 +1,8 @@
-//! Latches of batches of which nobody knows what became.
+//! Holds the latches of batches with an unknown outcome.
 //!
-//! - I1. They stay until the lease under which the batch was evaluated has changed hands, or has passed its expiration as the
-//!   evaluation knew it: by then the Raft log has settled whether the batch is in it, and a lease holder serves only with the
-//!   log applied.
+//! - I1. They are kept until the evaluation's lease changes hands or passes the expiration that the
+//!   evaluation saw. By then the Raft log has decided the batch, and a leaseholder serves only
+//!   after applying the log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ struct Kept {
 }
 
 impl Quarantine {
-    /// Keeps latches of a range; returns their number.
+    /// Keeps latches and returns a number for `release`.
     pub(super) fn keep(&self, range: RangeId, guards: Vec<LatchGuard>) -> u64 {
         let mut kept = self.0.lock().expect("no panic under the quarantine's lock");
         kept.next += 1;
@@ -35,7 +35,7 @@ impl Quarantine {
         number
     }
 
-    /// Releases some latches.
+    /// Releases the latches kept under `number`.
     pub(super) fn release(&self, range: RangeId, number: u64) {
         let released = {
             let mut kept = self.0.lock().expect("no panic under the quarantine's lock");
@@ -57,7 +57,7 @@ impl Quarantine {
     }
 }
 
-/// How long the latches stay, given what is left of the lease.
+/// Returns how long to keep the latches, given the lease's remaining time.
 pub(super) fn quarantine_time(left_ms: u64) -> Duration {
     Duration::from_millis(left_ms.saturating_add(1)).min(MAX_QUARANTINE)
 }

@@ -1,11 +1,11 @@
-//! What reads have in common: `get` and `scan` among the commands, and `refresh`.
+//! Logic shared by the `get`, `scan` and `refresh` commands.
 //!
-//! - I1. What was read is left in the timestamp cache, at the timestamp it was finally read at, and nothing
-//!   beyond the resume key of a limited scan.
-//! - I2. A locking read takes its locks first, and keeps them when it answers that the transaction has to move:
-//!   the next attempt finds them and loses nothing to others.
-//! - I3. The gets of a batch are all tried, and all their locks taken, before the answer says where the transaction
-//!   has to move: many keys cost one move, not one each.
+//! - I1. Reads enter the timestamp cache at their final timestamp, and only up to a limited scan's
+//!   resume key.
+//! - I2. A locking read locks first and keeps its locks when it demands a refresh, so the retry
+//!   cannot lose them to another transaction.
+//! - I3. A batch evaluates and locks all its gets before demanding a refresh, so many keys cost one
+//!   refresh.
 
 use std::collections::BTreeSet;
 
@@ -21,9 +21,9 @@ use crate::concurrency::owned;
 use crate::mvcc::{Intent, Outcome, Reader, Uncertainty};
 
 impl Inner {
-    /// What was written on this node after the transaction took its first reading of this node's clock, `observed`, was not
-    /// yet acknowledged when the transaction began. A reading from before the lease says nothing about what the
-    /// earlier holder wrote, all of which lies below the start of the lease.
+    /// Computes the uncertainty limits. Writes on this node after `observed` were not acknowledged
+    /// when the transaction began. That says nothing about the previous leaseholder's writes, so
+    /// `observed` is raised to the lease start, which is above them.
     pub(super) fn uncertainty(
         &self,
         txn: &TxnMeta,
@@ -72,7 +72,7 @@ impl Evaluation<'_> {
         self.server.uncertainty(txn, observed, &self.eval.lease)
     }
 
-    /// May the key be locked now? False: it is left out.
+    /// Returns true if the key may be locked now, or false if it must be skipped.
     pub(super) fn may_lock(&self, key: &Bytes, txn: &TxnMeta, mode: Mode) -> Result<bool, Stop> {
         self.not_ended(txn)?;
         if self.server.ended.has_number(&txn.id, mode.number) {
@@ -106,7 +106,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Nobody would release what was locked now.
+    /// Rejects a finished transaction, whose new locks would never be released.
     pub(super) fn not_ended(&self, txn: &TxnMeta) -> Result<(), Stop> {
         match self.server.ended.has(&txn.id) {
             true => Err(error(ErrorKind::Aborted, Timestamp::ZERO, "the transaction is over")),
@@ -114,7 +114,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Intents are in the way, unless they are left out: then their keys are in no row.
+    /// Stops on conflicting intents, or removes their rows under SKIP LOCKED.
     pub(super) fn no_conflicts(
         &self,
         outcome: &mut Outcome,
@@ -124,7 +124,8 @@ impl Evaluation<'_> {
             outcome.conflicts.clear();
         }
         let Some((_, first)) = outcome.conflicts.first() else { return Ok(()) };
-        // A plain reader is not going to wait for who has finished: behind a large transaction it would fill the lock table for nothing.
+        // A non-locking reader does not wait for a finished transaction, whose many intents would
+        // only fill the lock table.
         if mode.is_some() || self.server.finished.recall(&first.txn.id).is_none() {
             self.discovered(&outcome.conflicts);
         }
@@ -153,7 +154,7 @@ impl Evaluation<'_> {
     }
 }
 
-/// What a read has found, as whoever asks understands it.
+/// Builds a read response in the row encoding that the sender supports.
 pub(super) fn answer(request: &BatchRequest, outcome: Outcome) -> Response {
     let found = outcome.rows.finish();
     let (listed, rows) = match request.packs_rows {

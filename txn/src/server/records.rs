@@ -1,15 +1,15 @@
-//! The life of a transaction record: what its commands (heartbeats, the end, questions, removal) have in common.
+//! Logic shared by the commands on transaction records.
 //!
-//! - I1. A record is created only while the markers allow it, and only by its coordinator.
-//! - I2. A finished record never changes.
-//! - I3. A commit is at one timestamp for reads and writes, and below its deadline.
-//! - I4. A commit in one phase leaves no record: that of a beat goes with the batch that commits.
-//! - I5. A staging record says that the transaction has committed at its timestamp if all writes that it names are there by then. It
-//!   is overwritten by its coordinator, which has told nobody yet; or finished by who has looked at all writes
-//!   (`server::recovery`).
+//! - I1. Only the coordinator creates its record, and only while the markers allow it.
+//! - I2. A finalized record never changes.
+//! - I3. A commit has one timestamp for reads and writes, below its deadline.
+//! - I4. A one-phase commit leaves no record: its batch removes any that a heartbeat created.
+//! - I5. A staging record means that the transaction is committed if all listed writes exist at or
+//!   below its timestamp. The coordinator may overwrite it before acknowledging the client, or it
+//!   is finalized after all writes are checked (`server::recovery`).
 //!
-//! HAZARD: an answer `Aborted` to a commit means that *this* delivery did not commit, and that none will from
-//! now on. After an earlier delivery with unknown outcome, and a change of lease in between, that one may have.
+//! HAZARD: an `Aborted` response to a commit means only that *this* and later deliveries fail. An
+//! earlier delivery with an unknown outcome may have committed if the lease has changed since.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -18,7 +18,7 @@ use super::evaluation::{Effect, Evaluation, Stop, error};
 use crate::api::{ErrorKind, Response, TxnMeta, TxnRecord, TxnStatus};
 use crate::mvcc::record;
 
-/// Without the keys, which may be many: no asker needs them.
+/// Builds a response without the record's key lists, which may be large and are not needed.
 pub(super) fn answer(record: TxnRecord) -> Response {
     let (keys, spans, in_flight) = (Vec::new(), Vec::new(), Vec::new());
     let record = TxnRecord { keys, spans, in_flight, ..record };
@@ -35,7 +35,7 @@ pub(super) fn is_finished(record: &TxnRecord) -> bool {
 }
 
 impl Evaluation<'_> {
-    /// Writes a record of the batch's, or a pushed, transaction.
+    /// Writes the record of the batch's transaction or of a pushee.
     pub(super) fn put_record(&mut self, txn: &TxnMeta, record: &TxnRecord) {
         record::put(&mut self.batch, txn.anchor.clone(), txn.id.clone(), record);
         self.batch_ts = self.batch_ts.max(self.now);

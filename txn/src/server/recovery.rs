@@ -1,12 +1,13 @@
-//! What became of a staged transaction whose gateway shows no sign of life.
+//! Parallel commit recovery: decides the outcome of a staged transaction that has expired.
 //!
 //! ```text
-//!  staged at T ─▶ is each write in flight an intent at or below T?
-//!                    ├ all are ───▶ it has committed: its client may have heard of it
-//!                    └ one is not ▶ nor will it ever be (Q1 of `command::query_writes`): it is aborted
+//!  staged at T ─▶ is every in-flight write an intent at or below T?
+//!                    ├ yes ─▶ committed (the client may have been acknowledged)
+//!                    └ no ──▶ aborted (the write is now prevented, Q1 of `command::query_writes`)
 //! ```
 //!
-//! Whoever needs to know does it, and as many as like: the record takes the first answer, and all answers are the same.
+//! Any number of pushers may recover a transaction concurrently. The record keeps the first result,
+//! and all of them return it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::clock::Timestamp;
@@ -16,7 +17,7 @@ use super::wait::alone;
 use crate::api::{InFlight, QueryWrites, Recover, RequestKind, TxnMeta, TxnRecord};
 
 impl Inner {
-    /// Finishes a transaction by its staging record. None: some of it cannot be reached at present.
+    /// Finalizes a staging record. Returns `None` if a required range is unreachable.
     pub(super) async fn recover(&self, txn: &TxnMeta, record: TxnRecord) -> Option<TxnRecord> {
         let staged_ts = Timestamp::from_raw(record.commit_ts);
         let committed = self.are_there(&txn.id, record.in_flight, staged_ts).await?;
@@ -32,7 +33,7 @@ impl Inner {
         self.send(txn.anchor.clone(), recover).await?.record.map(|record| *record)
     }
 
-    /// Were all writes there at a time? Those that were not never will be.
+    /// Returns whether all writes exist at or below `at`, and prevents one that it finds missing.
     async fn are_there(
         &self,
         txn_id: &Bytes,
@@ -65,7 +66,7 @@ impl Inner {
     }
 }
 
-/// None: a range that does not hold what it was found by.
+/// Returns `None` if the range lookup gave a range that lacks the requested key.
 fn first_key(writes: &[InFlight]) -> Option<Bytes> {
     writes.first().map(|write| write.key.clone())
 }

@@ -1,20 +1,24 @@
-//! Locks that outlive their lease holder: what a locking read has locked is written to the range too, if it asks for that.
+//! Replicated locks, which survive lease changes.
 //!
-//! Flow: a lock is taken in the lock table as always, and written with the batch that has asked for it ([`lock`]); the answer
-//! says so once that is applied. Whoever releases it removes it from the range. A node that gets a lease reads what the
-//! range has into its table before it evaluates anything under it ([`Unread`]).
+//! A locking read that requests replication takes its lock in the lock table, also writes it to the
+//! range ([`lock`]), and responds once that write has taken effect. Releasing the lock removes it
+//! from the range. A new leaseholder loads the range's locks before it evaluates any request
+//! ([`Unread`]).
 //!
-//! - L1. Nothing is evaluated under a lease before the range's locks are in the table: so two transactions never have locks that
-//!   conflict, if those of one are replicated, whatever leases do in between.
-//! - L2. Whoever changes what the range has of a key's locks has the key's latch; who reads all has the range's.
-//! - L3. A lock whose transaction is gone is found by whoever waits for it, as an intent is.
-//! - L4. An intent takes the place of its transaction's replicated lock on the key.
-//! - L5. What was locked until a commit counts as read at its time: nobody writes beneath it afterwards. (A lock that is not
-//!   replicated was refreshed to that time, V1 of `coordinator::isolation`.)
+//! - L1. No request is evaluated under a lease before the range's locks are loaded, so a replicated
+//!   lock excludes conflicting locks across lease changes.
+//! - L2. Changing a key's replicated locks requires the key's latch. Loading them all requires a
+//!   latch on the range.
+//! - L3. Waiters detect an abandoned lock by pushing, as for an intent.
+//! - L4. An intent replaces its transaction's replicated lock on the key.
+//! - L5. A lock held until commit counts as a read at the commit timestamp, which prevents later
+//!   writes below it. (An unreplicated lock's read is refreshed instead,
+//!   V1 of `coordinator::isolation`.)
 //!
-//! HAZARD: a lock that a request takes after its transaction has ended, or has gone back behind it, is nobody's. Who has
-//! ended is remembered for a while ([`crate::concurrency::Ended`]); of a session that lives on, what comes later than that, and
-//! to another lease holder, stays locked until the session ends.
+//! HAZARD: a request that arrives after its transaction ended or rolled back to a savepoint can
+//! leave an orphaned lock. [`crate::concurrency::Ended`] prevents this for a while. A live
+//! session's request that arrives later, or at another leaseholder, keeps the key locked until the
+//! session ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,12 +40,12 @@ use crate::concurrency::LatchSpan;
 use crate::mvcc::lock;
 use crate::sync::{Mutex, MutexGuard};
 
-/// Ranges that this node has a lease on, and whose locks it has not read.
+/// Ranges leased by this node whose replicated locks are not loaded yet.
 #[derive(Default)]
 pub(super) struct Unread {
-    /// With their bounds, or those of the part that is unread.
+    /// Each descriptor has the bounds of the part still to load.
     ranges: Mutex<BTreeMap<RangeId, RangeDescriptor>>,
-    /// How many there are: mostly none.
+    /// The length of `ranges`, usually zero.
     count: AtomicUsize,
     /// The generation at which a range was last split with unread locks. An evaluation with an
     /// older descriptor may cover keys whose locks are now listed under the right side.
@@ -60,18 +64,18 @@ impl Unread {
         self.split_at.lock().expect("no panic under this lock")
     }
 
-    /// A lease on the range begins.
+    /// Handles a new lease.
     pub(super) fn began(&self, range: &RangeDescriptor) {
         self.change(|ranges| ranges.insert(range.id(), range.clone()));
     }
 
-    /// The range is another's.
+    /// Handles a lost lease.
     pub(super) fn lost(&self, range: &RangeDescriptor) {
         self.change(|ranges| ranges.remove(&range.id()));
         self.split_at().remove(&range.id());
     }
 
-    /// A range is two.
+    /// Handles a split.
     pub(super) fn divided(&self, left: &RangeDescriptor, right: &RangeDescriptor) {
         self.change(|ranges| {
             let Some(unread) = ranges.remove(&left.id()) else { return };
@@ -86,14 +90,14 @@ impl Unread {
         });
     }
 
-    /// A range has taken its right neighbour, whose locks are to be read if another node has served it.
+    /// Handles a merge. The right range's locks must be loaded if another node served it.
     pub(super) fn merged(&self, merged: &RangeDescriptor, right: &RangeDescriptor, is_new: bool) {
         self.split_at().remove(&right.id());
         self.change(|ranges| {
             let is_unread = ranges.remove(&right.id()).is_some() || is_new;
             match ranges.contains_key(&merged.id()) {
                 true if is_unread => drop(ranges.insert(merged.id(), merged.clone())),
-                // Of the left side what was there before is to be read, and no more.
+                // Only the left side's pending part needs loading.
                 true => {}
                 false if is_unread => {
                     let (start, end) = (right.start.clone(), right.end.clone());
@@ -120,13 +124,13 @@ impl Unread {
 }
 
 impl Inner {
-    /// Reads a range's locks, if that has not been done since its lease began. The caller has no latches.
+    /// Loads a range's replicated locks once per lease. The caller must hold no latches.
     pub(super) async fn read_locks(self: &Arc<Self>, range: RangeId) -> Result<(), Refusal> {
         while let Some(descriptor) = self.unread.find(range) {
             let (start, end) = (descriptor.start.clone(), descriptor.end.clone());
             let whole = [LatchSpan { start: start.clone(), end: end.clone(), write: true }];
             let _latch = self.latch_in_time(&self.latches, &whole).await?;
-            // Others may have been quicker, or have divided it.
+            // Another request may have loaded them, or the range may have split.
             if self.unread.find(range).as_ref() != Some(&descriptor) {
                 continue;
             }
@@ -143,7 +147,7 @@ impl Inner {
                 }
             }
             self.unread.change(|ranges| {
-                // What was divided meanwhile is read again.
+                // If the range split meanwhile, load it again.
                 if ranges.get(&range) == Some(&descriptor) {
                     ranges.remove(&range);
                 }
@@ -163,7 +167,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// A lock that is to be replicated must not be forgotten.
+    /// Fails if the lock table is full, since a replicated lock must be recorded there.
     pub(super) fn room_to_replicate(&self, key: &Bytes) -> Result<(), Stop> {
         match self.server.locks.has_room(key) {
             true => Ok(()),
@@ -171,15 +175,16 @@ impl Evaluation<'_> {
         }
     }
 
-    /// A key was locked until a commit, or until none at zero. By L5; it is never too early, for whoever would write the key waits for its
-    /// latch.
+    /// Records a lock held until `committed` as a read (L5). Zero means no commit. Doing this
+    /// during evaluation is safe, because writers wait for the key's latch.
     pub(super) fn held_until(&self, key: &Bytes, committed: Timestamp) {
         if committed > Timestamp::ZERO && !self.server.env.mutation(Mutant::LocksHeldForNothing) {
             self.server.reads.add(key, &successor(key), committed, None);
         }
     }
 
-    /// Removes what the range has of a transaction's locks on these keys: of one that has committed at `committed`, zero of any other.
+    /// Removes a transaction's replicated locks on `keys`. `committed` is its commit timestamp, or
+    /// zero.
     pub(super) fn remove_locks(&mut self, keys: &[Bytes], id: &Bytes, committed: Timestamp) {
         for key in keys.iter().filter(|key| self.server.locks.is_replicated(key, id)) {
             self.held_until(key, committed);
@@ -189,7 +194,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Changes what the range has of a transaction's locks, which has gone back behind some of them.
+    /// Updates a transaction's replicated locks after a savepoint rollback.
     pub(super) fn roll_back_locks(&mut self, keys: &[Bytes], id: &Bytes, numbers: LockNumbers) {
         for key in keys {
             let Some(left) = self.server.locks.left_without(key, id, numbers) else { continue };

@@ -1,11 +1,13 @@
-//! Resolution of spans: what a large transaction leaves behind, found and resolved in portions.
+//! Resolves a large transaction's intents by span, in batches.
 //!
-//! Flow: the intents of the transaction in the spans are looked up in a snapshot, up to a portion; then they are
-//! resolved by name, under latches on these keys alone; the answer says where to go on.
+//! Each step finds a batch of the transaction's intents in a snapshot, resolves them under latches
+//! on those keys only, and returns a resume key.
 //!
-//! - I1. Every intent that was acknowledged before the transaction ended is in the snapshot, or resolved already. What is acknowledged may
-//!   not be applied yet (I5 of `kv::store::core`); but until it is its keys are latched, so the spans are latched for the snapshot, too.
-//! - I2. Each portion gets ahead, by a key at least, or by so many intents of others.
+//! - I1. Every intent acknowledged before the transaction ended is in the snapshot or already
+//!   resolved. An acknowledged write may not be applied yet (I5 of `kv::store::core`) but holds its
+//!   latches until then, so the snapshot is taken under span latches.
+//! - I2. Each batch makes progress: it resolves at least one key or passes `VISITS` foreign
+//!   intents.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,24 +22,25 @@ use crate::api::{BatchError, BatchRequest, Request, RequestKind, Resolve, Span};
 use crate::concurrency::LatchSpan;
 use crate::mvcc::{Finished, Order, intent};
 
-/// Intents that are resolved in a portion.
+/// Maximum intents resolved per batch.
 const PORTION: usize = 1_000;
-/// Intents that are looked at for them.
+/// Maximum intents scanned per batch.
 const VISITS: usize = 4_000;
-/// Portions that a request which is in need of them does itself, before it looks whether they were enough.
+/// Batches that a blocked request resolves before it retries.
 const PORTIONS_AT_ONCE: usize = 10;
-/// How long its own gateway has to do it first, and the reader to get out of the way.
+/// Delay before background resolution, so that the owner's gateway can go first and the reader can
+/// finish.
 const SWEEP_DELAY: Duration = Duration::from_secs(1);
-/// Tasks that resolve what readers have met.
+/// Maximum concurrent background resolutions.
 const MAX_SWEEPS: usize = 16;
-/// Portions of such a task.
+/// Maximum batches per background resolution.
 const SWEEP_PORTIONS: usize = 1_000;
 
-/// The answer to a resolution: where to go on, empty when it is complete; or what is wrong with it.
+/// A resolution's resume key (empty when complete) or error.
 type Answer = Result<Bytes, BatchError>;
 
 impl Inner {
-    /// The spans of a batch that is a resolution of spans.
+    /// Returns the request if the batch is a single span resolution.
     pub(super) fn resolved_spans(request: &BatchRequest) -> Option<&Resolve> {
         match &request.requests[..] {
             [Request { kind: Some(RequestKind::Resolve(resolve)) }]
@@ -49,7 +52,7 @@ impl Inner {
         }
     }
 
-    /// Resolves a portion of what a transaction has in spans of a range.
+    /// Resolves one batch of a transaction's intents and locks in spans of a range.
     pub(super) async fn resolve_spans(
         self: &Arc<Self>,
         range: RangeId,
@@ -64,7 +67,7 @@ impl Inner {
             LatchSpan { start, end, write: false }
         };
         let spans: Vec<LatchSpan> = resolve.spans.iter().map(read).collect();
-        // By I1.
+        // Wait until acknowledged writes are applied (I1).
         let latch = self.latch_in_time(&self.latches, &spans).await?;
         let (mut keys, mut resume) = self.find_intents(range, resolve)?;
         drop(latch);
@@ -80,7 +83,7 @@ impl Inner {
                 resume = full_at;
             }
         }
-        // Locks of locking reads have nothing in the snapshot.
+        // Unreplicated locks exist only in the lock table.
         for Span { start, end } in &resolve.spans {
             let end = if resume.is_empty() { end } else { end.min(&resume) };
             if start < end {
@@ -91,7 +94,7 @@ impl Inner {
         Ok(Ok(resume))
     }
 
-    /// Keys of a portion with intents of the transaction, and where to go on.
+    /// Returns the next batch of the transaction's intent keys, and a resume key.
     fn find_intents(
         &self,
         range: RangeId,
@@ -102,7 +105,7 @@ impl Inner {
         };
         let now = self.env.clock.now();
         let span = (&first.start[..], &last.end[..]);
-        // Intents, wherever in time they are.
+        // Intents are found regardless of their timestamps.
         let access = Access { span, ts: now, oldest_read: None, min_write_ts: None };
         let eval = self.ranges.begin(range, &access)?;
         let mut keys = Vec::new();
@@ -123,7 +126,7 @@ impl Inner {
         Ok((keys, Bytes::new()))
     }
 
-    /// Adds to the keys of a portion those on which the transaction has replicated locks.
+    /// Adds the keys of the transaction's replicated locks to a batch.
     fn add_locked(&self, resolve: &Resolve, keys: &mut Vec<Bytes>, resume: &mut Bytes) {
         let mut locked = Vec::new();
         for Span { start, end } in &resolve.spans {
@@ -147,7 +150,7 @@ impl Inner {
         keys.dedup();
     }
 
-    /// Resolves what a finished transaction has in a span of a range, all of it or a good part.
+    /// Resolves up to `PORTIONS_AT_ONCE` batches of a finished transaction's intents in a span.
     pub(super) async fn resolve_for(
         self: &Arc<Self>,
         range: RangeId,
@@ -158,8 +161,8 @@ impl Inner {
         self.resolve_portions(range, id, finished, span, PORTIONS_AT_ONCE).await
     }
 
-    /// As [`Inner::resolve_for`], in the background, for a reader who does not need it: until somebody has done it, every
-    /// reader looks at what is left.
+    /// Like [`Inner::resolve_for`], in the background. The reader does not need this, but
+    /// unresolved intents slow every later reader.
     pub(super) fn sweep(
         self: &Arc<Self>,
         range: RangeId,
@@ -177,7 +180,7 @@ impl Inner {
         let (inner, finished) = (self.clone(), finished.clone());
         let sweep = async move {
             inner.env.clock.sleep(SWEEP_DELAY).await;
-            // Whoever meets the rest begins anew.
+            // After a failure, the next reader that meets the intents starts again.
             let _ = inner.resolve_portions(range, &id, &finished, span, SWEEP_PORTIONS).await;
             inner.sweeps.lock().expect("no panic under this lock").remove(&id);
         };
@@ -203,7 +206,8 @@ impl Inner {
             match self.resolve_spans(range, &resolve).await? {
                 Ok(resume) if !resume.is_empty() => span.start = resume,
                 Ok(_) => break,
-                // What is in the way stays there. Whoever needs it gone tries again later, and not at once for ever.
+                // The intents remain. Refuse the request, so that it retries later instead of
+                // spinning.
                 Err(error) => return Err(refusal(RefusalReason::Unavailable, &error.message)),
             }
         }

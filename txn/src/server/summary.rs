@@ -1,12 +1,15 @@
-//! What a lease holder has served and locked on a range, for the holder that it hands the lease over to: a [`ReadSummary`].
+//! The [`ReadSummary`] of a lease transfer: the outgoing leaseholder's reads, markers and locks.
 //!
-//! - I1. Whatever must lie above a read, or must not be after a marker, by the memory of the old holder, must by the new one's.
-//! - I2. It is bounded: of what has no room, the new holder knows the latest time at which it was.
-//! - I3. What cannot be understood stops the store, before the lease is used. No guess is safe: to take everything for read until the lease's
-//!   end would put writes at a time that no clock shows (S10 of `kv::store::snapshot`). Started again, the node has no lease.
-//! - I4. What is locked stays locked. Where there are too many locks to say so, that is told before, and the lease stays if it can.
+//! - I1. The new leaseholder enforces every restriction from the old one's timestamp cache and
+//!   markers.
+//! - I2. The summary is bounded. A low-water mark covers the entries that do not fit.
+//! - I3. An undecodable summary stops the store before the lease is used. No fallback is safe:
+//!   treating all keys as read until the lease's end would put writes ahead of every clock
+//!   (S10 of `kv::store::snapshot`). After a restart the node has no lease.
+//! - I4. Locks survive the transfer. If they do not fit, that is reported beforehand, and the lease
+//!   stays if possible.
 //!
-//! HAZARD: by I3 a second version of summaries must not be sent before all nodes understand it.
+//! HAZARD: because of I3, a new summary version must not be sent until all nodes can decode it.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -21,9 +24,9 @@ use super::plan::record_key;
 use crate::concurrency::{LockTable, Marked, TimestampCache, TxnLocks};
 
 const VERSION: u8 = 1;
-/// Of reads, and of markers.
+/// Size limit for reads, and separately for markers.
 const BYTES_MAX: usize = 64 << 10;
-/// Of locks: some five thousand rows.
+/// Size limit for locks: about 5,000 rows.
 const LOCK_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Clone, PartialEq, Message)]
@@ -32,7 +35,7 @@ struct Summary {
     reads: Memory,
     #[prost(message, required, tag = "2")]
     markers: Memory,
-    /// Those that the range does not have.
+    /// The unreplicated locks.
     #[prost(message, repeated, tag = "3")]
     locks: Vec<TxnLocks>,
     /// Record keys of lock holders that only the low-water mark of `markers` would block (I3 of
@@ -41,10 +44,10 @@ struct Summary {
     exempt: Vec<Bytes>,
 }
 
-/// Of a timestamp cache.
+/// The summary of a timestamp cache.
 #[derive(Clone, PartialEq, Message)]
 struct Memory {
-    /// All that is not among the spans was at or below it.
+    /// Upper bound for all entries not in `spans`.
     #[prost(fixed64, tag = "1")]
     low_water: u64,
     #[prost(message, repeated, tag = "2")]
@@ -59,12 +62,12 @@ struct MarkedSpan {
     end: Bytes,
     #[prost(fixed64, tag = "3")]
     ts: u64,
-    /// Empty: of nobody in particular.
+    /// Empty if there is no single owner.
     #[prost(bytes = "bytes", tag = "4")]
     owner: Bytes,
 }
 
-/// What these know of a range, and whether that is all: locks may have no room.
+/// Builds a range's summary. The flag is false if the locks did not fit.
 pub(super) fn of_range(
     range: &RangeDescriptor,
     reads: &TimestampCache,
@@ -93,7 +96,7 @@ pub(super) fn of_range(
     (ReadSummary(out.into()), is_whole)
 }
 
-/// From now on these know of a range what the summary says. Gives the locks that come with it.
+/// Merges a summary into the timestamp cache and markers, and returns its locks.
 pub(super) fn learn(
     summary: &ReadSummary,
     range: &RangeDescriptor,
@@ -153,7 +156,7 @@ mod tests {
         markers.refuse(&txn.anchor, &txn.id, ts);
         locks.acquire(&key("k"), &txn, (1, LockStrength::Update), ts);
         let (whole, _) = of_range(&range, &reads, &markers, &locks);
-        // When a key counts as read that nobody has read.
+        // Returns the resulting read timestamp of a key that was never read.
         let learned = |bytes: Bytes| {
             let (reads, markers, locks) = memory();
             locks.take_over(&learn(&ReadSummary(bytes), &range, &reads, &markers).ok()?);

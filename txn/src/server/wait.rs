@@ -1,21 +1,22 @@
-//! Waiting for locks and intents, and what is done about those who hold them.
+//! Waits for locks and intents, pushes their holders and detects deadlocks.
 //!
-//! Flow: in the queue, without latches; woken when the key is free. A transaction that waits is entered into the graph of
-//! waits, where a deadlock is a circle. If that takes longer, everybody tells their own anchor for whom they wait, and
-//! whoever waits first for a holder asks its anchor what became of it, and for whom it waits in turn, and so on. If
-//! the holder is finished, its intents that were met are resolved here, and the batch is evaluated anew. After the time
-//! that the batch allows the answer says that others are still in the way, and the gateway asks again: it alone knows
-//! how long somebody wants to wait, and whether there still is somebody.
+//! A blocked request queues without latches, joins the wait-for graph and is woken when the key is
+//! free. During a longer wait, it reports its edges to its own anchor. A holder's first waiter also
+//! pushes the holder and follows its edges transitively. If the holder has finished, its intents
+//! are resolved here and the batch is evaluated again. When the batch's wait limit expires, the
+//! response is `Waiting` and the gateway resends, since only it knows the client's timeout and
+//! whether the client is still there.
 //!
-//! - I1. Nobody is ended for being waited for: only the last in the order of a circle, and who shows no sign of life.
-//! - I2. What a push found is remembered if it is final (`finished`). That a transaction is alive counts only for those
-//!   who do not want to wait, and for this batch.
-//! - I3. A wait ends: by a wake-up, by a resolution, as a deadlock's victim, or with the batch's time.
-//! - I4. A circle of waits on this node is broken at once; one over several nodes by the reports and questions of those
-//!   in it, within [`LAST_ROUND`] and a few messages. Only who has locks can be part of one: a transaction without an
-//!   anchor is in no graph.
-//! - I5. Who has heard that a holder is finished removes what that has left, though the batch's time is over by then: where asking takes
-//!   longer than a batch may wait, nobody ever would.
+//! - I1. Blocking others never aborts a transaction. Only a deadlock victim (the last in
+//!   transaction order) or an expired transaction is aborted.
+//! - I2. Final push results are cached (`finished`). A "still live" result is used only by
+//!   non-waiting requests, within one batch.
+//! - I3. Every wait ends with a wakeup, a resolution, a deadlock error or the batch's wait limit.
+//! - I4. A local cycle is broken immediately. A cycle across nodes is broken by its members'
+//!   reports and pushes, within [`LAST_ROUND`] and a few messages. A transaction without an anchor
+//!   holds no locks and is not in the graph.
+//! - I5. A waiter that learns that a holder has finished resolves its locks even after the wait
+//!   limit. Otherwise they would stay forever if a push takes longer than that limit.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -42,38 +43,38 @@ use crate::api::{
 use crate::concurrency::{Blocked, Holder, Place, Search, Waiting};
 use crate::mvcc::{Finished, Intent};
 
-/// A batch waits at most so long for all its locks together; then it has to be asked again.
+/// Maximum total lock wait for one delivery of a batch.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(10);
-/// When somebody who waits first does something about it: longer than most locks last.
+/// Delay before a waiter's first round of reports and pushes. Most locks are released sooner.
 const FIRST_ROUND: Duration = Duration::from_millis(20);
-/// Rounds come at most so much later, one after the other.
+/// Maximum interval between rounds.
 const LAST_ROUND: Duration = Duration::from_millis(160);
-/// How long it is believed that somebody waits. Longer than two rounds, or a request and its repetition.
+/// Lifetime of a reported edge. Longer than two rounds, or a request and its resend.
 const REPORT: Duration = Duration::from_secs(1);
-/// Transactions that one round asks about.
+/// Maximum transactions pushed per round.
 const CHASE_MAX: usize = 32;
 const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why a wait did not end well.
+/// Why a wait failed.
 pub(super) enum Failed {
     Stop(Stop),
     Refused(Refusal),
 }
 
-/// What is waited for.
+/// The conflict that a request waits on.
 struct Obstacle<'a> {
     key: &'a Bytes,
     /// None: a plain reader waits for an intent.
     mode: Option<Mode>,
-    /// Where the batch ends.
+    /// The end key of the batch's span.
     end: &'a Bytes,
 }
 
-/// What one who waits hears.
+/// The event that ends a wait.
 enum Heard {
-    /// It is worth another try.
+    /// The request should retry.
     Woken,
-    /// It is to give up.
+    /// The transaction is a deadlock victim.
     Doomed(String),
 }
 
@@ -101,7 +102,7 @@ impl Inner {
             Conflict::Intents { found, mode } => {
                 let is_news = attempt.recall(self, &found);
                 let Some((key, _)) = found.first() else { return Ok(()) };
-                // A plain reader takes them for what they become.
+                // A non-locking reader treats the intents of finished transactions as resolved.
                 if mode.is_some() || !is_news {
                     self.wait_for(range, txn, Obstacle { key, mode, end }, attempt).await?;
                 }
@@ -128,7 +129,7 @@ impl Inner {
         }
     }
 
-    /// Sees to it that what finished transactions have left does not stay in the way of readers.
+    /// Schedules background resolution of the finished transactions' intents that a reader met.
     fn sweep_met(
         self: &Arc<Self>,
         range: RangeId,
@@ -168,7 +169,7 @@ impl Inner {
             let Some(mut blocked) = self.block(txn, &obstacle, attempt) else { return Ok(()) };
             let now = self.env.clock.monotonic();
             let left = attempt.deadline.saturating_sub(now);
-            // By I5.
+            // Act on a push result even after the wait limit (I5).
             if std::mem::take(&mut has_asked) || !left.is_zero() {
                 for holder in &blocked.holders {
                     if self.resolve_finished(range, &obstacle, holder, attempt).await? {
@@ -183,7 +184,7 @@ impl Inner {
             let others: Vec<TxnMeta> = holders.chain(blocked.before).collect();
             let ids: Vec<Bytes> = others.iter().map(|other| other.id.clone()).collect();
             if entered.as_ref().is_none_or(|entered| entered.holders != ids) {
-                // The old wait is over first.
+                // Remove the old edges first.
                 drop(entered.take());
                 entered = self.enter(txn, obstacle.key, &others, ids);
                 pause = FIRST_ROUND;
@@ -223,7 +224,7 @@ impl Inner {
         let (key, strength) = (obstacle.key, obstacle.mode.map(|mode| mode.strength));
         let has = |place: &Place| place.key() == key && place.strength() == strength;
         if !attempt.place.as_ref().is_some_and(has) {
-            // The old place is left first: nobody holds two.
+            // Leave the old queue first: a request holds one position at a time.
             attempt.place = None;
             let earlier = attempt.tickets.get(key).copied();
             attempt.place = Some(self.locks.enqueue(key, txn, strength, earlier));
@@ -232,7 +233,7 @@ impl Inner {
         self.locks.block(place, &txn.id)
     }
 
-    /// Enters a wait into the graph, and looks for the circle that it may close.
+    /// Adds a wait to the graph and checks for a cycle.
     fn enter(
         &self,
         txn: &TxnMeta,
@@ -249,7 +250,7 @@ impl Inner {
         Some(Entered { holders: ids, _waiting: waiting, verdict: Some(verdict) })
     }
 
-    /// Ends the deadlock that a transaction is part of, if it is and all of it is known.
+    /// Breaks a deadlock through this transaction, if the whole cycle is known here.
     pub(super) fn break_circle(&self, txn_id: &[u8]) {
         let Search::Elsewhere(wait) = self.waits.search(txn_id, self.env.clock.monotonic()) else {
             return;
@@ -259,13 +260,13 @@ impl Inner {
             let deadline = clock.monotonic() + PUSH_TIMEOUT;
             let Ok(range) = routing.lookup(wait.key.clone(), deadline).await else { return };
             let request = alone(None, RequestKind::BreakWait(wait));
-            // If it gets lost, the next round finds the circle again.
+            // If this is lost, the next round finds the cycle again.
             let _ = routing.send(range, Arc::new(request), true, deadline).await;
         };
         self.env.tasks.spawn("break-deadlock", tell.boxed());
     }
 
-    /// A wait's report, for the transaction's own anchor.
+    /// Records an edge reported to the waiter's anchor, and checks for a cycle.
     pub(super) fn note_report(&self, txn: &TxnMeta, wait: &Wait) {
         let now = self.env.clock.monotonic();
         self.waits.report(txn, wait, now, now + REPORT);
@@ -277,7 +278,7 @@ impl Inner {
         self.waits.break_wait(wait);
     }
 
-    /// What one who has waited for a while for others does about it. Returns which holders are finished.
+    /// Reports a long wait and pushes the holders. Returns the finished transactions.
     async fn round(
         &self,
         txn: &TxnMeta,
@@ -301,7 +302,7 @@ impl Inner {
         self.chase(txn, asks).await
     }
 
-    /// Asks what became of the holders, for whom they wait, and so on, and looks for circles among all of them.
+    /// Pushes the holders, follows their edges transitively and checks for cycles.
     async fn chase(&self, txn: &TxnMeta, holders: &[Holder]) -> Vec<(Bytes, TxnRecord)> {
         let mut finished = Vec::new();
         let mut seen = BTreeSet::new();
@@ -312,7 +313,7 @@ impl Inner {
                 continue;
             }
             let now = self.env.clock.monotonic();
-            // Who waits on this node is alive, and known to wait.
+            // An indirect blocker with known edges is live and needs no push.
             if last_active.is_some() || self.waits.of(&other.id, now).is_empty() {
                 let alive = last_active.unwrap_or_else(|| self.env.clock.now());
                 let Some((record, waits)) = self.push(Some(txn), &other, alive).await else {
@@ -334,7 +335,7 @@ impl Inner {
         finished
     }
 
-    /// For those who do not want to wait: are the holders alive?
+    /// Checks whether the holders are live, for NOWAIT and SKIP LOCKED.
     async fn ask(
         self: &Arc<Self>,
         range: RangeId,
@@ -355,14 +356,15 @@ impl Inner {
                 if !is_staged || pause > LAST_ROUND {
                     break;
                 }
-                // Its client may know of the commit, and whoever comes from there wants to find what it has left.
+                // A staged commit may already be acknowledged, and its client expects the lock to
+                // be free.
                 self.env.clock.sleep(pause).await;
                 pause *= 2;
             }
             if self.resolve_finished(range, &obstacle, &holder, attempt).await? {
                 return Ok(());
             }
-            // Also if there was no answer: it is not known to be finished.
+            // An unanswered push also counts as live.
             attempt.alive.insert(id.clone());
         }
         match mode.policy {
@@ -379,7 +381,8 @@ impl Inner {
         }
     }
 
-    /// Asks the anchor's lease holder about a transaction: its record, and for whom it waits. `None`: no answer this time.
+    /// Pushes a transaction and returns its record and wait-for edges, or `None` without a
+    /// response. Recovers an abandoned parallel commit.
     pub(super) async fn push(
         &self,
         pusher: Option<&TxnMeta>,
@@ -417,8 +420,8 @@ impl Inner {
         answer.responses.pop()
     }
 
-    /// If the holder is known to be finished: sees to it that it is in the way no more, if anybody minds, and not of the
-    /// rest of the batch either.
+    /// Returns whether the holder is known to be finished. For a locking request, also resolves its
+    /// intents and locks over the rest of the batch's span.
     async fn resolve_finished(
         self: &Arc<Self>,
         range: RangeId,
@@ -444,7 +447,8 @@ fn doomed(detail: String) -> Failed {
     Failed::Stop(error(ErrorKind::Deadlock, Timestamp::ZERO, &detail))
 }
 
-/// A wake-up comes first: then the circle is no more.
+/// Waits for a wakeup or a deadlock verdict. The wakeup wins, since it means that the cycle is
+/// gone.
 async fn hear(
     wake: &mut oneshot::Receiver<()>,
     verdict: &mut Option<oneshot::Receiver<String>>,
@@ -470,7 +474,7 @@ fn is_finished(record: &TxnRecord) -> bool {
 }
 
 impl Attempt {
-    /// Remembers what became of a transaction. True iff it is finished.
+    /// Caches a transaction's outcome. Returns whether it is finished.
     fn learn(&mut self, server: &Inner, id: &Bytes, record: Option<TxnRecord>) -> bool {
         let Some(finished) = record.as_ref().and_then(Finished::of_record) else { return false };
         server.finished.learn(id, &finished);
@@ -478,7 +482,7 @@ impl Attempt {
         true
     }
 
-    /// Takes what this node knows of the owners of intents. True iff some of it is news.
+    /// Loads the cached outcomes of the intents' owners. Returns whether any is new to this batch.
     fn recall(&mut self, server: &Inner, found: &[(Bytes, Intent)]) -> bool {
         let mut is_news = false;
         for (_, intent) in found {
@@ -499,7 +503,7 @@ impl Attempt {
         }
     }
 
-    /// The batch's time is over.
+    /// Builds the error for an expired wait limit.
     fn still_waiting(&self, key: &Bytes, now: Duration) -> Stop {
         if !self.asks_again {
             return error(ErrorKind::LockTimeout, Timestamp::ZERO, "waited too long for a lock");

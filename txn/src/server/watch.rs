@@ -1,7 +1,7 @@
-//! Feeds that wait for something to be committed.
+//! Long polling for change feeds.
 //!
-//! A request for [`Changes`] that may wait is answered as soon as there are some, as of the present time of this node, and after its time
-//! at the latest. Meanwhile it holds nothing: no latch, no slot, no lock.
+//! A waiting [`Changes`] request reads at this node's current time, and is answered as soon as
+//! there are changes or its wait expires. While waiting it holds no latch, evaluation slot or lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use kv::rpc::Refusal;
 use super::Inner;
 use crate::api::{BatchRequest, BatchResponse, Changes, Request, RequestKind};
 
-/// Longest wait, whatever is asked: who asks has to notice that this node is gone.
+/// Cap on the requested wait, so that the caller can detect a dead node.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
 impl Inner {
@@ -55,7 +55,7 @@ impl Inner {
             {
                 return Ok(response);
             }
-            // Whether it was woken or not: it looks again.
+            // Read again after either a wakeup or a timeout.
             let _ = clock.timeout(left, watch.woken()).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Threads in any order.
+//! Random thread interleavings for tests.
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
@@ -8,21 +8,22 @@ use std::time::Duration;
 use shuttle::rand::{RngCore, thread_rng};
 use shuttle::scheduler::RandomScheduler;
 
-/// At one lock of so many the thread is stopped, for so many moments: all that others are about is done then. What takes many steps in
-/// between two of one thread would else never happen.
+/// One in `STOPPED` acquisitions pauses the thread for `MOMENTS` switch points. Without long
+/// pauses, races that need many steps of other threads would never occur.
 const STOPPED: u32 = 64;
 const MOMENTS: usize = 300;
-/// One stop of so many is so many times as long: others begin and end whole transactions meanwhile, although they are stopped too.
+/// One in `LONGER` pauses is `LONGER` times as long, so that other threads can run whole
+/// transactions despite their own pauses.
 const LONGER: u32 = 8;
 
 thread_local! {
-    /// The threads of a test are pieces of this one, of which one runs at a time.
+    /// True while shuttle runs a test's threads on this OS thread, one at a time.
     static IS_DIVIDED: Cell<bool> = const { Cell::new(false) };
-    /// Locks that are held. While there is one nobody else goes on: so none is ever waited for.
+    /// Number of held mutexes. No switch occurs while one is held, so locking never blocks.
     static HELD: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Runs a body so many times, each time with another order among the threads that it starts by [`shuttle`].
+/// Runs `body` `orders` times, with random interleavings of its [`shuttle`] threads.
 pub(crate) fn in_orders(orders: usize, body: impl Fn() + Send + Sync + 'static) {
     struct Divided;
     impl Drop for Divided {
@@ -56,7 +57,7 @@ impl<T> Mutex<T> {
                 1..LONGER => MOMENTS,
                 _ => 1,
             };
-            // Each is nothing but a place where others may go on.
+            // Each sleep is only a switch point.
             (0..moments).for_each(|_| shuttle::thread::sleep(Duration::ZERO));
         }
         HELD.set(HELD.get() + 1);

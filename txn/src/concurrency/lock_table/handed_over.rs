@@ -1,8 +1,8 @@
-//! Locks that go along with a lease which is handed over: those that their range does not have.
+//! Carries unreplicated locks along with a lease transfer.
 //!
-//! - H1. Whoever hands a lease over has the latches of all keys: no lock comes or goes meanwhile. One whose transaction ends just then is
-//!   found to be nobody's by whoever waits for it, as any other.
-//! - H2. What is handed over is bounded. Whoever could hand over a part alone says so.
+//! - H1. The outgoing leaseholder latches all keys, so no lock changes during the transfer. If a
+//!   transaction ends just then, a waiter detects its orphaned lock as usual.
+//! - H2. The transferred state is bounded. The sender reports if it is incomplete.
 
 use std::collections::BTreeMap;
 
@@ -14,21 +14,21 @@ use super::{Holder, LockStrength, LockTable, MAX_KEYS};
 use crate::api::{NumberedLock, TxnMeta};
 use crate::concurrency::owned;
 
-/// What a key takes beside its bytes and its locks, about.
+/// Approximate encoding overhead per key.
 const KEY_BYTES: usize = 16;
-/// What a lock takes, at most.
+/// Maximum encoded size of a lock.
 const LOCK_BYTES: usize = 10;
 
-/// The locks of a transaction that go along.
+/// One transaction's transferred locks.
 #[derive(Clone, PartialEq, Message)]
 pub struct TxnLocks {
-    /// Whose they are.
+    /// The lock holder.
     #[prost(message, required, tag = "1")]
     pub(crate) txn: TxnMeta,
     /// When the transaction was certainly alive.
     #[prost(fixed64, tag = "2")]
     last_active: u64,
-    /// What it has locked.
+    /// The locked keys.
     #[prost(message, repeated, tag = "3")]
     keys: Vec<LockedKey>,
 }
@@ -43,7 +43,7 @@ struct LockedKey {
 }
 
 impl LockTable {
-    /// The locks in a span that its range does not have, in so many bytes at most. None: they are more.
+    /// Returns a span's unreplicated locks, or `None` if they exceed `bytes`.
     pub fn hand_over(&self, start: &Bytes, end: &Bytes, bytes: usize) -> Option<Vec<TxnLocks>> {
         let mut left = bytes;
         let mut found: BTreeMap<Bytes, TxnLocks> = BTreeMap::new();
@@ -72,7 +72,7 @@ impl LockTable {
         Some(found.into_values().collect())
     }
 
-    /// Enters locks that have come with a lease. The range's own are read later, and join them.
+    /// Adds the locks received with a lease. Replicated locks are loaded and merged later.
     pub fn take_over(&self, locks: &[TxnLocks]) {
         for TxnLocks { txn, last_active, keys } in locks {
             let (txn, last_active) = (owned(txn), Timestamp::from_raw(*last_active));
@@ -86,7 +86,7 @@ impl LockTable {
                 };
                 locks.iter().for_each(|lock| holder.add_lock(lock.number, lock.strength()));
                 self.with(key, |state| {
-                    // As with locks that are taken here.
+                    // The same limit applies as for locks acquired locally.
                     if state.keys.len() < MAX_KEYS || state.keys.contains_key(key) {
                         let entry = state.keys.entry(Bytes::copy_from_slice(key)).or_default();
                         entry.holders.push(holder);

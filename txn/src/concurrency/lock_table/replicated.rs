@@ -1,8 +1,9 @@
-//! Locks that their ranges know too: what the table must not forget, and what has to be written for it.
+//! Tracks replicated locks, which the table must never evict.
 //!
-//! - R1. Whoever changes what a range has of a transaction's locks on a key has the key's latch, and tells the table when the
-//!   change is applied. So the table says what the range has.
-//! - R2. A holder whose locks are in the range stays until they are not, whatever is released meanwhile.
+//! - R1. A request that changes replicated locks holds the key's latch and updates the table when
+//!   the change applies. The table thus mirrors the range.
+//! - R2. A holder stays in the table until its replicated locks are removed from the range,
+//!   regardless of other releases.
 
 use bytes::Bytes;
 
@@ -29,7 +30,7 @@ impl State {
 }
 
 impl LockTable {
-    /// Is there room to remember a lock on the key for certain? Forgets what it may, if need be.
+    /// Returns whether a lock on the key can be recorded, evicting entries if necessary.
     pub fn has_room(&self, key: &[u8]) -> bool {
         self.with(key, |state| {
             if state.keys.len() >= MAX_KEYS && !state.keys.contains_key(key) {
@@ -39,7 +40,7 @@ impl LockTable {
         })
     }
 
-    /// A transaction's locks on a key, if its range does not have them as they are.
+    /// Returns a transaction's locks on a key if they differ from the replicated state.
     pub fn unreplicated(&self, key: &[u8], txn_id: &[u8]) -> Option<KeyLocks> {
         self.with(key, |state| {
             let holder = state.holder(key, txn_id)?;
@@ -48,7 +49,7 @@ impl LockTable {
         })
     }
 
-    /// The range has a transaction's locks on a key as they are now.
+    /// Marks a transaction's current locks on a key as replicated.
     pub fn replicated(&self, key: &[u8], txn_id: &[u8]) {
         self.with(key, |state| {
             if let Some(holder) = state.holder(key, txn_id) {
@@ -69,7 +70,7 @@ impl LockTable {
         })
     }
 
-    /// The range has none of a transaction's locks on a key any more. Whether it still has them is for others to say.
+    /// Marks a transaction's locks on a key as no longer replicated, without releasing them.
     pub fn unreplicate(&self, key: &[u8], txn_id: &[u8]) {
         self.with(key, |state| {
             if let Some(holder) = state.holder(key, txn_id) {
@@ -78,7 +79,8 @@ impl LockTable {
         });
     }
 
-    /// What the range has to have of a transaction's locks on a key when these are void; none if it has none as it is.
+    /// Returns the locks to replicate after rolling back `numbers`, or `None` if none are
+    /// replicated.
     pub fn left_without(
         &self,
         key: &[u8],
@@ -113,7 +115,7 @@ impl LockTable {
         found
     }
 
-    /// Enters locks that the range has, beside those that have come with the lease.
+    /// Loads replicated locks, merging them with those received in a lease transfer.
     pub fn restore(&self, key: &Bytes, of_key: &KeyLocks) {
         let strength = |lock: &NumberedLock| (lock.number, lock.strength());
         let mut locks: Vec<_> = of_key.locks.iter().map(strength).collect();
@@ -133,7 +135,7 @@ impl LockTable {
         });
     }
 
-    /// The locks in a span, and who waits for some: so many at most.
+    /// Lists up to `most` held and awaited locks in a span.
     pub fn show(&self, start: &Bytes, end: &Bytes, most: usize) -> Vec<ShownLock> {
         let mut shown = Vec::new();
         for state in self.shards(start, end) {

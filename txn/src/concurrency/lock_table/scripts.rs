@@ -1,8 +1,8 @@
-//! Scripts over a lock table: who gets a key, who waits for whom, who is woken by what. `txn/testdata/locks`;
-//! `UPDATE_GOLDENFILES=1` writes what they show.
+//! Golden scripts for the lock table, in `txn/testdata/locks`. `UPDATE_GOLDENFILES=1` updates them.
 //!
-//! Transactions are letters. `a: lock k update` takes the lock if it may, with the place that `a: queue k update` has made
-//! before. What was woken is told behind each command, and `show` shows the table.
+//! Transactions are letters. `a: lock k update` tries to acquire the lock, using the position from
+//! an earlier `a: queue k update`. Each command prints the waiters that it woke, and `show` prints
+//! the table.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -19,7 +19,7 @@ type Answer<T> = Result<T, Box<dyn Error>>;
 struct World {
     table: LockTable,
     places: BTreeMap<(String, String), Waiting>,
-    /// Numbers of places that were left, to come again with.
+    /// Ticket numbers for regaining earlier queue positions.
     tickets: BTreeMap<(String, String), u64>,
 }
 
@@ -59,7 +59,7 @@ impl World {
         woken
     }
 
-    /// Looks what a place waits for.
+    /// Describes a queued request's blockers.
     fn block(&mut self, at: &(String, String)) -> Answer<String> {
         let waiting = self.places.get_mut(at).ok_or("no place")?;
         let Some(blocked) = self.table.block(&waiting.place, at.0.as_bytes()) else {
@@ -179,7 +179,7 @@ impl goldenscript::Runner for World {
         let mut next = || Bytes::copy_from_slice(args.next_pos().unwrap_or_default().as_bytes());
         match &line.name[..] {
             "show" => return Ok(self.show()),
-            // The lease is another's.
+            // Simulates losing the lease.
             "clear" => self.table.clear(&next(), &next()),
             other => return Err(format!("no command {other}").into()),
         }

@@ -1,4 +1,4 @@
-//! Commits: the choice of protocol, pushed timestamps, and what an unknown outcome may be called.
+//! Tests of protocol choice, pushed timestamps and unknown commit outcomes.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -13,7 +13,7 @@ fn b(text: &'static str) -> Bytes {
     text.into()
 }
 
-/// A transaction that has written `keys`, each its own name.
+/// Returns a transaction that has written each key with itself as the value.
 fn writing(world: &World, keys: &[&'static str]) -> Txn {
     let mut txn = world.db().begin(TxnOptions::default());
     for key in keys {
@@ -44,7 +44,7 @@ async fn only_an_aborted_record_proves_an_unknown_commit_failed() {
     assert!(world.state.lock().expect("no panic").intents.is_empty());
 }
 
-/// While a commit is under way it is pushed beyond its deadline, which has moved on as well, or has not.
+/// A commit pushed past its deadline succeeds only if the deadline was extended meanwhile.
 #[tokio::test(start_paused = true)]
 async fn a_commit_deadline_may_move_on_meanwhile() {
     for (moves, keys) in
@@ -88,7 +88,7 @@ async fn large_commits_are_divided_and_too_large_ones_refused() {
     assert_eq!(batches, [2, 1, 1]);
 }
 
-/// More batches than an operation's time allows one after the other.
+/// The batches together take longer than the operation timeout.
 #[tokio::test(start_paused = true)]
 async fn a_large_commit_has_time_for_each_of_its_batches() {
     let cluster = crate::testing::LocalCluster::new();
@@ -109,7 +109,7 @@ async fn a_large_commit_has_time_for_each_of_its_batches() {
     assert_eq!(rows.len(), 200);
 }
 
-/// A commit that cannot get ahead ends when its first batches do, however many there are.
+/// A stalled commit fails when its first batches time out, however many remain.
 #[tokio::test(start_paused = true)]
 async fn a_large_commit_stops_at_the_first_batch_that_fails() {
     let world = World::new(&[]);

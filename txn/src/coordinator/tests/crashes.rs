@@ -1,4 +1,4 @@
-//! Gateways that die at every moment of a commit: others see all of it or nothing, and go on.
+//! Crashes the gateway at every point of a commit, and checks atomicity and progress.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +16,8 @@ async fn a_crash_at_any_moment_of_a_commit_leaves_all_or_nothing() {
     for moment in 0..24 {
         let cluster = LocalCluster::with_splits(&["m"]);
         cluster.set_apply_delay(Duration::from_millis(50));
-        // All requests of the commit leave at once, and one of them comes late, if its gateway lives until then.
+        // The requests are sent together. One is delayed, and arrives only if the gateway is still
+        // alive.
         for millis in [0, 100] {
             cluster.meet(Meeting { request: "put".into(), fate: Way::Late(millis), times: 1 });
         }

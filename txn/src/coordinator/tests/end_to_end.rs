@@ -58,7 +58,7 @@ async fn transfer(txn: &mut Txn, from: u64, to: u64, locking: bool) -> Result<()
             false => txn.get(account(n)).await?,
         };
         *balance = number(read);
-        // Others get in between.
+        // Let other transactions interleave.
         tokio::time::sleep(Duration::from_millis(3)).await;
     }
     txn.put(account(from), bytes(balances[0] - 1))?;
@@ -82,7 +82,7 @@ async fn count_up(txn: &mut Txn, keys: [&'static str; 2], pause: Duration) -> Re
     Ok(())
 }
 
-/// Transfers from four clients while a fifth adds up; returns how many had an unknown outcome.
+/// Runs transfers from four clients while a fifth audits. Returns the number of unknown outcomes.
 async fn bank(cluster: &Arc<LocalCluster>, locking: bool) -> usize {
     let db = db(cluster);
     for n in 0..ACCOUNTS {

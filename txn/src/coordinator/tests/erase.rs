@@ -16,12 +16,12 @@ fn b(text: &'static str) -> Bytes {
     text.into()
 }
 
-/// What a transaction has read and done.
+/// A committed transaction's reads and writes.
 struct Done {
     at: Timestamp,
     read: Vec<Bytes>,
     writes: bool,
-    /// Keys that were set, and what was deleted before.
+    /// Keys written, applied after `deleted`.
     set: Vec<Bytes>,
     deleted: Vec<(Bytes, Bytes)>,
 }
@@ -74,8 +74,8 @@ async fn step(txn: &mut Txn, rng: &TestRng) -> Result<Done, TxnError> {
     Ok(done)
 }
 
-/// Clients that scan everything, set and delete keys and delete spans, while ranges split and leases change. By the order
-/// of their commits each has read what those before it have left.
+/// Clients scan, write, delete keys and delete spans while ranges split. Replaying the transactions
+/// in commit order must reproduce their reads.
 #[tokio::test(start_paused = true)]
 async fn every_transaction_reads_what_those_before_it_left() {
     let mut erased = 0;

@@ -1,4 +1,5 @@
-//! Ranges in memory, with versions, intents and records, but without locks, latches or a timestamp cache.
+//! Fake in-memory ranges with versions, intents and records, but no locks, latches or timestamp
+//! cache.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,13 +20,13 @@ use kv::seam::{Routing, SendError};
 use crate::api::*;
 use crate::db::{Config, Db};
 
-/// What the hook does to a request.
+/// The hook's decision for a request.
 pub(super) enum Fate {
     /// It is executed and answered.
     Normal,
-    /// It is not executed; the router says this.
+    /// Not executed. The router returns this error.
     Lost(SendError),
-    /// It is executed, and the router says this.
+    /// Executed, but the router returns this error.
     Executed(SendError),
     /// The server refuses it.
     Refused(ErrorKind, u64),
@@ -83,7 +84,7 @@ impl World {
     }
 
     pub(super) fn db_with(&self, config: Config) -> Db {
-        // Commits in one round are another story (`crashes`).
+        // Disable parallel commits, which `crashes` tests.
         let config = Config { staged_writes: 0, ..config };
         Db::new(self.env.clone(), Arc::new(self.clone()), config)
     }
@@ -108,7 +109,7 @@ impl World {
         self.state.lock().expect("no panic").hook = Some(Box::new(hook));
     }
 
-    /// Another transaction writes and commits, now.
+    /// Commits a write from another transaction at the current time.
     pub(super) fn write(&self, key: &'static str, value: &'static str) {
         let ts = self.env.clock.now().raw();
         let mut state = self.state.lock().expect("no panic");
@@ -122,7 +123,7 @@ impl World {
         versions.values().next_back().cloned().flatten()
     }
 
-    /// One word for each request so far: what it is, and the range it went to. Clears the log.
+    /// Drains the log, returning `kind@range` for each request.
     pub(super) fn take_log(&self) -> Vec<String> {
         let log = std::mem::take(&mut self.state.lock().expect("no panic").log);
         let words = log.iter().flat_map(|(range, batch)| {
@@ -172,7 +173,7 @@ pub(super) fn word(request: &Request) -> &'static str {
     }
 }
 
-/// The last request of a batch is this one.
+/// Returns whether the batch's last request is of the given kind.
 pub(super) fn ends_with(batch: &BatchRequest, what: &str) -> bool {
     batch.requests.last().is_some_and(|request| word(request) == what)
 }
@@ -208,7 +209,7 @@ impl Routing<Batches> for World {
             let batch = BatchRequest::clone(&batch);
             world.state.lock().expect("no panic").log.push((descriptor.range_id, batch.clone()));
             loop {
-                // Out of the state, so that it may use the world.
+                // Take the hook out of the state, so that it can lock the state itself.
                 let hook = world.state.lock().expect("no panic").hook.take();
                 let fate = match hook {
                     Some(mut hook) => {

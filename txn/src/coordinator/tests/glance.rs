@@ -1,4 +1,4 @@
-//! Plain reads of a key by a gateway that has the lease holder at hand (`server::glance`).
+//! Tests of fast-path point reads from a local leaseholder (`server::glance`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ async fn what_nobody_else_wants_is_read_to_be_written_without_a_lock() {
     let cluster = LocalCluster::new();
     let gateway = beside(&cluster);
     let begin = || gateway.begin(TxnOptions::default());
-    // Whoever comes first reads which locks the range has.
+    // The first regular request loads the range's replicated locks.
     assert_eq!(begin().get_unlocked(&KEY), Ok(None));
     assert_eq!(read(&mut begin()).await, 0);
     let mut first = begin();
@@ -88,7 +88,7 @@ async fn what_nobody_else_wants_is_read_to_be_written_without_a_lock() {
     assert_eq!(holder.get_unlocked(&KEY), Ok(None), "with its own lock there is a way already");
 }
 
-/// R3 of `coordinator::read`.
+/// Reads must confirm that the transaction is live (R3 of `coordinator::read`).
 #[tokio::test(start_paused = true)]
 async fn who_may_have_lost_its_intents_does_not_believe_a_glance() {
     let cluster = LocalCluster::new();
@@ -96,7 +96,7 @@ async fn who_may_have_lost_its_intents_does_not_believe_a_glance() {
     let mut lost = gateway.begin(TxnOptions::default());
     write(&mut lost, 1).await;
     lost.write_through([]).await.expect("laid");
-    // It has no record yet: under the next lease it is taken for aborted, and a writer takes its intent away.
+    // It has no record yet, so the next leaseholder treats it as aborted and removes its intent.
     cluster.change_lease(&KEY);
     let mut other = gateway.begin(TxnOptions::default());
     other.get_for_update(KEY).await.expect("locked");

@@ -33,7 +33,7 @@ async fn all(txn: &mut Txn) -> BTreeMap<Bytes, Bytes> {
     rows.into_iter().map(|row| (row.key, row.value)).collect()
 }
 
-/// Nothing is left of any transaction.
+/// Asserts that no intents, records or locks remain.
 async fn assert_clean(cluster: &Arc<LocalCluster>) {
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(cluster.count(Space::Lock), 0, "intents");
@@ -54,7 +54,6 @@ async fn it_commits_in_one_piece_whatever_was_sent_before() {
     }
     assert!(cluster.count(Space::Lock) > 50, "sent before the commit");
     assert_eq!(all(&mut txn).await.len(), 60);
-    // Later ones read what was there before, and wait for nothing but the commit.
     txn.commit().await.unwrap();
     assert_eq!(all(&mut db.begin(TxnOptions::default())).await.len(), 60);
     assert_clean(&cluster).await;
@@ -71,7 +70,7 @@ async fn it_commits_in_one_piece_whatever_was_sent_before() {
     assert!(record.max().unwrap() <= 5, "and by few of them");
 }
 
-/// Making a portion and replicating one take as long as each other here: together they take no longer than one of them.
+/// Producing and replicating a batch take equally long here. Pipelining must overlap them.
 #[tokio::test(start_paused = true)]
 async fn the_next_writes_are_made_while_the_last_are_replicated() {
     const STEP: Duration = Duration::from_millis(50);
@@ -86,11 +85,12 @@ async fn the_next_writes_are_made_while_the_last_are_replicated() {
         txn.make_room().await.unwrap();
     }
     assert_eq!(all(&mut txn).await.len(), 10);
-    // Ten portions, the last one's way, and the record (R3 of `coordinator::read`).
+    // Ten batches, the replication of the last, and the liveness heartbeat
+    // (R3 of `coordinator::read`).
     assert_eq!((cluster.env.clock.monotonic() - begun).as_millis() / STEP.as_millis(), 12);
 }
 
-/// Writes are acknowledged when they are committed. Until they are applied no view of the engine has them.
+/// Writes are acknowledged at Raft commit, but appear in engine snapshots only once applied.
 #[tokio::test(start_paused = true)]
 async fn what_is_acknowledged_and_not_applied_is_resolved_too() {
     let cluster = LocalCluster::with_splits(&["k020", "k040"]);
@@ -103,7 +103,7 @@ async fn what_is_acknowledged_and_not_applied_is_resolved_too() {
         txn.make_room().await.unwrap();
     }
     txn.commit().await.unwrap();
-    // Before anybody reads: who meets an intent would resolve it.
+    // Check before reading, since a reader could resolve leftover intents.
     assert_clean(&cluster).await;
     assert_eq!(all(&mut db.begin(TxnOptions::default())).await.len(), 60);
 }
@@ -128,7 +128,7 @@ async fn a_rollback_leaves_nothing_of_what_was_sent() {
     }
 }
 
-/// A statement that must not see what it writes.
+/// Models a statement that must not see its own writes.
 #[tokio::test(start_paused = true)]
 async fn pinned_reads_see_what_was_there_and_newest_reads_see_all() {
     let cluster = LocalCluster::new();
@@ -158,7 +158,7 @@ async fn pinned_reads_see_what_was_there_and_newest_reads_see_all() {
     assert_clean(&cluster).await;
 }
 
-/// Against a model: writes, reads, savepoints, and sending at any time; requests are delivered twice.
+/// Checks random writes, reads, savepoints and flushes against a model, with duplicate delivery.
 #[tokio::test(start_paused = true)]
 async fn savepoints_hold_whatever_was_sent() {
     for seed in 0..60 {
@@ -249,7 +249,7 @@ async fn the_largest_value_is_written_and_changed_and_a_larger_one_is_refused_at
     assert_eq!(txn.put(long.clone(), value(1)), Err(refused.clone()));
     assert_eq!(txn.get_for_update(long.clone()).await, Err(refused));
     assert_eq!(cluster.sent().len(), sent);
-    // Whoever looks for it finds nothing, and all that lies around it.
+    // An overlong key is never found, but works as a scan bound.
     assert_eq!(txn.get(long.clone()).await, Ok(None));
     assert_eq!(txn.get_many(&[long.clone(), key(1)]).await.unwrap()[0], None);
     assert_eq!(txn.scan("a".into(), long.clone(), 9).await.unwrap().len(), 5);

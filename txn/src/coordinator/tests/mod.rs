@@ -1,8 +1,8 @@
-//! What scripts do not tell well: something that happens while a certain request is on its way, small bounds, random clients, and
-//! transactions of thousands of keys. Everything else is in `txn/testdata/transactions`.
+//! Coordinator tests that scripts express poorly: events during a specific request, small limits,
+//! random clients and very large transactions. All others are in `txn/testdata/transactions`.
 //!
-//! `fake` is a world for it: ranges in memory that answer at once, one at a time, and a hook that may lose, refuse or delay any
-//! request.
+//! `fake` provides in-memory ranges that respond immediately and serially, and a hook that can
+//! drop, refuse or delay any request.
 
 #![allow(
     clippy::disallowed_methods,

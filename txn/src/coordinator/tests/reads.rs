@@ -1,4 +1,4 @@
-//! Reads: the buffer over the server's rows, ranges, and moving in time.
+//! Tests of reads: buffer overlay, range boundaries and refreshes.
 
 use bytes::Bytes;
 use kv::mutant::Mutant;

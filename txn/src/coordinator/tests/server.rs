@@ -1,4 +1,4 @@
-//! What the ranges in memory answer.
+//! Request evaluation for the fake ranges.
 
 use bytes::Bytes;
 
@@ -65,14 +65,14 @@ impl State {
         match request.kind.as_ref().expect("a kind") {
             RequestKind::Get(get) => {
                 let end = kv::keys::successor(&get.key);
-                // As a server of an earlier build.
+                // Respond with unpacked rows, like an older build.
                 response.listed = self.rows(txn, &get.key, &end, 1, can_forward)?.0;
             }
             RequestKind::Scan(scan) => {
                 let limit = scan.limit as usize;
                 let span = &scan.span;
                 if scan.reverse {
-                    // All of it, of which the last rows are answered with.
+                    // Read the whole span and return its last rows.
                     let all = self.rows(txn, &span.start, &span.end, usize::MAX, can_forward)?;
                     let rows: Vec<Row> = all.0.into_iter().rev().take(limit).collect();
                     let full = rows.len() == limit;

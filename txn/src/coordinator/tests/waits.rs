@@ -1,4 +1,4 @@
-//! Waiting for locks: for how long, and what is left of who has stopped.
+//! Tests of lock waits, deadlocks and lock release.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn b(text: &'static str) -> Bytes {
     text.into()
 }
 
-/// A transaction that waits for as long as it takes.
+/// Begins a transaction without a lock timeout.
 fn begin(db: &Db) -> Txn {
     let mut txn = db.begin(TxnOptions::default());
     txn.set_lock_timeout(None);
@@ -66,7 +66,7 @@ async fn a_lock_is_waited_for_as_long_as_it_is_held() {
     assert_eq!((get(&db, "b").await, get(&db, "c").await, get(&db, "z").await), (1, 1, 1));
 }
 
-/// Transactions that append to three of a few keys in any order, and read them: they meet all the time.
+/// Each transaction increments three of ten keys in random order, so conflicts are frequent.
 #[tokio::test(start_paused = true)]
 async fn deadlocks_do_not_stop_the_others() {
     let cluster = LocalCluster::pair("k5");
@@ -109,7 +109,7 @@ async fn deadlocks_do_not_stop_the_others() {
     assert!(rate > 50.0, "{rate} a second");
 }
 
-/// Who has a row FOR UPDATE has it alone, however long others ask for it, and however often requests arrive.
+/// FOR UPDATE stays exclusive despite long waits and duplicate requests.
 #[tokio::test(start_paused = true)]
 async fn a_lock_is_exclusive_until_it_is_given_back() {
     for twice in [false, true] {

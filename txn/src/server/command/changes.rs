@@ -1,7 +1,8 @@
-//! Reads what was committed in a span since a time: for feeds.
+//! Reads a span's committed changes, for change feeds.
 //!
-//! - F1. Up to the time that an answer names nothing is committed in the span any more: it was read, as by a scan, and writes lie above
-//!   reads. So feeds need no word with those who write, and whoever gets the lease knows what they have been told.
+//! - F1. No further commit can occur in the span at or below the response's timestamp, because the
+//!   request enters the timestamp cache like a scan. Feeds thus need no coordination with writers,
+//!   and the guarantee survives lease changes.
 
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
@@ -42,7 +43,7 @@ impl Command for Changes {
     }
 }
 
-/// The answer with what was found.
+/// Builds the response.
 pub(in crate::server) fn answer(found: Changed) -> Response {
     let resume = found.resume.unwrap_or_default();
     Response { changes: found.changes, resume, ..Response::default() }

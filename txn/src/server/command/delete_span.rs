@@ -1,16 +1,17 @@
-//! Deletions of whole spans, by the one-phase commits of their transactions.
+//! Span deletions within a one-phase commit.
 //!
-//! Such a commit writes an [`Erasure`] a span, whatever is in it, and needs no intent: its latches on the spans hold off
-//! everybody else until it is applied.
+//! The commit writes one range tombstone ([`Erasure`]) per span. It needs no intents, because its
+//! latches exclude other requests until it applies.
 //!
-//! - I1. As a write of every key of the span, be it there or not: nobody else has a lock or an intent within, and the commit
-//!   lies above all reads by others, all versions and all earlier erasures. So what it deletes is what a read of the
-//!   span finds right before it, and the transaction's own reads hold there as those of any commit do.
-//! - I2. Every lock within counts as one that a row's deletion would have to wait for.
+//! - I1. It acts as a write to every possible key of the span: no other transaction has a lock or
+//!   intent there, and it commits above all others' reads, all versions and all range tombstones.
+//!   It thus deletes exactly the rows visible just below it, and its reads are validated as for any
+//!   commit.
+//! - I2. It conflicts with every lock in the span, as a row deletion would.
 //!
-//! Bounds: every reader of a span goes through the erasures over it, so there are not many of them; and others wait while
-//! the keys of the span are looked at, which are not too many either. Beyond them the answer is `TooLarge`, and the keys are
-//! deleted one by one.
+//! Range tombstones are limited because every reader processes them, and keys per span because
+//! other requests wait while they are checked. Beyond either limit the response is `TooLarge`, and
+//! the caller deletes key by key.
 
 use futures::future::{BoxFuture, FutureExt};
 use kv::clock::Timestamp;
@@ -21,16 +22,16 @@ use crate::mvcc::{self, Erasure, Order, Times, intent};
 use crate::server::evaluation::{Conflict, Evaluation, Mode, Stop, error};
 use crate::server::plan::Plan;
 
-/// Erasures that a range may have.
+/// Maximum range tombstones per range.
 const MAX_ERASURES: usize = 1_024;
-/// Erasures that a span may have over some of its keys.
+/// Maximum range tombstones overlapping one span.
 const MAX_OVER_SPAN: usize = 64;
-/// Bytes of a span's bounds, each. The range has them in memory.
+/// Maximum size of each span bound. The range keeps the bounds in memory.
 const MAX_BOUND_BYTES: usize = 1 << 10;
-/// Keys that are looked at between two times that others go first: about a millisecond.
+/// Keys scanned between yields: about a millisecond.
 const SLICE: usize = 4_096;
 
-/// A row's deletion.
+/// The lock mode of a row deletion.
 const DELETE: Mode = Mode { strength: LockStrength::Update, ..Mode::WRITE };
 
 impl Command for DeleteSpan {
@@ -54,7 +55,7 @@ impl Command for DeleteSpan {
     }
 }
 
-/// Notes the deletion of a span.
+/// Checks a span deletion for conflicts and queues it for the commit.
 async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop> {
     let txn = evaluation.txn()?;
     let (start, end) = (&delete.span.start, &delete.span.end);
@@ -85,7 +86,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
         return Err(Stop::Conflict(Conflict::Intents { found, mode: Some(DELETE) }));
     }
     let above_reads = match evaluation.server.reads.max_of_span(start, end, evaluation.write_ts) {
-        // Everybody else read below the own read.
+        // All other reads are below this transaction's read.
         (ts, Some(owner)) if owner == txn.id => ts,
         (ts, _) => ts.next(),
     };
@@ -111,7 +112,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
 }
 
 impl Evaluation<'_> {
-    /// Writes what was noted, at the commit timestamp.
+    /// Writes the queued range tombstones at the commit timestamp.
     pub(super) fn commit_deletions(&mut self) {
         let at = Times::new(self.write_ts, self.written_by());
         for span in std::mem::take(&mut self.deleted) {

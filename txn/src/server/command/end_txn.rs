@@ -34,7 +34,7 @@ impl Command for EndTxn {
         if let Some(found) = found.as_ref().filter(|found| is_finished(found)) {
             return match (self.commit, found.status()) {
                 (true, TxnStatus::Aborted) => Err(aborted()),
-                // The answer to an abort that comes too late says so.
+                // Return the final record, which tells a late abort that the transaction committed.
                 _ => Ok(answer(found.clone())),
             };
         }
@@ -85,7 +85,8 @@ impl Command for EndTxn {
         evaluation.commit_versions()?;
         evaluation.remove_locks(&keys, &txn.id, evaluation.write_ts);
         if found.is_some() {
-            // A beat's. No later one makes another: the effect forbids it.
+            // Remove the heartbeat's record. The marker below stops later heartbeats from
+            // recreating it.
             record::remove(&mut evaluation.batch, txn.anchor.clone(), txn.id.clone());
             evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
         }
@@ -107,7 +108,7 @@ impl Evaluation<'_> {
             let version = Version::new(self.write_ts, self.written_by(), value);
             mvcc::put_version_over(&mut self.batch, key, &version, newest.as_ref());
             self.batch_ts = self.write_ts;
-            // With old versions that move into the history it may be more than the gateway knows.
+            // Versions moving to the history may make the command larger than the gateway expected.
             self.fits()?;
         }
         self.commit_deletions();

@@ -7,7 +7,7 @@ use crate::api::{Get, Response};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
 
-/// Once a batch's answers have so many bytes, further gets are left to be asked again.
+/// Response size beyond which a batch's remaining gets are returned for resending.
 pub(in crate::server) const MAX_ANSWER_BYTES: usize = 4 << 20;
 
 impl Command for Get {

@@ -35,7 +35,7 @@ impl Command for Heartbeat {
                 },
             },
         };
-        // A late delivery is an old sign of life; a clock that is ahead is not one of the future.
+        // Neither a late delivery nor a fast gateway clock may overstate liveness.
         let alive = self.now.min(evaluation.now.raw());
         record.heartbeat_ts = record.heartbeat_ts.max(alive);
         evaluation.put_record(txn, &record);

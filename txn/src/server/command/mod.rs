@@ -1,7 +1,7 @@
-//! The commands: what a batch may ask for, a file each. A kind of request is a row of [`crate::api`]'s list and a file here,
-//! which says what the request touches and what it does.
+//! Request implementations. Each request kind has an entry in [`crate::api`]'s list and a file here
+//! that declares its spans and evaluates it.
 //!
-//! Whatever arrives from the network is checked where it declares what it touches; evaluation relies on it.
+//! `declare` validates all network input, and evaluation relies on that.
 
 mod break_wait;
 mod changes;
@@ -34,21 +34,21 @@ use crate::api::{
     BatchRequest, MAX_ONE_PHASE_WRITES, RequestKind, Response, TxnMeta, Visit, Visitor,
 };
 
-/// As many requests as any coordinator sends in one batch: writes, and the end of their transaction.
+/// The largest batch that a coordinator sends: a one-phase commit's writes and its `EndTxn`.
 const MAX_REQUESTS: usize = MAX_ONE_PHASE_WRITES + 1;
 
-/// What a request can do.
+/// The implementation of a request kind.
 trait Command {
-    /// Checks the request, and declares what it touches. The error is for people.
+    /// Validates the request and adds its spans to `plan`. Errors are human-readable.
     fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String>;
 
-    /// Does it, as far as the batch's changes and the node's memory go.
+    /// Evaluates the request, recording its writes and in-memory effects.
     fn evaluate(&self, evaluation: &mut Evaluation<'_>) -> Result<Response, Stop>;
 
-    /// True iff it takes long, and lets others go first now and then: it is done by the next method then.
+    /// True if evaluation is slow and must yield, in which case `evaluate_long` is used.
     const TAKES_LONG: bool = false;
 
-    /// As [`Command::evaluate`].
+    /// Like [`Command::evaluate`], but may yield.
     fn evaluate_long<'e>(
         &'e self,
         evaluation: &'e mut Evaluation<'_>,
@@ -60,7 +60,7 @@ trait Command {
 /// The batch that a request is part of.
 #[derive(Clone, Copy)]
 struct Within<'b> {
-    /// Whose it is.
+    /// The batch's transaction.
     txn: Option<&'b TxnMeta>,
     /// No request follows.
     is_last: bool,
@@ -72,14 +72,14 @@ impl<'b> Within<'b> {
         self.txn.ok_or_else(|| "a request without its transaction".to_owned())
     }
 
-    /// The same, where it has to have an anchor: it may lock or write.
+    /// Returns the batch's transaction and requires an anchor, as locks and writes do.
     fn anchored(self) -> Result<&'b TxnMeta, String> {
         let txn = self.txn()?;
         if txn.anchor.is_empty() { Err("no anchor key".to_owned()) } else { Ok(txn) }
     }
 }
 
-/// Checks a batch, and works out what it touches. The error is for people.
+/// Validates a batch and collects its spans. Errors are human-readable.
 pub(super) fn plan(request: &BatchRequest) -> Result<Plan, String> {
     if request.requests.is_empty() || request.requests.len() > MAX_REQUESTS {
         return Err(format!("a batch of {} requests", request.requests.len()));
@@ -101,7 +101,7 @@ pub(super) async fn evaluate(
     kind: &RequestKind,
     evaluation: &mut Evaluation<'_>,
 ) -> Result<Response, Stop> {
-    // Of a batch's many writes none is a future on the heap.
+    // Avoid boxing a future for each of a batch's many writes.
     match kind.visit(TakesLong) {
         true => kind.visit(EvaluateLong { evaluation }).await,
         false => kind.visit(Evaluate { evaluation }),

@@ -1,11 +1,13 @@
-//! Pushes: what about the transaction in the way?
+//! Pushes a blocking transaction: reports its status, or aborts it if it has expired.
 //!
-//! - I1. A committed transaction is never aborted, nor is one that shows signs of life. (Of a circle of transactions that
-//!   wait for each other one gives up by itself: `server::wait`.)
-//! - I2. A pusher creates no record. Where there is none it leaves a marker, and only the coordinator learns.
-//! - I3. Where a record can no longer be created there is nothing left of the transaction but what was lost:
-//!   a committed one is collected only after its last intent is resolved.
-//! - I4. Who shows no sign of life is aborted; but not if it is staged: it may have committed, and told its client.
+//! - I1. A push never aborts a committed or live transaction. (Deadlock victims abort themselves;
+//!   see `server::wait`.)
+//! - I2. A push never creates a record. If there is none, it leaves a marker, which the coordinator
+//!   meets later.
+//! - I3. If the record is missing and cannot be created, remaining intents are uncommitted: a
+//!   committed record is collected only after its last intent is resolved.
+//! - I4. An expired transaction is aborted unless it is staged, since it may then have committed
+//!   and acknowledged its client.
 
 use kv::clock::Timestamp;
 use kv::mutant::Mutant;
@@ -66,7 +68,7 @@ impl Command for PushTxn {
             return Ok(Response { waits, ..records::answer(record) });
         }
         if record.status() == TxnStatus::Staging {
-            // Whether it has committed is to be found out (I4).
+            // It may be implicitly committed, so the pusher must run recovery (I4).
             let record = TxnRecord { keys: Vec::new(), spans: Vec::new(), ..record };
             let record = Some(Box::new(record));
             return Ok(Response { record, is_abandoned: true, ..Response::default() });

@@ -1,10 +1,11 @@
-//! Writes an intent, or notes the version of a one-phase commit.
+//! Writes an intent, or buffers a version for a one-phase commit.
 //!
-//! - I1. A write lies above every read of its key by others (timestamp cache), above its newest version, also one that
-//!   an erasure makes, and above what the range has closed.
-//!   A later write of the same transaction names such a time too, and its intent stays where it was ([`Intent::add`]).
-//! - I2. A write delivered again changes nothing: its sequence number is known from the intent. One delivered
-//!   after its transaction's end leaves an intent that nobody commits (`mvcc::Finished`, and the markers).
+//! - I1. A write is above all other transactions' reads of its key (timestamp cache), its newest
+//!   version or range tombstone, and the closed timestamp. A later write by the same transaction
+//!   returns such a timestamp too, but does not move the intent ([`Intent::add`]).
+//! - I2. A duplicate write has no effect, because the intent has its sequence number. A write
+//!   delivered after its transaction ended leaves an intent that never commits (`mvcc::Finished`
+//!   and the markers).
 
 use kv::clock::Timestamp;
 use kv::keys;
@@ -19,7 +20,8 @@ use crate::server::evaluation::{Conflict, Evaluation, Mode, NewVersion, Stop, er
 use crate::server::plan::Plan;
 
 impl Put {
-    /// By O1 and O2 of `kv::store::room`.
+    /// Rejects writes on a nearly full disk, except system keys and, at `Room::Short`, deletions
+    /// (O1 and O2 of `kv::store::room`).
     fn fits_disk(&self, shortage: Option<Shortage>) -> Result<(), Stop> {
         let Some(Shortage { node, room }) = shortage else { return Ok(()) };
         let makes_room = self.value.is_none() && room == Room::Short;
@@ -81,7 +83,7 @@ impl Command for Put {
         let above_reads = match is_unread {
             true => Timestamp::ZERO,
             false => match evaluation.server.reads.max(&self.key) {
-                // Everybody else read below the own read.
+                // All other reads are below this transaction's read.
                 (ts, Some(owner)) if owner == txn.id => ts,
                 (ts, _) => ts.next(),
             },
@@ -115,7 +117,7 @@ impl Command for Put {
                 if evaluation.server.env.mutation(Mutant::IntentsMoveUp) {
                     own.txn.write_ts = own.txn.write_ts.max(ts.raw());
                 }
-                // Its first delivery may have had no answer.
+                // The response to the first delivery may have been lost.
                 evaluation.write_ts = evaluation.write_ts.max(own.ts());
                 own
             }

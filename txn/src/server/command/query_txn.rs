@@ -1,7 +1,8 @@
 //! Reads a transaction's record.
 //!
-//! - I1. Who asks after a one-phase commit whose answer was lost hears what became of it, if this lease holder can know: a
-//!   delivery that is under way has the record's latch until it is applied, and one that comes later is refused.
+//! - I1. A query settles a one-phase commit whose response was lost, if this leaseholder can know
+//!   the outcome: a delivery in progress holds the record's latch until applied, and a later one is
+//!   refused.
 
 use super::{Command, Within};
 use crate::api::{QueryTxn, Response, TxnRecord, TxnStatus};
@@ -20,9 +21,9 @@ impl Command for QueryTxn {
         let (anchor, id) = (&self.anchor, &self.txn_id);
         let can_settle = match record::get(&evaluation.eval.snapshot, anchor, id)? {
             Some(found) if is_finished(&found) || !self.settle => return Ok(answer(found)),
-            // It was tried in two phases after that.
+            // The transaction has since moved on to a parallel commit.
             Some(found) if found.status() == TxnStatus::Staging => return Ok(answer(found)),
-            // A commit in one phase would have taken it with it.
+            // A one-phase commit would have removed this record, so none happened.
             Some(_) => {
                 record::remove(&mut evaluation.batch, anchor.clone(), id.clone());
                 evaluation.batch_ts = evaluation.batch_ts.max(evaluation.now);
@@ -30,7 +31,7 @@ impl Command for QueryTxn {
             }
             None => {
                 let markers = &evaluation.server.markers;
-                // Any marker with an owner blocks; one without may belong to another lease.
+                // A marker with an owner proves a commit. One without may stem from a lease change.
                 if let Creation::Committed(ts) = markers.creation(anchor, id, 0) {
                     return Ok(answer(committed_record(ts)));
                 }

@@ -1,7 +1,7 @@
-//! Are the writes of a staged transaction there?
+//! Checks a staged transaction's in-flight writes, for parallel commit recovery.
 //!
-//! - Q1. One that is not there is never laid at or below the time that was asked about: that is read, by somebody else than its
-//!   transaction, and writes lie above reads.
+//! - Q1. A missing write can never succeed at or below the queried timestamp, because the query
+//!   enters the timestamp cache as another transaction's read.
 
 use kv::clock::Timestamp;
 use kv::keys;
@@ -22,7 +22,7 @@ impl Command for QueryWrites {
         if self.writes.is_empty() || self.writes.len() > MAX_ONE_PHASE_WRITES {
             return Err(format!("a question for {} writes", self.writes.len()));
         }
-        // It looks at the intents that there are now. What was collected since it was staged is no concern of it.
+        // Only current intents matter, so the GC threshold does not apply.
         plan.acts = plan.acts.max(Some(Timestamp::ZERO));
         self.writes.iter().try_for_each(|write| plan.key(&write.key, false))
     }

@@ -1,7 +1,7 @@
-//! Finishes a staged transaction, by what was found out about its writes.
+//! Finalizes a staged transaction once the outcome of its writes is known.
 //!
-//! - R1. What was found out counts for the timestamp at which it was staged. If its coordinator has moved it since, or has finished it,
-//!   the record says so, and stays.
+//! - R1. The outcome applies only to the staged timestamp. If the coordinator has since moved or
+//!   finalized the record, it stays unchanged.
 
 use super::{Command, Within};
 use crate::api::{Recover, Response, TxnRecord, TxnStatus};

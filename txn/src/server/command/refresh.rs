@@ -26,7 +26,8 @@ impl Command for Refresh {
         let whose = (&txn.id[..], evaluation.finished);
         let span = (&start[..], &end[..]);
         let dead = evaluation.server.dead.within(span, from);
-        // V5 of `coordinator::isolation`.
+        // After a lost FOR KEY SHARE lock, later writes conflict too
+        // (V5 of `coordinator::isolation`).
         let is_lost = self.is_kept
             && !evaluation.server.locks.is_held_by(start, &txn.id)
             && !evaluation.server.env.mutation(Mutant::KeptKeyUnchecked);

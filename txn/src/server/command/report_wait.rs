@@ -1,4 +1,4 @@
-//! Tells for whom the batch's transaction waits. Changes memory only.
+//! Records a wait-for edge of the batch's transaction. In-memory only.
 
 use super::{Command, Within};
 use crate::api::{Response, Wait};

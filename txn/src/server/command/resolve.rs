@@ -1,8 +1,10 @@
-//! Turns intents of a finished transaction into versions, or removes them, and releases its locks: as many as go into one
-//! command. (Of spans: [`crate::server::resolve`].)
+//! Resolves as many of a finished transaction's intents and locks as fit in one command. For spans,
+//! see [`crate::server::resolve`].
 //!
-//! - I1. Intents may be resolved in any portions: a resolution stops where its command is full, and says where.
-//! - I2. What is resolved by the command that finishes a record is resolved as that record says, and never without it.
+//! - I1. Intents may be resolved in any batches. A resolution stops with a resume key when its
+//!   command is full.
+//! - I2. A command that finalizes a record resolves intents according to that record, atomically
+//!   with it.
 
 use bytes::Bytes;
 use kv::clock::Timestamp;
@@ -17,7 +19,8 @@ use crate::server::evaluation::{Effect, Evaluation, Stop};
 use crate::server::plan::{Plan, check_id, check_ts};
 use crate::server::records::answer;
 
-/// Bytes of the command that a resolution makes, unless one key alone needs more: what others wait behind.
+/// Size limit for a resolution command, since other commands queue behind it. A single key may
+/// exceed it.
 const RESOLVED_BYTES: usize = 2 << 20;
 
 impl Command for Resolve {
@@ -50,7 +53,7 @@ impl Command for Resolve {
 }
 
 impl Evaluation<'_> {
-    /// Resolves keys that are latched, as far as the command has room. Says how many.
+    /// Resolves latched keys until the command is full, and returns their number.
     pub(super) fn resolve(
         &mut self,
         id: &Bytes,
@@ -83,7 +86,8 @@ impl Evaluation<'_> {
             let commit_ts = finished.commit_ts.unwrap_or_default();
             self.remove_locks(std::slice::from_ref(key), id, commit_ts);
             if !finished.ignored.is_empty() {
-                // It may have been a lock before it was a write that is undone: L5 of `server::replicated`.
+                // A rolled-back write may have replaced a lock, which must count as a read at the
+                // commit (L5 of `server::replicated`).
                 self.held_until(key, commit_ts);
             }
             self.batch_ts = self.batch_ts.max(self.now).max(commit_ts);
@@ -92,7 +96,8 @@ impl Evaluation<'_> {
         Ok(resolved)
     }
 
-    /// What follows from a finished record that this command writes: keys of its range are resolved with it (I2), and its locks are free.
+    /// Resolves the local keys `near` together with a record that this command finalizes (I2), and
+    /// releases the transaction's locks.
     pub(super) fn finish(
         &mut self,
         id: &Bytes,
@@ -103,7 +108,7 @@ impl Evaluation<'_> {
         let resolved = self.resolve(id, finished, near)?;
         let mut keys = std::mem::take(&mut record.keys);
         if !record.spans.is_empty() {
-            // The record does not name them.
+            // A record with spans may not list these keys.
             keys.extend_from_slice(&near[..resolved]);
         }
         self.effects.push(Effect::Release { id: id.clone(), keys });

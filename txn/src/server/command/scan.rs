@@ -12,7 +12,7 @@ use crate::mvcc::{Order, Uncertainty};
 use crate::server::evaluation::{Evaluation, Mode, Stop};
 use crate::server::plan::Plan;
 
-/// Rows of a scan that names no limit, and of one that names a greater.
+/// Default and maximum number of rows per scan.
 const MAX_ROWS: usize = 10_000;
 
 /// How many rows a scan gives at most.
@@ -71,7 +71,7 @@ impl Command for Scan {
         }
         evaluation.no_move(&outcome)?;
         if mode.or(look).is_some_and(|mode| mode.policy == WaitPolicy::Skip) {
-            // What was left out was not read.
+            // Skipped rows do not count as read.
             let read = |(key, _): (&[u8], _)| (Bytes::copy_from_slice(key), keys::successor(key));
             evaluation.reads.extend(outcome.rows.iter().map(read));
         } else {

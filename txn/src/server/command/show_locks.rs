@@ -1,11 +1,11 @@
-//! Tells who has locks in a span, and who waits for them. Reads memory only.
+//! Lists lock holders and waiters in a span. In-memory only.
 
 use super::{Command, Within};
 use crate::api::{Response, ShowLocks};
 use crate::server::evaluation::{Evaluation, Stop};
 use crate::server::plan::Plan;
 
-/// Locks that are told at most, roughly.
+/// Maximum number of locks listed.
 const SHOWN_LOCKS: usize = 10_000;
 
 impl Command for ShowLocks {

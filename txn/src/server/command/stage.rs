@@ -1,6 +1,6 @@
-//! Commits beside the transaction's last writes (I5 of `server::records`).
+//! Writes the staging record of a parallel commit (I5 of `server::records`).
 //!
-//! - G1. It does so at the timestamp at which all reads hold, or not at all.
+//! - G1. The record is staged only at the timestamp at which all reads are valid.
 
 use kv::clock::Timestamp;
 

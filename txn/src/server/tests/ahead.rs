@@ -1,11 +1,11 @@
-//! Many writes in one batch, whose keys are looked at by scans: whatever is there, they find what each by itself would.
+//! Tests that prefetching for large write batches matches point lookups.
 
 use kv::keys::Space;
 
 use super::*;
 use crate::testing::LocalCluster;
 
-/// Of the keys of a batch, every third is new, and between each two of them lie `gap` others.
+/// Returns a batch's keys, with `gap` other keys between neighbours. Every third key is new.
 fn names(gap: usize) -> Vec<String> {
     (0..200).map(|n| format!("k{:06}", n * (gap + 1))).collect()
 }
@@ -27,7 +27,7 @@ fn of<'k>(keys: &'k [String], value: &'k str) -> Vec<(&'k str, &'k str)> {
     keys.iter().map(|key| (&key[..], value)).collect()
 }
 
-/// What a reader finds of the keys.
+/// Reads the keys in a new transaction.
 async fn values(cluster: &Arc<LocalCluster>, keys: &[String]) -> Vec<Option<Bytes>> {
     let mut reader = Txn::new(cluster, 99);
     let mut values = Vec::new();
@@ -172,7 +172,7 @@ async fn a_resolution_moves_old_versions_and_leaves_others_alone() {
         for key in &keys[1..] {
             txn.put(key, &value).await.unwrap();
         }
-        // The last of them comes back to where the others have been.
+        // The last key is out of order and falls among the earlier ones.
         let mut all: Vec<&str> = keys.iter().map(String::as_str).collect();
         let commit_ts = txn.commit_two_phase(&all).await.unwrap().commit_ts;
         all[7..].rotate_left(1);
@@ -185,7 +185,7 @@ async fn a_resolution_moves_old_versions_and_leaves_others_alone() {
     }
 }
 
-/// The window has ended early, among keys that are not the batch's. One of these was taken for new when it came at last.
+/// When the window ends early, a later out-of-order key inside it must not be mistaken for new.
 #[tokio::test(start_paused = true)]
 async fn a_key_out_of_order_is_looked_up() {
     let mut keys = names(1_000)[..40].to_vec();

@@ -33,7 +33,7 @@ async fn nonsense_is_refused_and_never_panics() {
     }
 }
 
-/// A large one gives way to others between its writes, and its latches keep them off all the same.
+/// A large commit yields between writes, but its latches still exclude readers.
 #[tokio::test(start_paused = true)]
 async fn a_large_one_phase_commit_is_seen_whole_or_not_at_all() {
     let cluster = LocalCluster::new();

@@ -7,7 +7,7 @@ use kv::mutant::Mutant;
 
 use super::*;
 
-/// The deletion of a span by the transaction's commit.
+/// Builds a one-phase commit that deletes a span.
 fn erase(txn: &mut Txn, from: &str, to: &str, locked: &[&str]) -> BatchRequest {
     txn.anchor(from);
     let delete = RequestKind::DeleteSpan(DeleteSpan { span: span(from, to) });
@@ -47,7 +47,7 @@ async fn beyond_its_bounds_nothing_is_deleted() {
     let mut txn = Txn::new(&cluster, 79);
     let request = erase(&mut txn, "x", &long, &[]);
     assert_eq!(kind_of(txn.send_raw("x", request).await), ErrorKind::TooLarge);
-    // Beside them there still is room.
+    // An adjacent span is still below the limit.
     let mut txn = Txn::new(&cluster, 80);
     txn.can_forward = true;
     let request = erase(&mut txn, "c", "d", &[]);
@@ -69,15 +69,15 @@ async fn it_comes_alone_and_with_its_commit_or_not_at_all() {
     ] {
         assert_eq!(kind_of(txn.send("b", kinds).await), ErrorKind::Invalid);
     }
-    // An intent of its own is no reason to wait.
+    // The transaction's own intent causes an error, not a wait.
     txn.put("c", "v").await.unwrap();
     let request = erase(&mut txn, "b", "d", &[]);
     assert_eq!(kind_of(txn.send_raw("b", request).await), ErrorKind::Invalid);
     assert_eq!(cluster.count(Space::Erased), 0);
 }
 
-/// A key beneath an old erasure is written while garbage is collected: its old version goes to where the collection has been, and must not be
-/// seen once the erasure has gone.
+/// A write during GC moves a version hidden by a range tombstone into already scanned history. It
+/// must not reappear when the tombstone is removed.
 #[tokio::test(start_paused = true)]
 async fn what_was_deleted_stays_so_when_it_is_written_over_meanwhile() {
     for (mutant, seen) in [(None, None), (Some(Mutant::ErasuresGoFirst), Some("v"))] {
@@ -96,7 +96,7 @@ async fn what_was_deleted_stays_so_when_it_is_written_over_meanwhile() {
         let mut reader = Txn::new(&cluster, 2);
         let (server, range) = (cluster.server().clone(), cluster.range_of(b"b"));
         let collecting = tokio::spawn(async move { server.collect(&range).await });
-        // Within the pause behind the history.
+        // Write during the pause after the history pass.
         tokio::time::sleep(Duration::from_millis(1)).await;
         seed(&cluster, "b", "new").await;
         collecting.await.unwrap().unwrap();

@@ -4,7 +4,7 @@ use kv::seam::{RangeObserver, ReadSummary};
 
 use super::*;
 
-/// Whoever is being served has latches; whoever comes waits, until it is known who serves.
+/// A lease transfer waits for latch holders and blocks new requests until it is decided.
 #[tokio::test(start_paused = true)]
 async fn a_hand_over_waits_for_what_is_under_way_and_keeps_off_what_comes() {
     use futures::FutureExt;

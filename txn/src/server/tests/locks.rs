@@ -67,7 +67,7 @@ async fn of_many_in_a_circle_one_gives_up() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deadlock_over_two_nodes_is_broken_within_200_ms() {
-    // Who anchors where, who comes first, and for how long the first has been waiting by then.
+    // Vary the anchors, the order and how long the first transaction has waited.
     for (swap, pause) in [(false, 0), (true, 0), (false, 900), (true, 900), (false, 10_050)] {
         let cluster = LocalCluster::pair("m");
         let (mut one, mut two) = (Txn::new(&cluster, 1), Txn::new(&cluster, 2));
@@ -95,7 +95,7 @@ async fn a_deadlock_over_two_nodes_is_broken_within_200_ms() {
     }
 }
 
-/// Signs of life, each second, until the task is aborted.
+/// Sends a heartbeat every second until the task is aborted.
 fn beat(txn: &Txn) -> tokio::task::JoinHandle<()> {
     let mut txn = txn.clone();
     let at = String::from_utf8(txn.meta.anchor.to_vec()).unwrap();
@@ -115,7 +115,7 @@ async fn who_is_waited_for_is_left_alone_for_as_long_as_it_lives() {
     holder.can_forward = true;
     holder.put("k", "v").await.unwrap();
     let alive = beat(&holder);
-    // Earlier in the order: older, or restarted more often.
+    // The waiters have a higher priority than the holder.
     let mut waiters = Vec::new();
     for n in 2..8 {
         let mut waiter = Txn::new(&cluster, n);
@@ -150,7 +150,7 @@ async fn earlier_builds_wait_for_ten_seconds_and_get_an_error() {
     holder.meta.read_ts = holder.meta.write_ts;
     let commit_ts = holder.commit_two_phase(&["k"]).await.unwrap().commit_ts;
     holder.resolve(&["k"], commit_ts).await;
-    // What was answered with a failure does not succeed later.
+    // A commit reported as failed must not succeed later.
     assert_eq!(kind_of(writer.send_raw("k", request).await), ErrorKind::Aborted);
     assert_eq!(cluster.count(Space::History), 0);
 }
@@ -171,7 +171,7 @@ async fn many_intents_of_one_dead_transaction_are_resolved_together() {
     assert_eq!(cluster.count(Space::Lock), 0);
 }
 
-/// Requests that ask again take turns; there is always one among them that finds out what became of the holder.
+/// As waiters resend their requests, one of them must always push the holder.
 #[tokio::test(start_paused = true)]
 async fn the_intents_of_the_dead_are_found_out_by_whoever_waits() {
     for step in [0, 70, 150, 290] {
@@ -195,13 +195,13 @@ async fn the_intents_of_the_dead_are_found_out_by_whoever_waits() {
     }
 }
 
-/// Caught by a seed with a deliberate bug: a write went on trying, and no time passed.
+/// A write must not spin on an intent that cannot be resolved.
 #[tokio::test(start_paused = true)]
 async fn who_needs_gone_what_cannot_be_resolved_is_refused() {
     let cluster = LocalCluster::new();
     let (mut one, mut other) = (Txn::new(&cluster, 1), Txn::new(&cluster, 2));
     one.put("k", "v").await.unwrap();
-    // No resolution is for such a time.
+    // Resolution rejects this timestamp.
     let commit_ts = Some(Timestamp::from_raw(u64::MAX));
     let finished = Finished { commit_ts, ..Finished::default() };
     cluster.server().0.finished.learn(&one.meta.id, &finished);
@@ -210,7 +210,8 @@ async fn who_needs_gone_what_cannot_be_resolved_is_refused() {
     assert_eq!(refused.unwrap_err().reason(), RefusalReason::Unavailable);
 }
 
-/// As the script `writers_of_free_keys`, of one writer, which had earlier places for both keys: it went from the head of one queue to that of the other.
+/// Like the script `writers_of_free_keys`, for one writer with tickets for both keys. It must not
+/// alternate between the two queues forever.
 #[tokio::test(start_paused = true)]
 async fn a_writer_with_earlier_places_for_two_free_keys_goes_on() {
     let cluster = LocalCluster::new();

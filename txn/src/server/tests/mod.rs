@@ -1,5 +1,5 @@
-//! What scripts do not tell well: thousands of keys, values of megabytes, the same for many parameters, nonsense, and futures that are
-//! looked at between two steps. Everything else about the server is in `txn/testdata/server`.
+//! Server tests that scripts express poorly: large inputs, many parameter values, invalid requests
+//! and manually polled futures. All others are in `txn/testdata/server`.
 
 #![allow(clippy::disallowed_methods, reason = "plays the outside world, on tokio's paused clock")]
 
@@ -31,7 +31,7 @@ impl Found for Response {
     }
 }
 
-/// A hand-driven transaction: what a coordinator would keep.
+/// A manually driven transaction with a coordinator's state.
 #[derive(Clone)]
 struct Txn {
     cluster: Arc<LocalCluster>,
@@ -83,7 +83,7 @@ impl Txn {
     fn request(&self, kinds: Vec<RequestKind>) -> BatchRequest {
         BatchRequest {
             txn: Some(self.meta.clone()),
-            // On the gateway's own node the beginning is the first reading.
+            // The start timestamp is the observed timestamp for the gateway's node.
             observed: vec![ObservedTs { node_id: 1, ts: self.meta.min_ts }],
             can_forward: self.can_forward,
             requests: kinds.into_iter().map(|kind| Request { kind: Some(kind) }).collect(),
@@ -101,7 +101,7 @@ impl Txn {
         self.send_raw(at, request).await
     }
 
-    /// Asks again for as long as others are in the way.
+    /// Sends a batch, resending while the response is `Waiting`.
     async fn send_raw(
         &mut self,
         at: &str,

@@ -1,7 +1,7 @@
 use super::*;
 
-/// Of every key: the same as an ascending scan sees, at any time, with old versions, deletions, own writes (of several
-/// sequence numbers, of the same batch), and pages of any size.
+/// Covers several timestamps, old versions, deletions, own writes at several sequence numbers, and
+/// page sizes.
 #[tokio::test(start_paused = true)]
 async fn a_reverse_scan_sees_what_an_ascending_one_sees() {
     let cluster = LocalCluster::new();
@@ -57,7 +57,7 @@ fn gets(keys: &[&str], lock: bool) -> Vec<RequestKind> {
     keys.iter().map(|at| RequestKind::Get(Get { key: key(at), lock, mode: None })).collect()
 }
 
-/// An answer is bounded: what does not fit is neither read nor locked.
+/// Keys that do not fit in the response are neither read nor locked.
 #[tokio::test(start_paused = true)]
 async fn a_full_answer_leaves_the_rest_to_be_asked_again() {
     let cluster = LocalCluster::new();
@@ -80,7 +80,7 @@ async fn a_full_answer_leaves_the_rest_to_be_asked_again() {
     assert_eq!(lengths, [3 << 20, 0, 3 << 20, 3 << 20, 3 << 20]);
 }
 
-/// Keys of a record stay in it.
+/// Responses omit a record's keys.
 #[tokio::test(start_paused = true)]
 async fn a_record_keeps_its_keys_to_itself() {
     let cluster = LocalCluster::new();
@@ -92,7 +92,7 @@ async fn a_record_keeps_its_keys_to_itself() {
     assert_eq!((record.status(), record.keys.len()), (TxnStatus::Committed, 0));
 }
 
-/// Promise 5: nodes are replaced by those of a later build one by one. A gateway of an earlier one knows rows as a list.
+/// During a rolling upgrade, older gateways need unpacked rows.
 #[tokio::test(start_paused = true)]
 async fn a_gateway_of_an_earlier_build_gets_its_rows_as_a_list() {
     let cluster = LocalCluster::new();

@@ -1,4 +1,4 @@
-//! What one command holds, and what goes on beyond it.
+//! Tests of the command size limit and of work that exceeds it.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn batch_of(resolve: Resolve) -> BatchRequest {
     BatchRequest { requests, ..BatchRequest::default() }
 }
 
-/// Resolves as a gateway does: on from where the answers say. How many answers it took.
+/// Follows resume keys as a gateway does. Returns the number of responses.
 async fn resolve_all(cluster: &Arc<LocalCluster>, resolve: Resolve) -> usize {
     let mut resolve = resolve;
     for answers in 1.. {
@@ -51,7 +51,7 @@ async fn a_resolution_stops_where_its_command_is_full() {
     txn.anchor("k0000");
     let keys = names(40);
     for (n, at) in keys.iter().enumerate() {
-        // Up to the largest, and the large ones have large old versions.
+        // Every tenth value has the maximum size, as does its old version.
         let bytes = if n % 10 == 9 { MAX_VALUE_BYTES } else { MIB };
         if n % 10 == 9 {
             let mut old = Txn::new(&cluster, 100 + n as u8);
@@ -89,7 +89,7 @@ async fn a_commit_in_one_phase_counts_the_versions_that_it_moves() {
     requests.push(end(true, true, &[]));
     assert_eq!(kind_of(txn.send("k0000", requests).await), ErrorKind::TooLarge);
     assert_eq!(cluster.count(Space::History), 0, "nothing was done");
-    // Intents alone are small, and the transaction is as alive as before.
+    // The intents alone are small, and the failed commit did not abort the transaction.
     txn.send("k0000", deletions()).await.unwrap();
     txn.meta.read_ts = txn.meta.write_ts;
     txn.commit_two_phase(&["k0000"]).await.unwrap();
@@ -101,11 +101,11 @@ async fn writes_that_no_command_holds_are_refused_whole() {
     let mut txn = Txn::new(&cluster, 1);
     txn.anchor("k0000");
     let three = (1..=3).map(|n| large(&format!("k{n}"), MAX_VALUE_BYTES, n)).collect();
-    // As a payload already: nobody sends so much at a time.
+    // The request itself is too large. No gateway sends this much at once.
     let refused = cluster.try_send(b"k1", txn.request(three)).await.expect_err("too large");
     assert_eq!(refused.reason(), kv::rpc::RefusalReason::Invalid);
     assert_eq!(cluster.count(Space::Lock), 0);
-    // An intent that must keep what savepoints may ask for grows.
+    // An intent grows when it keeps earlier writes for savepoints.
     txn.meta.keep = 2;
     txn.send("k1", vec![large("k1", MAX_VALUE_BYTES, 1)]).await.unwrap();
     txn.send("k1", vec![large("k1", MAX_VALUE_BYTES, 2)]).await.unwrap();
@@ -145,7 +145,7 @@ async fn spans_are_resolved_in_portions_and_others_are_left_alone() {
     assert_eq!(cluster.server().locked_keys(), 1, "the lock beyond the spans");
 }
 
-/// What a large transaction leaves is read as what it becomes, at once, with nobody resolving it.
+/// Readers treat a finished transaction's intents as resolved, without waiting.
 #[tokio::test(start_paused = true)]
 async fn what_finished_transactions_leave_is_in_no_readers_way() {
     let cluster = LocalCluster::new();
@@ -171,14 +171,14 @@ async fn what_finished_transactions_leave_is_in_no_readers_way() {
     let old = page.rows().iter().filter(|row| row.value == "old").count();
     assert_eq!((page.rows().len(), old), (1_000 - 6 - 1 + 2, 2));
     assert!(start.elapsed() < Duration::from_millis(500), "{:?}", start.elapsed());
-    // Nor in that of a refresh: nothing of the aborted one counts, and what committed later does.
+    // So does a refresh: it ignores aborted intents and fails on later committed ones.
     let from_ts = reader.meta.read_ts;
     reader.meta.read_ts += 1_000;
     reader.refresh("a", "z", from_ts).await.unwrap();
     let mut early = Txn::new(&cluster, 3);
     let from_ts = committed.meta.min_ts - 1;
     assert_eq!(kind_of(early.refresh("a", "z", from_ts).await), ErrorKind::RefreshFailed);
-    // A writer has them resolved, many at a time.
+    // A writer resolves them in batches.
     cluster.set_apply_delay(Duration::from_millis(1));
     let mut writer = Txn::new(&cluster, 5);
     writer.anchor("k0000");

@@ -1,5 +1,6 @@
-//! What threads share, in many orders: reads without latches (`server::glance`), which ranges are free of intents (`server::intents`), and
-//! the timestamp cache. What a read shows has to be what was committed by its time, whatever is written meanwhile and afterwards.
+//! Tests thread interleavings of latch-free reads (`server::glance`), intent tracking
+//! (`server::intents`) and the timestamp cache. Each read must return the value committed as of its
+//! timestamp, regardless of concurrent and later writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,10 +21,10 @@ use crate::testing::{LocalCluster, START_MS};
 const KEY: Bytes = Bytes::from_static(b"k");
 /// Enough for each of the deliberate bugs to show.
 const ORDERS: usize = 3_000;
-/// What a pause takes that ends.
+/// Sleeps of this length or more never end.
 const SHORT: Duration = Duration::from_secs(1);
 
-/// No time passes. A short pause is one in which others go on, and a long one does not end.
+/// A frozen clock. A short sleep yields, and a long one never ends.
 struct Still;
 
 impl TimeSource for Still {
@@ -65,7 +66,7 @@ const ALL: [How; 4] = [
     How { is_held: true, is_late: true },
 ];
 
-/// Numbers, with the time of each.
+/// Values with their timestamps.
 type Seen = Vec<(Timestamp, u8)>;
 
 /// Writes, and starts readers at `here` when it is about to commit for the last time.
@@ -83,7 +84,7 @@ async fn write(db: Db, here: Db, is_held: bool) -> (Seen, Vec<JoinHandle<Seen>>)
             readers.extend((0..3).map(|_| spawn(read(here.clone()))));
         }
         written.push((txn.commit().await.expect("nobody else writes"), number));
-        // So the range is found free of intents again, while a reader may stand between two of its steps.
+        // This read marks the range free of intents again, possibly in the middle of another read.
         read(db.clone()).await;
     }
     (written, readers)
@@ -100,9 +101,9 @@ async fn read(db: Db) -> Seen {
     seen
 }
 
-/// How many reads were wrong, of a gateway that has the lease holder at hand and of one that sends requests.
+/// Counts wrong reads from a gateway that uses the fast path and one that sends requests.
 async fn race(mutant: Option<Mutant>, how: How) -> usize {
-    // With each read it is looked for intents.
+    // Scan for intents on every read.
     let memory = Memory { reads_unlooked: 0, read_spans: 3, ..Memory::default() };
     let cluster = LocalCluster::within((Arc::new(Still), Arc::new(Threads), mutant), &[], memory);
     if how.is_late {
@@ -111,7 +112,7 @@ async fn race(mutant: Option<Mutant>, how: How) -> usize {
     }
     let away = Db::new(cluster.env.clone(), cluster.clone(), Config::default());
     let here = away.clone().beside(cluster.server().at_hand());
-    // Whoever comes first reads which locks the range has.
+    // The first regular request loads the range's replicated locks.
     read(away.clone()).await;
     let writer = spawn(write(away.clone(), here.clone(), how.is_held));
     let readers = [here.clone(), here, away].map(|db| spawn(read(db)));
