@@ -1,6 +1,6 @@
-//! What the sessions of this node are doing, for people: `pg_stat_activity`.
+//! Tracks this node's sessions for `pg_stat_activity`.
 //!
-//! A session writes into its own entry and waits for nobody; who looks reads them all.
+//! Each session updates its own entry, independently of other sessions. Readers visit all entries.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,22 +12,22 @@ pub use sql_catalog::function::Addresses;
 /// Bytes that are kept of a statement's text: PostgreSQL's `track_activity_query_size`.
 const QUERY_BYTES: usize = 1_024;
 
-/// How a session is.
+/// A session's state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Doing {
-    /// It runs a statement.
+    /// Running a statement.
     Statement,
-    /// It waits for its client.
+    /// Waiting for the client.
     #[default]
     Nothing,
-    /// It does, in a transaction block.
+    /// Idle in a transaction block.
     Block,
-    /// In one that has failed.
+    /// Idle in a failed transaction block.
     FailedBlock,
 }
 
 impl Doing {
-    /// As PostgreSQL calls it.
+    /// Returns PostgreSQL's name for the state.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Doing::Statement => "active",
@@ -40,26 +40,26 @@ impl Doing {
 
 /// A session's connection, as other sessions reach it.
 pub trait Remote: Send + Sync {
-    /// Its statement is to stop.
+    /// Cancels the running statement.
     fn cancel(&self);
-    /// It is to end, and its statement with it.
+    /// Terminates the connection and its statement.
     fn end(&self);
-    /// Its two ends, if it is over a network.
+    /// Returns the endpoints of a network connection.
     fn addresses(&self) -> Option<Addresses>;
 }
 
 /// A session, as others see it. Times are microseconds since 2000.
 #[derive(Clone)]
 pub(crate) struct Activity {
-    /// Who has connected.
+    /// The login role.
     pub(crate) role: u32,
-    /// Where, with its name.
+    /// The database's ID and name.
     pub(crate) database: (DatabaseId, Arc<str>),
-    /// What the client calls itself.
+    /// The client's `application_name`.
     pub(crate) application: Arc<str>,
     pub(crate) connected: i64,
     pub(crate) doing: Doing,
-    /// When that began.
+    /// Time of the last state change.
     pub(crate) since: i64,
     /// When its transaction began, if it has one.
     pub(crate) transaction: Option<i64>,
@@ -67,15 +67,15 @@ pub(crate) struct Activity {
     pub(crate) statement: Option<i64>,
     /// The beginning of that statement's text.
     pub(crate) query: String,
-    /// Nobody reaches a session that has no connection.
+    /// `None` if the session has no connection and so cannot be signalled.
     pub(crate) connection: Option<Arc<dyn Remote>>,
 }
 
-/// The sessions of a node, by the numbers of their connections.
+/// A node's sessions, by connection ID.
 #[derive(Default)]
 pub(crate) struct Activities(Mutex<BTreeMap<i32, Arc<Mutex<Activity>>>>);
 
-/// A session's entry. It goes with the session.
+/// A session's entry, removed on drop.
 pub(crate) struct Seat {
     all: Arc<Activities>,
     number: i32,
@@ -87,14 +87,14 @@ fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Activity {
-    /// The two ends of its connection, if that is over a network.
+    /// Returns the endpoints of a network connection.
     pub(crate) fn addresses(&self) -> Option<Addresses> {
         self.connection.as_ref()?.addresses()
     }
 }
 
 impl Activities {
-    /// Somebody has connected.
+    /// Registers a new session.
     pub(crate) fn enter(
         self: &Arc<Self>,
         number: i32,
@@ -117,19 +117,19 @@ impl Activities {
         Seat { all: self.clone(), number, own }
     }
 
-    /// The session of this number, if there is one here.
+    /// Looks up a local session by connection ID.
     pub(crate) fn find(&self, number: i32) -> Option<Activity> {
         let own = open(&self.0).get(&number)?.clone();
         Some(open(&own).clone())
     }
 
-    /// Those in a database are to end.
+    /// Terminates all local sessions in `database`.
     pub(crate) fn end_all_in(&self, database: DatabaseId) {
         let there = self.all().into_iter().filter(|(_, of_it)| of_it.database.0 == database);
         there.filter_map(|(_, of_it)| of_it.connection).for_each(|connection| connection.end());
     }
 
-    /// All of them, as they are now.
+    /// Returns a snapshot of all sessions.
     pub(crate) fn all(&self) -> Vec<(i32, Activity)> {
         let all = open(&self.0).clone();
         all.into_iter().map(|(number, own)| (number, open(&own).clone())).collect()
@@ -145,7 +145,7 @@ impl Seat {
         open(&self.own).connection = Some(connection);
     }
 
-    /// A statement begins.
+    /// Records the start of a statement.
     pub(crate) fn begin(&self, now: i64, text: &str, application: &Arc<str>) {
         let mut own = open(&self.own);
         own.query.clear();
@@ -157,7 +157,7 @@ impl Seat {
         own.transaction.get_or_insert(now);
     }
 
-    /// The client has its answer.
+    /// Marks the session idle after it has responded.
     pub(crate) fn rest(&self, now: i64, doing: Doing) {
         let mut own = open(&self.own);
         (own.doing, own.since) = (doing, now);
@@ -170,7 +170,7 @@ impl Seat {
 impl Drop for Seat {
     fn drop(&mut self) {
         let mut all = open(&self.all.0);
-        // A number may have been given anew.
+        // The connection ID may have been reused.
         if all.get(&self.number).is_some_and(|own| Arc::ptr_eq(own, &self.own)) {
             all.remove(&self.number);
         }

@@ -1,33 +1,33 @@
-//! sql: tables. PostgreSQL's dialect and meaning over transactional keys.
+//! sql: PostgreSQL's dialect and semantics over a transactional key-value store.
 //!
-//! The life of a statement, crate by crate and, in this one, module by module:
+//! A statement passes through these crates and modules:
 //!
 //! ```text
-//!  text ─▶ sql-parse ─▶ syntax tree ─▶ sql-planner ─▶ sql-plan (typed, with parameter slots; cached)
-//!                                       ▲ sql-catalog (tables and functions as data)   │
-//!  ResultSink ◀── session (transactions, retry, portals) ◀── sql-exec ◀────────────────┘
+//!  text ─▶ sql-parse ─▶ syntax tree ─▶ sql-planner ─▶ sql-plan (typed, parameterized, cached)
+//!                                       ▲ sql-catalog (tables and functions as data)    │
+//!  ResultSink ◀── session (transactions, retry, portals) ◀── sql-exec ◀─────────────────┘
 //!                   │                                         │ rows as keys and values
-//!                   ├── ddl (changes of the schema)           ▼ txn
+//!                   ├── ddl (schema changes)                  ▼ txn
 //!                   └── catalog (descriptors: store, leases, gates)
 //! ```
 //!
-//! Each crate imports only what stands before it, and the compiler keeps it so. The modules of this one stand
-//! in reading order, too:
+//! Each crate imports only earlier ones, which the compiler enforces. This crate's modules
+//! are also listed in reading order, and each uses only earlier ones:
 //!
-//! | crate | what it is |
+//! | Crate | Contents |
 //! |---|---|
-//! | `sql-values` | types, values, errors; the bounds of memory, work and stack |
-//! | `sql-catalog` | what a statement may name: descriptors, functions as rows of tables. Data and interfaces |
-//! | `sql-functions` | what the functions do |
+//! | `sql-values` | types, values, errors; memory, work and stack limits |
+//! | `sql-catalog` | descriptors and function metadata: data and interfaces |
+//! | `sql-functions` | function implementations |
 //! | `sql-parse` | text to syntax trees |
-//! | `sql-plan` | the plan: nodes, expressions, walks over them |
+//! | `sql-plan` | plan nodes, expressions and traversals |
 //! | `sql-planner` | syntax trees to plans: binder, rules, EXPLAIN |
-//! | `sql-exec` | plans to rows, over a transaction; rows as keys and values |
-//! | `sql` | `activity` (who is doing what), `catalog` (store, leases, gates), `notify`, `settings`, `system`, `work`, `ddl`, `session`: each knows those before it |
+//! | `sql-exec` | plan execution in a transaction; row encoding |
+//! | `sql` | `activity`, `catalog`, `notify`, `settings`, `system`, `work`, `ddl`, `session` |
 //!
-//! Invariants, stated as absences: nothing here knows Raft, ranges, sockets, files, clocks or threads; of these crates
-//! only `sql-exec` and `sql` know transactions. Whatever needs the time or a random number gets it from the transaction
-//! or the session's environment.
+//! These crates do not depend directly on Raft, ranges, sockets, files, clocks or threads. Only
+//! `sql-exec` and `sql` use transactions. Time and randomness come from the transaction or the
+//! session's environment.
 
 mod activity;
 pub mod catalog;

@@ -1,20 +1,22 @@
-//! Runs the scripts of `testdata/logic`: SQL with the results that PostgreSQL gives, through a session over a node's
-//! transactions.
+//! Runs the scripts in `testdata/logic` through a session and compares the results with
+//! PostgreSQL's.
 //!
-//! A script is a list of records, separated by blank lines; `#` begins a comment.
+//! A script is a list of records separated by blank lines. `#` begins a comment.
 //!
 //! ```text
-//! statement ok [tag]            the SQL below completes, with this tag if one is given
-//! statement error 23505 [text]  it fails with this SQLSTATE, and its message contains the text
-//! statement notice 25P01        it completes, with this notice
-//! query [rowsort] [names]       its rows are those below `----`, values separated by ` | `; before them the columns' names
+//! statement ok [tag]            the SQL below succeeds, with this tag if given
+//! statement error 23505 [text]  it fails with this SQLSTATE and a message containing the text
+//! statement notice 25P01        it succeeds with this notice
+//! query [rowsort] [names]       it returns the rows below `----`, values separated by ` | `;
+//!                               with `names`, the column names come first
 //! session name                  the records below run in this session
 //! ```
 //!
-//! A statement with lines below `----` also says all of this, as psql shows it: notices, and an error's detail, hint and objects.
+//! For a statement, lines below `----` give the expected notices and error detail, hint and
+//! objects, in psql's format.
 //!
-//! NULL is written `NULL`, the empty string `(empty)`. `testdata/record.py` records a script again with PostgreSQL's
-//! answers.
+//! NULL is written `NULL` and the empty string `(empty)`. `testdata/record.py` records a script's
+//! results from PostgreSQL.
 
 #![allow(clippy::disallowed_methods, reason = "reads the scripts from the tree")]
 
@@ -35,7 +37,7 @@ use sql::types::{Datum, TextFormat};
 use txn::db::{Config, Db};
 use txn::testing::LocalCluster;
 
-/// Keeps what a text gives.
+/// Collects a query's output.
 #[derive(Default)]
 struct Output {
     columns: Vec<OutputColumn>,
@@ -133,7 +135,7 @@ impl Runner {
         }
     }
 
-    /// What is wrong with a record, if anything.
+    /// Runs a record and describes any mismatch.
     async fn check(&mut self, record: &Record) -> Option<String> {
         let words: Vec<_> = record.head.splitn(4, ' ').collect();
         if let ["session", name] = words.as_slice() {
@@ -197,7 +199,7 @@ impl Runner {
     }
 }
 
-/// Notices, and what belongs to an error, as psql shows it.
+/// Formats notices and error fields as psql does.
 fn told(notices: &[Notice], error: Option<&SqlError>) -> Vec<String> {
     let mut lines = Vec::new();
     for notice in notices {
@@ -230,7 +232,7 @@ struct Record {
     head: String,
     sql: String,
     expected: Vec<String>,
-    /// It has lines below `----`, or none there.
+    /// The record has a `----` section, possibly empty.
     is_told: bool,
 }
 
@@ -301,7 +303,7 @@ async fn a_notice_has_the_call_stack_as_its_context() {
 #[test]
 fn scripts_give_what_they_say() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/logic");
-    // Scripts of another folder, and only those with this in their names.
+    // `SCRIPTS` overrides the directory, and `ONLY` filters by file name.
     let folder = std::env::var("SCRIPTS").map_or(folder, std::path::PathBuf::from);
     let mut paths: Vec<_> = std::fs::read_dir(folder)
         .expect("scripts")

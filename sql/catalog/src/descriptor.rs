@@ -27,7 +27,7 @@ use sequence::SequenceDescriptor;
 use trigger::TriggerDescriptor;
 use view::ViewDescriptor;
 
-/// A table's id, which is also its `oid` in `pg_class`. User tables begin at 16384 like PostgreSQL's objects.
+/// A table's ID, also its `oid` in `pg_class`. User tables start at 16384, as in PostgreSQL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TableId(pub u32);
 
@@ -39,7 +39,8 @@ pub struct IndexId(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ColumnId(pub u16);
 
-/// The number of a new table's primary index. Rows that a job gives another key move to another: see [`TableDescriptor::primary_id`].
+/// The ID of a new table's primary index. A job that changes the primary key moves the rows to
+/// another index: see [`TableDescriptor::primary_id`].
 pub const FIRST_INDEX: IndexId = IndexId(1);
 
 /// Marks the OID of a row type, which is derived from its table's ID.
@@ -53,23 +54,23 @@ pub fn table_of_row_type(oid: u32) -> Option<(u32, bool)> {
 /// Where a table's rows come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TableKind {
-    /// Keys and values.
+    /// Rows stored in the key-value layer.
     Stored,
     /// Made from the catalog when read (`pg_catalog`, `information_schema`).
     Virtual,
-    /// It is a sequence, whose one row says where it stands.
+    /// A sequence, whose single row holds its state.
     Sequence(SequenceDescriptor),
-    /// Its query, whenever it is read.
+    /// A view, whose query runs on each read.
     View,
-    /// It is no relation but a type.
+    /// A user-defined type.
     Type(UserType),
-    /// It is no relation but all functions and procedures of a name.
+    /// All functions and procedures that share a name.
     Routines,
-    /// It is no relation but a collation.
+    /// A collation.
     Collation(&'static NamedCollation),
 }
 
-/// The name that a collation's descriptor has: collations share theirs with nothing else.
+/// Returns the descriptor name for a collation. Collations have their own namespace.
 pub fn collation_name(collation: &str) -> String {
     format!("{collation}\0c")
 }
@@ -80,9 +81,9 @@ pub enum Persistence {
     /// Until it is dropped.
     #[default]
     Permanent,
-    /// UNLOGGED: as long. What PostgreSQL may lose of it in a crash is kept here.
+    /// UNLOGGED: treated as permanent. Unlike in PostgreSQL, the rows survive a crash.
     Unlogged,
-    /// As long as its session, unless a commit ends it.
+    /// Until the session ends, or until commit with ON COMMIT DROP.
     Temporary(OnCommit),
 }
 
@@ -101,7 +102,7 @@ pub enum OnCommit {
 /// A table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableDescriptor {
-    /// Its id, never reused.
+    /// The table ID, never reused.
     pub id: TableId,
     /// Grows with every change.
     pub version: u64,
@@ -113,24 +114,25 @@ pub struct TableDescriptor {
     pub name: String,
     /// Where its rows come from.
     pub kind: TableKind,
-    /// Columns in order of their numbers, and those of a transition behind them; dropped ones are gone, their numbers stay free.
+    /// Columns in ID order, then the hidden columns of a `Transition`. Dropped columns are removed,
+    /// and their IDs are not reused.
     pub columns: Vec<ColumnDescriptor>,
-    /// Indexes, the primary one first. A stored table always has one; without a declared primary key it is over a
-    /// hidden column.
+    /// Indexes, primary first. A stored table without a declared primary key has its primary index
+    /// on a hidden column.
     pub indexes: Vec<IndexDescriptor>,
-    /// Indexes that writers maintain while their entries are being made, and nobody reads (`build`).
+    /// Indexes being backfilled (`build`). Writers maintain them; readers ignore them.
     pub building: Vec<IndexDescriptor>,
-    /// How its rows lie.
+    /// The physical row layout.
     pub layout: Layout,
-    /// Checks.
+    /// Check constraints.
     pub checks: Vec<CheckDescriptor>,
-    /// What its rows refer to.
+    /// Outgoing foreign keys.
     pub foreign_keys: Vec<ForeignKeyDescriptor>,
-    /// The foreign keys that refer to it, its own too.
+    /// Incoming foreign keys, including self-references.
     pub references: Vec<ReferenceDescriptor>,
-    /// The query behind a view, or a materialized one: that is a stored table.
+    /// The query of a view or materialized view. A materialized view is a stored table.
     pub view: Option<ViewDescriptor>,
-    /// How it is related to other tables.
+    /// Inheritance and partitioning.
     pub family: Family,
     /// The functions and procedures of a name, in the order of their oids.
     pub routines: Vec<RoutineDescriptor>,
@@ -139,11 +141,11 @@ pub struct TableDescriptor {
     /// OIDs of the foreign keys, from or to this table, that DISABLE TRIGGER ALL has switched off
     /// for writes to this table.
     pub disabled_foreign_keys: Vec<u32>,
-    /// How long it lasts.
+    /// Permanent, unlogged or temporary.
     pub persistence: Persistence,
-    /// Whose it is, and what others may do with it.
+    /// The owner and granted privileges.
     pub rights: TableRights,
-    /// Who there is, of the one descriptor that says so ([`roles::ROLES`]).
+    /// The cluster's roles. Set only in the [`roles::ROLES`] descriptor.
     pub roles: Option<Roles>,
     /// Next column number.
     pub next_column: u16,
@@ -158,45 +160,45 @@ pub struct TableDescriptor {
 /// A column.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ColumnDescriptor {
-    /// Its number.
+    /// The column ID.
     pub id: ColumnId,
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// Its type.
+    /// The column type.
     pub ty: SqlType,
-    /// Takes no NULL.
+    /// Declared NOT NULL.
     pub not_null: bool,
     /// The default's expression as bound SQL; none means NULL.
     pub default: Option<String>,
-    /// What rows have that were written before the column was added; none means NULL.
+    /// The value for rows written before the column was added. `None` means NULL.
     pub missing: Option<Datum>,
     /// Not in `*` (the hidden primary key).
     pub hidden: bool,
-    /// It is computed from the row's other columns by this expression.
+    /// The expression of a generated column.
     pub generated: Option<String>,
-    /// It is an identity column: the default is its sequence's next value.
+    /// Set for an identity column, whose default is its sequence's next value.
     pub identity: Option<Identity>,
-    /// It is there only because a table has it that this one inherits from.
+    /// True if the column is only inherited, not declared locally.
     pub inherited: bool,
 }
 
-/// Who gives the values of an identity column.
+/// The source of an identity column's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Identity {
     /// The sequence alone (GENERATED ALWAYS).
     Always,
-    /// Whoever writes the row, or else the sequence (GENERATED BY DEFAULT).
+    /// The sequence, unless the statement supplies a value (GENERATED BY DEFAULT).
     ByDefault,
 }
 
-/// An index: the rows' key in some order.
+/// An ordered index on a table.
 #[derive(Clone, Debug, PartialEq)]
 pub struct IndexDescriptor {
-    /// Its number.
+    /// The index ID.
     pub id: IndexId,
     /// Its oid in `pg_class`.
     pub oid: u32,
-    /// Its name; the primary key's and unique constraints' too.
+    /// The index name, shared with its primary key or unique constraint.
     pub name: String,
     /// No two rows with equal, non-NULL keys.
     pub unique: bool,
@@ -204,25 +206,26 @@ pub struct IndexDescriptor {
     pub constraint: bool,
     /// Is the declared primary key.
     pub primary: bool,
-    /// When a constraint that may be broken for a while is checked. Such an index is not `unique`: its entries are those of
-    /// one that is not, and are counted when it is checked.
+    /// When the constraint is checked. A deferrable index is not `unique`: it stores non-unique
+    /// entries, and the check counts them.
     pub deferral: Deferral,
-    /// Key columns with direction: true is descending. Primary keys are ascending. An expression is a hidden column that is
-    /// generated by it.
+    /// Key columns and directions (true is descending). Primary keys are ascending. An expression
+    /// is represented by a hidden generated column.
     pub key: Vec<(ColumnId, bool)>,
-    /// Places in the key of which NULLS FIRST was said although they ascend, or NULLS LAST although they descend. In name: entries lie as
-    /// they do without that, and who wants the other order of a column that may be NULL sorts.
+    /// Key positions declared ASC NULLS FIRST or DESC NULLS LAST. Entries are still stored in the
+    /// default order, so a query that needs the declared order of a nullable column must sort.
     pub other_nulls: Vec<usize>,
-    /// A partial index: its last column is a hidden one, which is generated as true where the condition holds, and else as
-    /// NULL. So rows that it is not about have entries too, and are in nobody's way.
+    /// True for a partial index. Its last key column is hidden, and is true where the predicate
+    /// holds and NULL elsewhere. Excluded rows therefore have entries too, but never conflict.
     pub partial: bool,
-    /// Columns that are kept with it (INCLUDE), in name.
+    /// INCLUDE columns. Recorded only; entries do not store them.
     pub include: Vec<ColumnId>,
-    /// NULLS NOT DISTINCT, of a unique one: keys with NULLs are equal as others are.
+    /// NULLS NOT DISTINCT: the uniqueness check treats NULLs as equal.
     pub nulls_equal: bool,
-    /// Of a hash-sharded one: over how many buckets its entries are spread, by a hash of their key columns. Else zero.
+    /// The bucket count of a hash-sharded index, or zero. A hash of the key columns selects the
+    /// bucket.
     pub buckets: u8,
-    /// Of a partition: the oid of the index that it is a part of.
+    /// On a partition, the OID of the parent index.
     pub parent: Option<u32>,
     /// Declared with USING hash. This and the next two fields do not affect the entries.
     pub is_hash: bool,
@@ -232,37 +235,38 @@ pub struct IndexDescriptor {
     pub options: Vec<(String, String)>,
 }
 
-/// Whether a constraint may be broken for a while.
+/// Whether a constraint check can be deferred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Deferral {
     /// NOT DEFERRABLE.
     #[default]
     Never,
-    /// DEFERRABLE: until the end of the statement, or of the transaction if that asks for it.
+    /// DEFERRABLE: checked at statement end, or at commit if the transaction defers it.
     Allowed,
-    /// INITIALLY DEFERRED: until the end of the transaction, unless that asks for the other.
+    /// INITIALLY DEFERRED: checked at commit, unless the transaction sets it to IMMEDIATE.
     Initially,
 }
 
 /// A check constraint.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CheckDescriptor {
-    /// Its name.
+    /// The constraint name.
     pub name: String,
     /// The condition as bound SQL.
     pub expr: String,
     /// The columns that it reads.
     pub columns: Vec<ColumnId>,
-    /// Rows of before satisfy it too.
+    /// True if existing rows have been validated.
     pub validated: bool,
-    /// It is there only because a table has it that this one inherits from.
+    /// True if the constraint is only inherited, not declared locally.
     pub inherited: bool,
     /// NO INHERIT: tables that inherit from this one do not have it.
     pub no_inherit: bool,
 }
 
 impl ColumnDescriptor {
-    /// True iff it is, in a table above or below, what the other column is: by its name, or by what it is computed by.
+    /// Returns whether this matches a column of an ancestor or descendant table, by name or, if
+    /// hidden, by expression.
     pub fn is_counterpart(&self, other: &ColumnDescriptor) -> bool {
         match (self.hidden, other.hidden) {
             (false, false) => self.name == other.name,
@@ -274,12 +278,13 @@ impl ColumnDescriptor {
         }
     }
 
-    /// It is the key that rows have without a declared one: unique by itself, and given by nobody.
+    /// Returns whether this is the automatic, unique row ID of a table without a declared primary
+    /// key.
     pub fn is_row_id(&self) -> bool {
         self.hidden && self.generated.is_none()
     }
 
-    /// A column that takes anything of its type.
+    /// Creates a column without constraints.
     pub fn new(id: ColumnId, name: impl Into<String>, ty: SqlType) -> Self {
         ColumnDescriptor {
             id,
@@ -297,7 +302,7 @@ impl ColumnDescriptor {
 }
 
 impl IndexDescriptor {
-    /// An index that only orders.
+    /// Creates a plain, non-unique index.
     pub fn new(id: IndexId, oid: u32, name: impl Into<String>, key: Vec<(ColumnId, bool)>) -> Self {
         IndexDescriptor {
             id,
@@ -320,7 +325,7 @@ impl IndexDescriptor {
         }
     }
 
-    /// True iff NULLs are declared to come first at this place of the key.
+    /// Returns whether this key position is declared to sort NULLs first.
     pub fn has_nulls_first(&self, at: usize) -> bool {
         self.key
             .get(at)
@@ -337,13 +342,13 @@ impl IndexDescriptor {
         &self.key[..self.key.len() - usize::from(self.partial && !self.key.is_empty())]
     }
 
-    /// A NULL in the key column at this place makes the key unlike any other.
+    /// Returns whether a NULL at this key position exempts the row from uniqueness.
     pub fn sets_apart(&self, at: usize) -> bool {
-        // The last column of a partial one is NULL where its condition does not hold.
+        // The last column of a partial index is NULL where the predicate does not hold.
         !self.nulls_equal || self.partial && at + 1 == self.key.len()
     }
 
-    /// No two rows may have equal keys, if not at any time, then when it is checked.
+    /// Returns whether the index enforces uniqueness, immediately or deferred.
     pub fn demands_unique(&self) -> bool {
         self.unique || self.deferral != Deferral::Never
     }
@@ -381,13 +386,13 @@ impl TableDescriptor {
         }
     }
 
-    /// With these columns.
+    /// Sets the columns.
     pub fn with_columns(self, columns: Vec<ColumnDescriptor>) -> Self {
         let last = columns.iter().map(|column| column.id.0).max().unwrap_or(0);
         TableDescriptor { next_column: last + 1, columns, ..self }
     }
 
-    /// Where its keys are.
+    /// Returns the IDs that determine the table's key prefix.
     pub fn place(&self) -> TablePlace {
         self.database.place(self.id)
     }
@@ -397,7 +402,8 @@ impl TableDescriptor {
         self.columns.iter().position(|column| column.id == id)
     }
 
-    /// What a column is to users: its name; of a hidden one the expression that an index is over, or the column that it carries.
+    /// Returns a column's display name. A hidden column shows its index expression or the column it
+    /// shadows.
     pub fn shown_name<'t>(&'t self, column: &'t ColumnDescriptor) -> Cow<'t, str> {
         match (self.layout.carrier(column.id), &column.generated) {
             (Some(carrier), _) => Cow::Borrowed(&carrier.shown),
@@ -406,17 +412,19 @@ impl TableDescriptor {
         }
     }
 
-    /// True iff a column that is generated keeps the value that a row has, if it has one: it carries a default.
+    /// Returns whether this is a shadow column with a default, which keeps a value once the row has
+    /// one.
     pub fn is_generated_once(&self, column: &ColumnDescriptor) -> bool {
         self.layout.carrier(column.id).is_some() && column.default.is_some()
     }
 
-    /// The number of the index that has the rows.
+    /// Returns the ID of the primary index.
     pub fn primary_id(&self) -> IndexId {
         self.primary().map_or(FIRST_INDEX, |index| index.id)
     }
 
-    /// The index whose keys the entries of another tell, and which is its own: the primary one, or the one that rows are moving to.
+    /// Returns the primary index that `index` points into: the current one, or the one being built.
+    /// A primary index maps to itself.
     pub fn primary_for(&self, index: &IndexDescriptor) -> Option<&IndexDescriptor> {
         let moves = self.layout.transition.as_ref().is_some_and(|transition| transition.moves_rows);
         match moves && self.building.iter().any(|building| building.id == index.id) {
@@ -430,7 +438,7 @@ impl TableDescriptor {
         self.primary_for(index).is_some_and(|primary| primary.id == index.id)
     }
 
-    /// The foreign keys that users have been told of: not those that a transition is on its way to.
+    /// Returns the user-visible foreign keys, excluding those pending in a `Transition`.
     pub fn declared_foreign_keys(&self) -> impl Iterator<Item = &ForeignKeyDescriptor> {
         let pending = self.layout.transition.as_ref().map(|transition| &transition.foreign_keys);
         self.foreign_keys
@@ -443,12 +451,13 @@ impl TableDescriptor {
         self.indexes.first()
     }
 
-    /// The declared primary key. Rows lie in its order, unless it is deferrable: then they lie by a hidden column.
+    /// Returns the declared primary key. Rows are stored in its order, or by a hidden column if it
+    /// is deferrable.
     pub fn primary_key(&self) -> Option<&IndexDescriptor> {
         self.indexes.iter().find(|index| index.primary)
     }
 
-    /// The names of its constraints, NOT NULL apart.
+    /// Returns the names of all constraints except NOT NULL.
     pub fn constraint_names(&self) -> impl Iterator<Item = &str> {
         let indexes = self.maintained().filter(|index| index.constraint);
         let checks = self.checks.iter().map(|check| check.name.as_str());
@@ -456,7 +465,7 @@ impl TableDescriptor {
         indexes.map(|index| index.name.as_str()).chain(checks).chain(keys)
     }
 
-    /// True iff what is written to it concerns constraints that are checked when the statement is done.
+    /// Returns whether writes need end-of-statement constraint checks.
     pub fn is_watched(&self) -> bool {
         let is_deferrable = |index: &IndexDescriptor| index.deferral != Deferral::Never;
         !self.foreign_keys.is_empty()
@@ -464,17 +473,17 @@ impl TableDescriptor {
             || self.maintained().any(is_deferrable)
     }
 
-    /// The place of the column that a column of a table above or below this one is here.
+    /// Returns the position of the column that matches one of an ancestor or descendant table.
     pub fn counterpart(&self, column: &ColumnDescriptor) -> Option<usize> {
         self.columns.iter().position(|own| own.is_counterpart(column))
     }
 
-    /// It has no rows itself: they are its partitions'.
+    /// Returns whether the table is partitioned, and so stores no rows itself.
     pub fn is_partitioned(&self) -> bool {
         self.family.partitioning.is_some()
     }
 
-    /// Other tables have rows of it.
+    /// Returns whether the table is partitioned or has inheritance children.
     pub fn has_family(&self) -> bool {
         self.is_partitioned() || !self.family.children.is_empty()
     }
@@ -484,12 +493,12 @@ impl TableDescriptor {
         self.indexes.iter().chain(&self.building)
     }
 
-    /// It goes with its session.
+    /// Returns whether the relation is temporary.
     pub fn is_temporary(&self) -> bool {
         matches!(self.persistence, Persistence::Temporary(_))
     }
 
-    /// What it is as a sequence, if it is one.
+    /// Returns the sequence definition, if this is a sequence.
     pub fn sequence(&self) -> Option<&SequenceDescriptor> {
         match &self.kind {
             TableKind::Sequence(sequence) => Some(sequence),
@@ -497,7 +506,7 @@ impl TableDescriptor {
         }
     }
 
-    /// What it is as a type, if it is one.
+    /// Returns the type definition, if this is a type.
     pub fn user_type(&self) -> Option<UserType> {
         match self.kind {
             TableKind::Type(ty) => Some(ty),
@@ -505,7 +514,7 @@ impl TableDescriptor {
         }
     }
 
-    /// What it is as a collation, if it is one.
+    /// Returns the collation, if this describes one.
     pub fn collation(&self) -> Option<&'static NamedCollation> {
         match self.kind {
             TableKind::Collation(collation) => Some(collation),
@@ -513,17 +522,17 @@ impl TableDescriptor {
         }
     }
 
-    /// It is no relation but a type.
+    /// Returns whether this describes a type.
     pub fn is_type(&self) -> bool {
         matches!(self.kind, TableKind::Type(_))
     }
 
-    /// It is something that has rows, or has a row.
+    /// Returns whether this is a table, view or sequence.
     pub fn is_relation(&self) -> bool {
         !matches!(self.kind, TableKind::Type(_) | TableKind::Routines | TableKind::Collation(_))
     }
 
-    /// What kind of privileges there are on it.
+    /// Returns the object class for privilege checks.
     pub fn securable(&self) -> Securable {
         match self.kind {
             TableKind::Sequence(_) => Securable::Sequence,
@@ -532,7 +541,7 @@ impl TableDescriptor {
         }
     }
 
-    /// What it is among all that has a name.
+    /// Returns the kind of object described.
     pub fn object_kind(&self) -> ObjectKind {
         match self.kind {
             TableKind::Stored if self.view.is_some() => ObjectKind::MaterializedView,
@@ -551,7 +560,7 @@ impl TableDescriptor {
     }
 }
 
-/// What may have a name in a schema: they share their names.
+/// The kinds of named object. Unless noted, they share one namespace per schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ObjectKind {
     /// A table.
@@ -564,18 +573,18 @@ pub enum ObjectKind {
     View,
     /// A materialized view.
     MaterializedView,
-    /// A schema: its name is in none.
+    /// A schema, which is not itself in a schema.
     Schema,
     /// A type.
     Type,
-    /// All functions and procedures of a name, which is none of those that the others share (`routine::group_name`).
+    /// All functions and procedures with one name, in a separate namespace (`routine::group_name`).
     Routines,
-    /// A collation, likewise ([`collation_name`]).
+    /// A collation, in a separate namespace ([`collation_name`]).
     Collation,
 }
 
 impl ObjectKind {
-    /// It has a descriptor of its own, and leases on it.
+    /// Returns whether such objects have their own descriptor and schema leases.
     pub fn has_descriptor(self) -> bool {
         match self {
             ObjectKind::Index | ObjectKind::Schema => false,
@@ -589,7 +598,7 @@ impl ObjectKind {
         }
     }
 
-    /// What it is called, with its article.
+    /// Returns the noun for messages, with its article.
     pub fn noun(self) -> &'static str {
         match self {
             ObjectKind::Table => "a table",
@@ -604,7 +613,7 @@ impl ObjectKind {
         }
     }
 
-    /// The kind that DROP has this word for, in any case.
+    /// Parses a DROP keyword, ignoring case.
     pub fn with_keyword(word: &str) -> Option<ObjectKind> {
         let all = [
             ObjectKind::Table,
@@ -617,7 +626,7 @@ impl ObjectKind {
         all.into_iter().find(|kind| kind.keyword().eq_ignore_ascii_case(word))
     }
 
-    /// The word that DROP has for it.
+    /// Returns the keyword used in DROP.
     pub fn keyword(self) -> &'static str {
         match self {
             ObjectKind::Table => "TABLE",
@@ -633,13 +642,13 @@ impl ObjectKind {
     }
 }
 
-/// What has a name.
+/// A named catalog object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Object {
-    /// What it is.
+    /// The object kind.
     pub kind: ObjectKind,
-    /// Its oid.
+    /// The object's OID.
     pub oid: u32,
-    /// The table that it is, or that it belongs to.
+    /// The ID of the object's descriptor, or of its owning table.
     pub table: TableId,
 }

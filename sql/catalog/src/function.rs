@@ -1,8 +1,8 @@
-//! What can be called: functions, operators, casts and aggregates, as the binder resolves them, the executor runs them,
-//! and `pg_catalog` shows them. With PostgreSQL's names and OIDs.
+//! Definitions of functions, operators, casts and aggregates, with PostgreSQL's names and OIDs.
+//! Used by the binder, the executor and `pg_catalog`.
 //!
-//! What they do is said elsewhere (`sql-functions`), which hands in its tables as a [`Registry`]: nothing that plans or
-//! runs statements is built anew when a function's body changes.
+//! `sql-functions` supplies the implementations as a [`Registry`], so changing a function body does
+//! not rebuild the planner or executor.
 
 mod polymorphic;
 mod registry;
@@ -21,7 +21,7 @@ use sql_values::types::{ARRAY_LEN_MAX, Datum, SqlType, TextFormat, TextStyle, Zo
 
 use crate::CatalogView;
 
-/// Bytes that a value has at most: PostgreSQL's bound of an allocation.
+/// Maximum size of a value in bytes: PostgreSQL's allocation limit.
 pub const VALUE_LEN_MAX: usize = 0x3fff_ffff;
 
 /// How freely a call may be moved or repeated.
@@ -29,25 +29,26 @@ pub const VALUE_LEN_MAX: usize = 0x3fff_ffff;
 pub enum Volatility {
     /// The same arguments always give the same result: may be folded when planning.
     Immutable,
-    /// The same within a statement.
+    /// The same arguments give the same result within a statement.
     Stable,
-    /// Every call counts.
+    /// Every call must be evaluated.
     Volatile,
 }
 
-/// What functions may ask of the session, and do to it.
+/// The session interface available to functions.
 pub trait SessionState: Sync {
     /// A setting's value, as SHOW gives it.
     fn setting(&self, name: &str) -> Option<String>;
-    /// Says something to who listens on a channel, when the transaction commits.
+    /// Queues a notification for delivery at commit.
     fn say(&self, channel: &str, payload: &str) -> SqlResult<()>;
     /// The channels on which the session listens.
     fn channels(&self) -> Vec<String>;
-    /// Which part is full, from 0 to 1, of the room for what was said and not heard.
+    /// Returns the used fraction of the notification queue, from 0 to 1.
     fn unheard(&self) -> f64;
     /// The connections for which a connection waits.
     fn blockers(&self, connection: i32) -> Vec<i32>;
-    /// Stops the statement of another connection, or ends it. False: there is none of this number.
+    /// Cancels another connection's statement, or terminates the connection if `ends`. Returns
+    /// false if it does not exist.
     fn signal(&self, connection: i32, ends: bool) -> SqlResult<bool>;
     /// The two ends of the session's connection, if that is over a network.
     fn addresses(&self) -> Option<Addresses> {
@@ -61,29 +62,29 @@ pub trait SessionState: Sync {
     fn statement(&self) -> Option<String> {
         None
     }
-    /// How many triggers are being called, each within the one before.
+    /// Returns the trigger nesting depth.
     fn trigger_depth(&self) -> i32 {
         0
     }
-    /// What `setseed` seeds.
+    /// Returns the random generator that `setseed` seeds.
     fn generator(&self) -> Option<&Generator> {
         None
     }
 }
 
-/// The state of a session's own generator of numbers; none until it is seeded.
+/// A session's random generator state; `None` until seeded.
 pub type Generator = Mutex<Option<[u64; 2]>>;
 
 /// The two ends of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Addresses {
-    /// The client's.
+    /// The client address.
     pub client: SocketAddr,
-    /// The node's.
+    /// The server address.
     pub server: SocketAddr,
 }
 
-/// Where there is no session: while constants are computed, and in tests.
+/// A stub session for constant folding and tests.
 pub struct NoSession;
 
 impl SessionState for NoSession {
@@ -112,45 +113,43 @@ impl SessionState for NoSession {
     }
 }
 
-/// What a call may ask of its surroundings: never the operating system.
+/// The environment of a function call. Functions use it instead of the operating system.
 #[derive(Clone, Copy)]
 pub struct EvalContext<'a> {
     /// When the statement began, in microseconds since 2000-01-01 UTC.
     pub statement_time: i64,
     /// When the transaction began.
     pub transaction_time: i64,
-    /// The wall clock now (`clock_timestamp`).
-    ///
-    /// Every call gives a later one.
+    /// Reads the wall clock (`clock_timestamp`). Strictly increasing.
     pub clock: &'a (dyn Fn() -> i64 + Sync),
     /// 64 random bits (`random`, `gen_random_uuid`).
     pub random: &'a (dyn Fn() -> u64 + Sync),
     /// The session's time zone, as an IANA name.
     pub time_zone: &'a str,
-    /// What the session chooses of how values look as text.
+    /// The session's text formatting settings.
     pub style: TextStyle,
     /// The catalog (`regclass`, `pg_table_is_visible`, `current_schema`).
     pub catalog: &'a dyn CatalogView,
-    /// What can be called, and how values are cast.
+    /// Built-in functions and casts.
     pub functions: &'static Registry,
     /// The session (`current_setting`, `set_config`).
     pub session: &'a dyn SessionState,
     /// The number of the session's connection (`pg_backend_pid`); zero is none.
     pub backend_pid: i32,
-    /// Stops the statement; counts what functions do.
+    /// Tracks work done and signals cancellation.
     pub interrupt: &'a Interrupt,
-    /// The statement's memory, for what functions make.
+    /// The statement's memory pool.
     pub memory: &'a Pool,
 }
 
 impl EvalContext<'_> {
-    /// Counts work of a loop that does not end soon. Fails if the statement was asked to stop.
+    /// Accounts for work in a long loop. Fails if the statement was cancelled.
     pub fn spend(&self, units: usize) -> SqlResult<()> {
         self.interrupt.spend(u32::try_from(units).unwrap_or(u32::MAX / 2))
     }
 
-    /// Counts the bytes of a value that is about to be made. What does not fit in a statement fails with 53200, what is
-    /// longer than any value may be with 54000.
+    /// Reserves memory for a new value. Fails with 53200 above the statement's budget, or 54000
+    /// above the maximum value size.
     pub fn reserve(&self, bytes: usize) -> SqlResult<()> {
         if bytes <= SMALL_BYTES {
             return Ok(());
@@ -163,19 +162,19 @@ impl EvalContext<'_> {
         self.interrupt.spend_bytes(bytes)
     }
 
-    /// Counts a further piece of a value that grows.
+    /// Reserves more memory for a growing value.
     pub fn reserve_piece(&self, bytes: usize) -> SqlResult<()> {
         self.memory.add_scratch(bytes)?;
         self.interrupt.spend_bytes(bytes)
     }
 
-    /// The same for so many elements of an array.
+    /// Reserves memory for `count` array elements.
     pub fn reserve_elements(&self, count: usize) -> SqlResult<()> {
         if count > ARRAY_LEN_MAX {
             let text = format!("array size exceeds the maximum allowed ({ARRAY_LEN_MAX})");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
         }
-        // Twice: most arrays are made of a vector.
+        // Doubled, because most arrays are copied from a vector.
         let bytes = count.saturating_mul(2 * size_of::<Datum>());
         if bytes <= SMALL_BYTES {
             return Ok(());
@@ -189,12 +188,12 @@ impl EvalContext<'_> {
         Zone::of_setting(self.time_zone).unwrap_or(Zone::UTC)
     }
 
-    /// What text of values depends on.
+    /// Returns the settings for text input and output.
     pub fn text_format(&self) -> TextFormat {
         TextFormat { zone: self.zone(), now: self.transaction_time, style: self.style }
     }
 
-    /// Casts a value as a plan's cast means it. NULL stays NULL.
+    /// Casts a value with the semantics of `Expr::Cast`. NULL stays NULL.
     pub fn cast(
         &self,
         value: Datum,
@@ -214,92 +213,92 @@ impl EvalContext<'_> {
 /// A scalar function's body. Strict functions are never called with a NULL.
 pub type ScalarFn = fn(&EvalContext<'_>, &[Datum]) -> SqlResult<Datum>;
 
-/// What a call asks of a sequence, by its oid.
+/// An operation on a sequence, identified by OID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SequenceRequest {
     /// The next value (`nextval`).
     Next(u32),
     /// The value that this session has taken last (`currval`).
     Current(u32),
-    /// That of the sequence from which this session has taken a value last (`lastval`).
+    /// This session's most recent value from any sequence (`lastval`).
     Latest,
-    /// To stand at a value, which has been taken or not (`setval`).
+    /// Sets the position (`setval`).
     Set {
         /// The sequence.
         id: u32,
         /// The value.
         value: i64,
-        /// The next one is that after it.
+        /// True if `nextval` advances past `value`.
         is_called: bool,
     },
-    /// The last value that anybody has taken; NULL if nobody has (`pg_sequence_last_value`).
+    /// The last value allocated by any session, or NULL (`pg_sequence_last_value`).
     Last(u32),
 }
 
-/// What an advisory lock is known by. The kinds never meet.
+/// An advisory lock key. Different variants never conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AdvisoryKey {
-    /// One number.
+    /// One 64-bit key.
     One(i64),
-    /// Two smaller ones.
+    /// Two 32-bit keys.
     Two(i32, i32),
-    /// What LOCK TABLE takes of a table, and no function can name.
+    /// The key for LOCK TABLE. SQL functions cannot name it.
     Table(u32),
-    /// The same for the mode that keeps only its like away: SHARE UPDATE EXCLUSIVE.
+    /// The key for the self-conflicting SHARE UPDATE EXCLUSIVE mode of LOCK TABLE.
     TableUpkeep(u32),
     /// Held by the transaction that has exported the snapshot with this raw timestamp.
     Snapshot(u64),
 }
 
-/// What a call asks of the session's advisory locks.
+/// An operation on the session's advisory locks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AdvisoryRequest {
-    /// A lock.
+    /// Acquires a lock.
     Lock {
-        /// Which.
+        /// The lock key.
         key: AdvisoryKey,
-        /// Others may share it.
+        /// Shared rather than exclusive.
         shared: bool,
-        /// It ends with the transaction, not with the session.
+        /// Released at transaction end rather than session end.
         of_transaction: bool,
-        /// Others are waited for; or the answer is whether it was to be had at once.
+        /// Wait for the lock. If false, return whether it was acquired immediately.
         wait: bool,
     },
-    /// To give back a lock of the session's: was there one?
+    /// Releases a session lock and returns whether it was held.
     Unlock {
-        /// Which.
+        /// The lock key.
         key: AdvisoryKey,
-        /// It was taken so.
+        /// True if the lock is shared.
         shared: bool,
     },
-    /// To give back all locks of the session's.
+    /// Releases all session locks.
     UnlockAll,
-    /// To export the transaction's snapshot. The answer is its identifier.
+    /// Exports the transaction's snapshot and returns its identifier.
     ExportSnapshot,
 }
 
-/// A function that a user wrote in SQL: whoever runs the caller's statement runs its statements.
+/// A user-defined function. The executor of the calling statement runs its body.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Written {
-    /// The descriptor that has its text.
+    /// The ID of the descriptor that holds the body.
     pub group: u32,
-    /// Names of its arguments, by which calls and the text may use them; empty for one that has none.
+    /// Argument names; empty for an unnamed argument.
     pub names: Vec<String>,
-    /// Expressions for its last arguments, where a call leaves them out.
+    /// Default expressions for the trailing arguments.
     pub defaults: Vec<String>,
-    /// Names of the columns of its rows; of one that gives values, the name that they have, if any.
+    /// Output column names. For a scalar result, its name, if any.
     pub columns: Vec<String>,
-    /// Their types, which may be what a call makes of them.
+    /// Output column types, possibly polymorphic.
     pub outputs: Vec<ParamType>,
-    /// It gives any number of them.
+    /// True if it returns a set.
     pub is_set: bool,
-    /// CALL calls it, and nobody else.
+    /// True for a procedure, which only CALL can invoke.
     pub is_procedure: bool,
-    /// It may write.
+    /// True if the body may write.
     pub writes: bool,
 }
 
-/// A function by its oid; of one that a user wrote, with the descriptor that has it.
+/// A function's OID, with its descriptor ID if user-defined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Callable {
     /// The descriptor; zero for one that is built in.
@@ -308,55 +307,55 @@ pub struct Callable {
     pub oid: u32,
 }
 
-/// An aggregate that a user made of functions: each row makes the next state of the one before.
+/// A user-defined aggregate, which folds rows with a transition function.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Folded {
-    /// The descriptor that has it.
+    /// The descriptor ID.
     pub group: u32,
     /// The type of the state.
     pub state: ParamType,
     /// The state before the first row, as text; NULL if there is none.
     pub start: Option<String>,
-    /// What gives the next state of one and of a row's arguments.
+    /// The state transition function.
     pub step: Callable,
-    /// What gives the result of the last state, unless that is it.
+    /// The final function. Without one, the state is the result.
     pub end: Option<Callable>,
-    /// That takes the aggregate's arguments too, all of them NULL: they say its type.
+    /// The final function also receives NULLs for the aggregate's arguments, to resolve its type.
     pub end_takes_all: bool,
 }
 
-/// A call of a function that a user wrote.
+/// A call to a user-defined function.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WrittenCall {
     /// The function.
     pub function: &'static Function,
     /// The values of its arguments.
     pub args: Vec<Datum>,
-    /// Their types.
+    /// The argument types.
     pub types: Vec<SqlType>,
-    /// The type of its result; of one that gives records of whatever fields the caller says, those of the fields.
+    /// The result type, or the field types if the caller supplies a column definition list.
     pub result: Vec<SqlType>,
 }
 
-/// What a call asks that only whoever runs the statement can answer.
+/// A request that a function delegates to the statement's executor.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Question {
-    /// Of a sequence.
+    /// A sequence operation.
     Sequence(SequenceRequest),
-    /// Of the session's advisory locks.
+    /// An advisory lock operation.
     Advisory(AdvisoryRequest),
-    /// To wait for so many microseconds.
+    /// Sleeps for this many microseconds.
     Sleep(u64),
-    /// The number of the transaction.
+    /// Returns the transaction ID.
     Transaction {
-        /// Not as a `bigint`.
+        /// Return `xid8` rather than `bigint`.
         as_xid8: bool,
     },
-    /// How many bytes something has.
+    /// Returns an object's size in bytes.
     Size(Measured),
-    /// The value of a function that a user wrote.
+    /// Calls a user-defined function.
     Written(Box<WrittenCall>),
-    /// To change a setting of the session.
+    /// Changes a session setting.
     Setting(Box<SettingChange>),
 }
 
@@ -371,16 +370,16 @@ pub struct SettingChange {
     pub local: bool,
 }
 
-/// What is asked for its size.
+/// The target of a size request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Measured {
-    /// What is not there: its size is NULL.
+    /// A missing object, whose size is NULL.
     Nothing,
     /// Some indexes of a table, together.
     Indexes {
         /// The id of the table's database.
         database: u32,
-        /// Its own.
+        /// The table ID.
         table: u32,
         /// The numbers of the indexes.
         indexes: Vec<u32>,
@@ -389,10 +388,10 @@ pub enum Measured {
     Database(u32),
 }
 
-/// A body that asks something.
+/// A function body that returns a request for the executor.
 pub type AskFn = fn(&EvalContext<'_>, &[Datum]) -> SqlResult<Question>;
 
-/// A set-returning function's body: it makes its rows when they are asked for, each in little time.
+/// A set-returning function's body. It produces rows lazily, each in a short time.
 pub type SetFn = fn(&EvalContext<'_>, &[Datum]) -> SqlResult<SetRows>;
 
 /// Rows of a set-returning function that are still to come. An error ends them.
@@ -402,9 +401,9 @@ pub type SetRows = Box<dyn Iterator<Item = SqlResult<Vec<Datum>>> + Send + Sync>
 pub trait Accumulator: Send + Sync {
     /// Takes the arguments of one row.
     fn add(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<()>;
-    /// The result; the group is done, unless the accumulator [`goes_on`](Accumulator::goes_on).
+    /// Returns the result. This ends the group, unless [`goes_on`](Accumulator::goes_on) is true.
     fn finish(&mut self, ctx: &EvalContext<'_>) -> SqlResult<Datum>;
-    /// About the bytes that it holds outside of itself.
+    /// Returns the approximate heap size in bytes.
     fn held(&self) -> usize {
         0
     }
@@ -412,25 +411,25 @@ pub trait Accumulator: Send + Sync {
     fn goes_on(&self) -> bool {
         false
     }
-    /// Rows will be taken back by [`Accumulator::remove`]. Told before the first one is added.
+    /// Prepares for calls to [`Accumulator::remove`]. Called before the first row.
     fn slide(&mut self) {}
-    /// Takes back the arguments of a row: of those that are in, the one that was added first. False where that cannot be
-    /// done: then whoever asked begins anew with the rows that are left.
+    /// Removes the oldest row. Returns false if it cannot; the caller then recomputes from the
+    /// remaining rows.
     fn remove(&mut self, ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<bool> {
         let _ = (ctx, args);
         Ok(false)
     }
 }
 
-/// What a window function sees: the rows of a partition in the window's order, numbered from zero.
+/// A window function's view of a partition: rows in window order, numbered from zero.
 pub trait WindowRows {
-    /// How many there are.
+    /// Returns the number of rows.
     fn count(&self) -> usize;
-    /// The present one.
+    /// Returns the current row's position.
     fn current(&self) -> usize;
-    /// Those that the order does not tell from the present one.
+    /// Returns the current row's peer group.
     fn peers(&self) -> Range<usize>;
-    /// How many groups of such peers are before.
+    /// Returns the number of preceding peer groups.
     fn groups_before(&self) -> usize;
     /// A row of the frame, counted from its beginning or from its end.
     fn in_frame(&self, nth: usize, from_end: bool) -> Option<usize>;
@@ -438,27 +437,28 @@ pub trait WindowRows {
     fn argument(&self, row: usize, argument: usize) -> &Datum;
 }
 
-/// A window function within a partition: asked for each row in turn.
+/// A window function's state for one partition, called for each row in order.
 pub type WindowFn = Box<dyn FnMut(&dyn WindowRows) -> SqlResult<Datum> + Send + Sync>;
 
-/// What a function does.
+/// A function's implementation.
 #[derive(Clone, Copy)]
 pub enum Body {
     /// One value.
     Scalar(ScalarFn),
     /// Rows, with the names of their columns.
     Set(SetFn, &'static [&'static str]),
-    /// One value, which is asked of whoever runs the statement. Every call is volatile.
+    /// A scalar that the executor supplies. Always volatile.
     Asks(AskFn),
-    /// What statements give that a user wrote.
+    /// A user-defined function.
     Written(&'static Written),
-    /// One value a group.
+    /// A built-in aggregate.
     Aggregate(fn() -> Box<dyn Accumulator>),
-    /// The same, by functions.
+    /// A user-defined aggregate.
     Folded(&'static Folded),
-    /// One value a group, whose rows are fed in the order of WITHIN GROUP. The last arguments are what they are ordered by.
+    /// An ordered-set aggregate, fed in WITHIN GROUP order. The trailing arguments are the sort
+    /// keys.
     OrderedSet(fn() -> Box<dyn Accumulator>),
-    /// One value a row, of the rows around it.
+    /// A window function.
     Window(fn() -> WindowFn),
 }
 
@@ -479,7 +479,7 @@ pub enum ParamType {
     AnyRange,
     /// `anymultirange`: a multirange of the `anyelement`.
     AnyMultirange,
-    /// `anycompatible`: what all of them in a signature have in common.
+    /// `anycompatible`: the common type of all such parameters.
     AnyCompatible,
     /// `anycompatiblearray`: an array of the `anycompatible`.
     AnyCompatibleArray,
@@ -504,26 +504,26 @@ pub struct Function {
     pub args: &'static [ParamType],
     /// The last argument may be repeated.
     pub variadic: bool,
-    /// Type of its result; of a set of one column, that column's; of several, record.
+    /// The result type. For a set, the column's type, or `record` if there are several.
     pub result: ParamType,
-    /// Types of the columns of a set of several.
+    /// The column types of a multi-column set.
     pub columns: &'static [SqlType],
-    /// The call gets all values of its enum in an array behind the arguments.
+    /// The call receives an extra array argument with all values of its enum.
     pub with_values: bool,
-    /// The call gets the type of its result behind the arguments, as a number ([`SqlType::numbered`]).
+    /// The call receives its result type as an extra numeric argument ([`SqlType::numbered`]).
     pub with_type: bool,
     /// A NULL argument gives NULL without a call.
     pub strict: bool,
-    /// How freely it may be moved.
+    /// The volatility category.
     pub volatility: Volatility,
-    /// What it does.
+    /// The implementation.
     pub body: Body,
-    /// What does the same over whole columns, if anything can.
+    /// The vectorized equivalent, if any.
     pub kernel: Option<Kernel>,
 }
 
-/// What a function of two arguments does, where that is what the representation of its arguments says: a plain order, or
-/// arithmetic of integers with errors beyond their bounds. An executor of columns may compute it in its own way.
+/// A binary operation that the executor may vectorize: a plain comparison of the physical values,
+/// or overflow-checked integer arithmetic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kernel {
     /// `=`
@@ -548,7 +548,7 @@ pub enum Kernel {
     Divide,
 }
 
-/// A function is its oid: no two share one.
+/// Compares by OID, which is unique.
 impl PartialEq for Function {
     fn eq(&self, other: &Self) -> bool {
         self.oid == other.oid
@@ -564,27 +564,27 @@ impl fmt::Debug for Function {
 }
 
 impl Function {
-    /// A kernel may compute it.
+    /// Sets the vectorized kernel.
     pub const fn kernel(self, kernel: Kernel) -> Self {
         Function { kernel: Some(kernel), ..self }
     }
 
-    /// The same within a statement.
+    /// Marks the function STABLE.
     pub const fn stable(self) -> Self {
         Function { volatility: Volatility::Stable, ..self }
     }
 
-    /// Every call counts.
+    /// Marks the function VOLATILE.
     pub const fn volatile(self) -> Self {
         Function { volatility: Volatility::Volatile, ..self }
     }
 
-    /// It is called with NULLs too.
+    /// Marks the function CALLED ON NULL INPUT.
     pub const fn lenient(self) -> Self {
         Function { strict: false, ..self }
     }
 
-    /// The types of the columns of its rows, of which it has several.
+    /// Sets the column types of a multi-column result.
     pub const fn columns(self, columns: &'static [SqlType]) -> Self {
         Function { columns, ..self }
     }
@@ -599,7 +599,7 @@ impl Function {
         Function { with_type: true, ..self }
     }
 
-    /// Its last argument may be repeated.
+    /// Makes the last argument variadic.
     pub const fn variadic(self) -> Self {
         Function { variadic: true, ..self }
     }
@@ -629,11 +629,11 @@ pub struct Operator {
 /// When a cast may happen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CastContext {
-    /// Wherever types do not fit.
+    /// In any context.
     Implicit,
     /// On storing into a column.
     Assignment,
-    /// Only where it is written.
+    /// Only as an explicit cast.
     Explicit,
 }
 
@@ -655,8 +655,8 @@ pub struct Cast {
     pub from: SqlType,
     /// To this type, without modifier.
     pub to: SqlType,
-    /// When.
+    /// The context in which the cast applies.
     pub context: CastContext,
-    /// How.
+    /// The conversion method.
     pub method: CastMethod,
 }

@@ -1,6 +1,6 @@
-//! What a statement may name: tables with their columns and indexes, and functions with their operators and casts. Data
-//! and interfaces alone: who keeps the tables is `sql`'s affair (leases, gates), what the functions do is
-//! `sql-functions`'. The modules stand in reading order.
+//! Catalog data types and interfaces: tables, columns, indexes, functions, operators and casts.
+//! Descriptor storage, schema leases and schema locks belong to `sql`, and function bodies to
+//! `sql-functions`. The modules are listed in reading order.
 
 pub mod function;
 
@@ -20,18 +20,18 @@ use descriptor::roles::Roles;
 use descriptor::{TableDescriptor, TableId};
 pub use looks_up::LooksUp;
 
-/// A collation, and its descriptor if a user made it.
+/// A collation, with its descriptor if user-defined.
 pub type FoundCollation = (&'static NamedCollation, Option<Arc<TableDescriptor>>);
 
-/// The catalog as a statement sees it: an unchanging view at the transaction's time, with the transaction's own
-/// changes over it. The binder asks nothing else about what exists.
+/// A statement's view of the catalog: a snapshot at the transaction's timestamp plus the
+/// transaction's own changes. The binder resolves all catalog objects through it.
 pub trait CatalogView: Send + Sync {
-    /// Grows with every change that may alter the meaning of a statement; part of the plan cache's key.
+    /// Returns a counter that grows with each change that can affect binding. Part of the plan
+    /// cache key.
     fn version(&self) -> u64;
-    /// The table with this name, in the given schema or else along the search path. System tables (`pg_catalog`,
-    /// `information_schema`) are tables too.
+    /// Looks up a table, including system tables, in `schema` or along the search path.
     fn table(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<Arc<TableDescriptor>>>;
-    /// The type of this name that a user made, likewise.
+    /// Looks up a user-defined type in a schema or along the search path.
     fn type_descriptor(
         &self,
         _schema: Option<&str>,
@@ -39,12 +39,12 @@ pub trait CatalogView: Send + Sync {
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
         Ok(None)
     }
-    /// The functions of a name that users wrote, in a schema or else along the search path: all of those in a schema have one
-    /// descriptor.
+    /// Looks up user-defined functions in a schema or along the search path. Returns one descriptor
+    /// per schema.
     fn routines(&self, _schema: Option<&str>, _name: &str) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         Ok(Vec::new())
     }
-    /// The collation of this name that a user made, likewise.
+    /// Looks up a user-defined collation in a schema or along the search path.
     fn collation_descriptor(
         &self,
         _schema: Option<&str>,
@@ -52,7 +52,7 @@ pub trait CatalogView: Send + Sync {
     ) -> SqlResult<Option<Arc<TableDescriptor>>> {
         Ok(None)
     }
-    /// The collation of this name, with its descriptor unless it is built in: those come first.
+    /// Looks up a collation. Built-in collations take precedence and have no descriptor.
     fn collation(&self, schema: Option<&str>, name: &str) -> SqlResult<Option<FoundCollation>> {
         if let Some(def) =
             CollationDef::named(name).filter(|def| schema.is_none_or(|schema| schema == def.schema))
@@ -79,7 +79,7 @@ pub trait CatalogView: Send + Sync {
         }
         Ok(all)
     }
-    /// A collation's name as SQL: with its schema, unless it is found without.
+    /// Returns a collation's SQL name, schema-qualified if necessary.
     fn collation_called(&self, def: &CollationDef) -> SqlResult<String> {
         Ok(match self.collation(None, &def.name)? {
             Some((first, _)) if first.def.oid == def.oid => quoted_identifier(&def.name),
@@ -112,12 +112,12 @@ pub trait CatalogView: Send + Sync {
             .into_iter()
             .find(|table: &Arc<TableDescriptor>| system::part_oids(table).contains(&oid)))
     }
-    /// What was said about an object, by its oid, or about a column of it; zero is the object.
+    /// Returns the comment on a column, or on the object if `column` is zero.
     fn comment(&self, oid: u32, column: u16) -> Option<String> {
         let _ = (oid, column);
         None
     }
-    /// All that was said: the oids of catalog and object, the column, the text.
+    /// Returns all comments as (catalog OID, object OID, column, text).
     fn comments(&self) -> Vec<(u32, u32, u16, String)> {
         Vec::new()
     }
@@ -141,7 +141,7 @@ pub trait CatalogView: Send + Sync {
     }
     /// The current database.
     fn database(&self) -> &str;
-    /// Its id.
+    /// Returns the current database's ID.
     fn database_id(&self) -> DatabaseId {
         DatabaseId::FIRST
     }
@@ -151,15 +151,15 @@ pub trait CatalogView: Send + Sync {
     }
     /// The current user.
     fn user(&self) -> &str;
-    /// Who has connected, whoever the statement is run as.
+    /// Returns the session user, regardless of the current role.
     fn session_user(&self) -> &str {
         self.user()
     }
-    /// Who there is, if anybody but the first role.
+    /// Returns the roles, or `None` if only the bootstrap role exists.
     fn roles(&self) -> Option<&Roles> {
         None
     }
-    /// What the first role is called.
+    /// Returns the bootstrap role's name.
     fn bootstrap_name(&self) -> &str {
         self.user()
     }
@@ -175,29 +175,28 @@ pub trait CatalogView: Send + Sync {
     fn with_names(&self, text: &str) -> String {
         descriptor::definition::without_ids(text).into_owned()
     }
-    /// The query of a view as people read it: with the names that its tables have now. If `pretty`, with no more parentheses than
-    /// it needs.
+    /// Deparses a view's query with current table names. `pretty` omits redundant parentheses.
     fn shown_query(&self, view: &TableDescriptor, pretty: bool) -> SqlResult<Option<String>> {
         let _ = pretty;
         Ok(view.view.as_ref().map(|view| format!(" {};", view.query.trim())))
     }
-    /// An expression that a descriptor keeps, as people read it.
+    /// Formats a stored expression for display.
     fn shown_expression(&self, text: &str) -> SqlResult<String> {
         Ok(text.to_owned())
     }
-    /// An expression over a table's columns as PostgreSQL prints it; if `pretty`, with no more parentheses than it needs. None if it
-    /// cannot be printed so.
+    /// Deparses an expression over a table as PostgreSQL does, or returns `None` if it cannot.
+    /// `pretty` omits redundant parentheses.
     fn printed(&self, table: &TableDescriptor, text: &str, pretty: bool) -> Option<String> {
         let _ = (table, text, pretty);
         None
     }
-    /// The same, or else as it is kept.
+    /// Like `printed`, but falls back to the stored text.
     fn shown_over(&self, table: &TableDescriptor, text: &str, pretty: bool) -> SqlResult<String> {
         match self.printed(table, text, pretty) {
             Some(printed) => Ok(printed),
             None => Ok(format!("({})", self.shown_expression(text)?)),
         }
     }
-    /// The type that a text means, with its modifier (`numeric(10,2)`, `int[]`).
+    /// Parses a type name with its modifier (`numeric(10,2)`, `int[]`).
     fn type_named(&self, text: &str) -> SqlResult<SqlType>;
 }

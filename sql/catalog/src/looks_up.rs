@@ -1,23 +1,24 @@
-//! What a statement may ask of the catalog while it runs. Nothing can be fetched then, so it is read before.
+//! The catalog data that a statement needs at run time. It cannot be fetched during execution, so
+//! it is preloaded.
 
 use crate::descriptor::{TableDescriptor, TableKind};
 use crate::function::{Function, Volatility};
 
-/// How much; each has those before it.
+/// How much of the catalog to preload. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LooksUp {
-    /// Nothing but what its plan has.
+    /// Nothing beyond the plan's descriptors.
     #[default]
     Nothing,
-    /// Which schemas there are.
+    /// The list of schemas.
     Schemas,
     /// Everything in its database.
     Objects,
-    /// Also which databases there are.
+    /// The list of databases.
     Databases,
 }
 
-/// How the names of functions begin that are PostgreSQL's `pg_…` and yet about no object.
+/// Name prefixes of `pg_` functions that do not read the catalog.
 const ABOUT_NONE: [&str; 9] = [
     "pg_advisory",
     "pg_try_advisory",
@@ -30,7 +31,7 @@ const ABOUT_NONE: [&str; 9] = [
     "pg_trigger_depth",
 ];
 
-/// Those that are about objects, and do not say so by how their names begin or end.
+/// Functions that read the catalog but match no name pattern.
 const ABOUT_SOME: [&str; 6] = [
     "acldefault",
     "aclexplode",
@@ -41,7 +42,7 @@ const ABOUT_SOME: [&str; 6] = [
 ];
 
 impl LooksUp {
-    /// For reading a table.
+    /// Returns the level needed to scan a table.
     pub fn of_table(table: &TableDescriptor) -> LooksUp {
         match table.kind {
             TableKind::Virtual if table.name.contains("database") => LooksUp::Databases,
@@ -50,7 +51,7 @@ impl LooksUp {
         }
     }
 
-    /// For calling a function. Errs on the side of more.
+    /// Returns the level needed to call a function. May overestimate.
     pub fn of_call(function: &Function) -> LooksUp {
         match function.name {
             "current_schema" | "current_schemas" => LooksUp::Schemas,

@@ -1,4 +1,4 @@
-//! What partitions hold, as SQL: as people write it, and as a condition that their rows satisfy.
+//! Formats partition bounds as SQL clauses and as row constraints.
 
 use sql_values::identifier::quoted_identifier;
 use sql_values::types::{Datum, SqlType, TextFormat};
@@ -62,7 +62,7 @@ pub fn key_names(table: &TableDescriptor) -> String {
     without_ids(&list(key.map(|part| name_of(table, part)))).into_owned()
 }
 
-/// What stands behind the name of a partition's parent.
+/// Returns the FOR VALUES or DEFAULT clause.
 pub fn bound_text(by: &Partitioning, bound: &Bound) -> String {
     let first = by.key.first().map_or(SqlType::Unknown, |part| part.ty);
     let edges = |edges: &[Edge]| {
@@ -102,7 +102,7 @@ fn among(name: &str, values: &[&Datum], ty: SqlType) -> String {
     }
 }
 
-/// The conditions of a range without those that there are no NULLs.
+/// Returns a range's conditions, without the IS NOT NULL tests.
 fn within(parts: &[(String, SqlType)], from: &[Edge], to: &[Edge]) -> Vec<String> {
     let mut conditions = Vec::new();
     let is_same = |at: &usize| match (&from[*at], &to[*at]) {
@@ -118,7 +118,7 @@ fn within(parts: &[(String, SqlType)], from: &[Edge], to: &[Edge]) -> Vec<String
     for (edges, is_lower) in [(from, true), (to, false)] {
         let mut arms = Vec::new();
         for at in same..parts.len() {
-            // Behind an infinite part nothing counts.
+            // Components after an infinite one are ignored.
             let Edge::Value(value) = &edges[at] else { break };
             let sign = match (is_lower, edges.get(at + 1)) {
                 (true, None | Some(Edge::Least)) => ">=",
@@ -146,7 +146,7 @@ fn equal(parts: &[(String, SqlType)], edges: &[Edge], from: usize, to: usize) ->
     (from..to).filter_map(one).collect()
 }
 
-/// The condition that a bound stands for, over the columns of the partitioned table; none if all rows satisfy it.
+/// Returns the partition constraint over the parent's columns, or `None` if all rows satisfy it.
 pub fn condition(table: &TableDescriptor, bound: &Bound) -> Option<String> {
     let by = table.family.partitioning.as_ref()?;
     let parts: Vec<_> = by.key.iter().map(|part| (name_of(table, part), part.ty)).collect();

@@ -1,5 +1,5 @@
-//! System tables: `pg_catalog` and `information_schema`. What columns they have, and the ids that they show of things
-//! which have none of their own; their rows are `sql::system`'s.
+//! Definitions of the `pg_catalog` and `information_schema` tables, and synthetic OIDs for objects
+//! without a stored one. `sql::system` produces the rows.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
@@ -15,9 +15,10 @@ use crate::descriptor::{
 /// The system tables, by schema and name.
 type Tables = BTreeMap<(&'static str, &'static str), Arc<TableDescriptor>>;
 
-/// All that PostgreSQL 15 has, for clients name columns of tables that are empty here. A line is an oid, a name, and columns as
-/// `name type`, with `!` behind those that are NOT NULL. The standard's domains are what they are over; where PostgreSQL has statistics
-/// and `anyarray`, of which there are no values here, there are `bytea` and `text[]`. An oid stays once it has been given.
+/// All system relations of PostgreSQL 15, because clients also query those that are empty here.
+/// Each line has an OID, a name and `name type` columns, with `!` marking NOT NULL. Standard
+/// domains appear as their base types, statistics types as `bytea` and `anyarray` as `text[]`. An
+/// assigned OID must not change.
 const RELATIONS: &str = include_str!("system/relations.txt");
 
 static TABLES: LazyLock<Tables> = LazyLock::new(|| {
@@ -45,16 +46,16 @@ fn type_of(name: &str) -> SqlType {
     SqlType::from_typname(name).expect("the columns are of types that there are")
 }
 
-/// `pg_sequences`, which shows where all sequences stand.
+/// `pg_sequences`, which shows the state of all sequences.
 pub const SEQUENCES: TableId = TableId(12_008);
 
-/// `pg_locks`, which shows who has advisory locks.
+/// `pg_locks`, which shows advisory locks.
 pub const LOCKS: TableId = TableId(12_013);
 
-/// `pg_prepared_statements`, which shows those of the session that reads it.
+/// `pg_prepared_statements`, which lists the current session's prepared statements.
 pub const PREPARED: TableId = TableId(12_014);
 
-/// `pg_cursors`, likewise.
+/// `pg_cursors`, which lists the current session's cursors.
 pub const CURSORS: TableId = TableId(12_015);
 
 /// True iff it is a view, or a system table that PostgreSQL has as one.
@@ -82,10 +83,10 @@ pub fn is_virtual_schema(schema: &str) -> bool {
     matches!(schema, "pg_catalog" | "information_schema")
 }
 
-/// What the names of temporary schemas begin with: each session has its own.
+/// The name prefix of per-session temporary schemas.
 pub const TEMPORARY_PREFIX: &str = "pg_temp_";
 
-/// True iff the schema is a session's, for what goes with it.
+/// Returns whether this is a temporary schema.
 pub fn is_temporary_schema(schema: &str) -> bool {
     schema.starts_with(TEMPORARY_PREFIX)
 }
@@ -109,25 +110,25 @@ pub fn tables(schema: &str) -> Vec<Arc<TableDescriptor>> {
 pub const EXTENSIONS: [(u32, &str, &str); 3] =
     [(13_537, "plpgsql", "1.0"), (15_498, "pgcrypto", "1.3"), (15_499, "uuid-ossp", "1.1")];
 
-/// The schemas that are there without anybody having made them, with their oids.
+/// The built-in schemas and their OIDs.
 pub const SCHEMAS: [(&str, u32); 3] =
     [("pg_catalog", 11), (PUBLIC, 2_200), ("information_schema", 13_000)];
 
-/// The one of them that may be dropped, and made again.
+/// The only built-in schema that can be dropped and recreated.
 pub const PUBLIC: &str = "public";
 
-/// The oid of such a schema.
+/// Returns a built-in schema's OID.
 pub fn schema_oid(schema: &str) -> Option<u32> {
     SCHEMAS.iter().find(|(known, _)| *known == schema).map(|(_, oid)| *oid)
 }
 
-/// True iff a schema is there without anybody having made it.
+/// Returns whether the schema is built in.
 pub fn exists(schema: &str) -> bool {
     schema_oid(schema).is_some()
 }
 
-/// OIDs of checks and defaults: they have none of their own, so they are made of the table's and a number. Far above
-/// those that are given out.
+/// Marks the synthetic OID of a check or default, derived from the table ID and a number. Far above
+/// allocated OIDs.
 const MADE: u32 = 1 << 31;
 /// Where the numbers of defaults begin.
 const DEFAULTS: usize = 512;
@@ -174,7 +175,7 @@ pub fn part_oids(table: &TableDescriptor) -> Vec<u32> {
     oids
 }
 
-/// The oid of the rule in `pg_rewrite` that a view's query is.
+/// Returns the OID of a view's rule in `pg_rewrite`.
 pub fn rule_oid(view: &TableDescriptor) -> u32 {
     check_oid(view, DEFAULTS - 1)
 }

@@ -1,4 +1,4 @@
-//! What subqueries have answered, for as long as it stays the same.
+//! Cached subquery results.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,22 +9,23 @@ use sql_values::types::Datum;
 
 use crate::keys::KeyTable;
 
-/// What a subquery gave.
+/// The result of a subquery.
 #[derive(Clone)]
 pub(crate) enum Answer {
-    /// Its value.
+    /// A single value.
     Value(Datum),
-    /// The only column of its rows, to be compared with.
+    /// The single column of an IN subquery.
     Rows(Rows),
 }
 
-/// Values that others are compared with.
+/// The values that IN compares against.
 #[derive(Clone)]
 pub(crate) struct Rows {
     pub(crate) values: Vec<Datum>,
-    /// There is a NULL among them.
+    /// True if `values` contains a NULL.
     pub(crate) has_null: bool,
-    /// The same without NULLs, to be found: if both sides have one type, whose order then says what is equal.
+    /// A hash set of the non-NULL values. Built only if both sides have the same type, whose
+    /// ordering then defines equality.
     pub(crate) set: Option<Arc<KeyTable>>,
 }
 
@@ -44,7 +45,7 @@ impl Answer {
     }
 }
 
-/// The answers that are known while a row is evaluated.
+/// The subquery and call results available while a row is evaluated.
 #[derive(Clone, Copy)]
 pub(crate) struct Answers<'a> {
     lasting: Option<&'a BTreeMap<usize, Answer>>,
@@ -53,12 +54,12 @@ pub(crate) struct Answers<'a> {
 }
 
 impl<'a> Answers<'a> {
-    /// Nothing is known.
+    /// Returns an empty set of results.
     pub(crate) fn none() -> Self {
         Answers { lasting: None, local: None, calls: None }
     }
 
-    /// What lasts, and what is known for a row: of its subqueries, and of its calls that asked something.
+    /// Combines statement-wide results (`lasting`) with one row's subquery and call results.
     pub(crate) fn new(
         lasting: &'a BTreeMap<usize, Answer>,
         local: &'a BTreeMap<usize, Answer>,
@@ -67,12 +68,12 @@ impl<'a> Answers<'a> {
         Answers { lasting: Some(lasting), local: Some(local), calls: Some(calls) }
     }
 
-    /// The answer to a call at an address, if it is known.
+    /// Returns the cached result of the call at this address.
     pub(crate) fn of_call(&self, call: usize) -> Option<&'a Datum> {
         self.calls?.get(&call)
     }
 
-    /// The answer of a subquery, if it is known.
+    /// Returns the cached result of a subquery.
     pub(crate) fn of(&self, kind: &SubqueryKind, plan: &Node) -> Option<&'a Answer> {
         let id = identity(kind, plan);
         let local = self.local.and_then(|local| local.get(&id));
@@ -80,16 +81,16 @@ impl<'a> Answers<'a> {
     }
 }
 
-/// What a subquery's answer is known by (Q2 of `eval::subquery`).
+/// Returns a subquery's cache key (Q2 of `eval::subquery`: results are keyed by address).
 pub(crate) fn identity(kind: &SubqueryKind, plan: &Node) -> usize {
     match kind {
-        // Odd, which no plan's address is.
+        // Odd, so it cannot collide with a plan's address.
         SubqueryKind::Shared(number) => 2 * number + 1,
         _ => address(plan),
     }
 }
 
-/// What a plan is known by.
+/// Returns the address that identifies a plan.
 pub(crate) fn address(plan: &Node) -> usize {
     std::ptr::from_ref(plan).addr()
 }

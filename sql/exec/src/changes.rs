@@ -1,5 +1,5 @@
-//! What a statement does to keys that constraints between rows are about, and to rows that triggers are to be called for: noted
-//! row by row, and looked at when the statement is done (`sql::work::constraints`, `sql::work::triggers`).
+//! Records a statement's changes to constrained keys and its queued trigger events. Both are
+//! processed at the end of the statement (`sql::work::constraints`, `sql::work::triggers`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,49 +11,50 @@ use sql_values::error::SqlResult;
 use sql_values::memory::{Pool, Reservation, row_bytes};
 use sql_values::types::Datum;
 
-/// Which side of a constraint a write concerns, in the order in which they are looked at: actions come before questions.
+/// The side of a constraint that a write affects. Variants are in processing order: referential
+/// actions precede checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Side {
-    /// A key has gone that rows may refer to.
+    /// A referenced key was deleted or changed.
     Referenced,
     /// A row refers to a key.
     Referring,
-    /// A row has a key that nobody else may have when the constraint is checked.
+    /// A row has a key that must be unique when the constraint is checked.
     Unique,
 }
 
-/// A constraint, as a write concerns it.
+/// A constraint affected by a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Concern {
-    /// Which side.
+    /// The affected side.
     pub side: Side,
-    /// The constraint's oid: of a unique one, its index's.
+    /// The constraint's OID, or the index's OID for a unique constraint.
     pub oid: u32,
     /// The table that has the constraint.
     pub table: TableId,
 }
 
-/// The values of a constraint's columns in a row, before and after it was written; none where there was no row.
+/// A row's constrained columns before and after a write. `None` if the row did not exist.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyChange {
-    /// Before. Only of [`Side::Referenced`].
+    /// The old key. Set only for [`Side::Referenced`].
     pub old: Option<Box<[Datum]>>,
-    /// After.
+    /// The new key.
     pub new: Option<Box<[Datum]>>,
 }
 
-/// What concerns one constraint, in the order of the rows.
+/// The key changes that affect one constraint, in row order.
 #[derive(Clone)]
 pub struct Noted {
     /// The constraint.
     pub concern: Concern,
-    /// The rows.
+    /// The changed keys.
     pub changes: Vec<KeyChange>,
     _held: Arc<Reservation>,
 }
 
 impl Noted {
-    /// Those of the changes that are wanted, if there are any.
+    /// Returns the changes that satisfy `wanted`, if any.
     pub fn only(&self, wanted: impl Fn(&KeyChange) -> bool) -> Option<Noted> {
         let changes: Vec<_> =
             self.changes.iter().filter(|change| wanted(change)).cloned().collect();
@@ -66,61 +67,61 @@ fn key_of(table: &TableDescriptor, row: &[Datum], columns: &[ColumnId]) -> Box<[
     columns.iter().map(|id| value(id).unwrap_or(Datum::Null)).collect()
 }
 
-/// A trigger that is to fire when the statement is done: for a row, or for the statement.
+/// A row or statement trigger queued for the end of the statement.
 #[derive(Debug, PartialEq)]
 pub struct Fired {
     /// The table.
     pub table: TableId,
     /// The trigger's oid.
     pub trigger: u32,
-    /// At what.
+    /// The triggering event.
     pub event: Event,
-    /// The row as it was, with all columns.
+    /// The old row, with all columns.
     pub old: Option<Box<[Datum]>>,
-    /// The row as it has become.
+    /// The new row.
     pub new: Option<Box<[Datum]>>,
 }
 
-/// All rows that a statement has written, as its triggers see them (REFERENCING): records of the visible columns.
+/// Transition tables (REFERENCING): the rows a statement wrote, as records of the visible columns.
 #[derive(Clone, Debug, Default)]
 pub struct Shown {
-    /// As they were.
+    /// The rows of OLD TABLE.
     pub old: Vec<Datum>,
-    /// As they have become.
+    /// The rows of NEW TABLE.
     pub new: Vec<Datum>,
 }
 
-/// A trigger that fires, for whoever calls its function. Rows have all columns of the table.
+/// The inputs of a trigger function call. Rows contain all columns of the table.
 #[derive(Clone, Copy)]
 pub struct Firing<'f> {
     /// The table, or view.
     pub table: &'f TableDescriptor,
     /// The trigger.
     pub trigger: &'f TriggerDescriptor,
-    /// At what it fires.
+    /// The triggering event.
     pub event: Event,
-    /// The row as it was.
+    /// The old row.
     pub old: Option<&'f [Datum]>,
-    /// The row as it is to be.
+    /// The new row.
     pub new: Option<&'f [Datum]>,
-    /// All rows, if it wants to see them.
+    /// The transition tables, if the trigger declares them.
     pub shown: Option<&'f Shown>,
 }
 
-/// What triggers there are to be called for.
+/// A statement's queued trigger calls.
 #[derive(Default)]
 pub struct Calls {
-    /// The triggers that fire, in their order.
+    /// The triggers, in firing order.
     pub fired: Vec<Fired>,
-    /// The rows that they see, by table and event.
+    /// Transition tables, by table and event.
     pub shown: BTreeMap<(TableId, Event), Shown>,
-    /// What has begun to be done to which tables: that is told once.
+    /// The events already started on each table, so that statement triggers fire once.
     pub begun: BTreeSet<(TableId, Event)>,
-    /// For all of it.
+    /// Memory reserved for the fields above.
     pub held: Option<Reservation>,
 }
 
-/// Takes note of what a statement does.
+/// Records a statement's key changes and trigger events.
 pub struct ChangeLog {
     inner: Mutex<Inner>,
     /// `session_replication_role` is `replica`: foreign keys and ordinary triggers are off.
@@ -135,7 +136,7 @@ struct Inner {
 }
 
 impl ChangeLog {
-    /// Nothing yet. What is noted counts in the pool.
+    /// Creates an empty log whose memory is charged to `pool`.
     pub fn new(pool: &Pool) -> Self {
         let (changes, calls) = (BTreeMap::new(), Calls::default());
         let inner = Inner { changes, held: pool.reserve(), calls, calls_held: pool.reserve() };
@@ -152,7 +153,7 @@ impl ChangeLog {
         !self.is_replica && !table.disabled_foreign_keys.contains(&oid)
     }
 
-    /// The statement goes on with what another one has begun, as the portions of a COPY do.
+    /// Continues the events started by an earlier statement, such as the previous batch of a COPY.
     pub fn after(self, begun: &BTreeSet<(TableId, Event)>) -> Self {
         if !begun.is_empty() {
             self.inner().calls.begun.clone_from(begun);
@@ -164,12 +165,12 @@ impl ChangeLog {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Something begins to be done to a table. False if it has before.
+    /// Marks an event as started on a table. Returns false if it was already started.
     pub(crate) fn begin(&self, table: TableId, event: Event) -> bool {
         self.inner().calls.begun.insert((table, event))
     }
 
-    /// A trigger is to fire.
+    /// Queues a trigger.
     pub(crate) fn fire(&self, fired: Fired) -> SqlResult<()> {
         let mut inner = self.inner();
         let Inner { calls, calls_held, .. } = &mut *inner;
@@ -179,7 +180,7 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// Lets triggers see a row, if they want to.
+    /// Adds a row to the transition tables, if a trigger uses them.
     pub(crate) fn show(
         &self,
         shows: Option<&Shows>,
@@ -209,7 +210,7 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// All that was noted, by constraint; and the triggers that are to be called for it.
+    /// Returns the key changes, grouped by constraint, and the queued trigger calls.
     pub fn into_parts(self) -> (impl Iterator<Item = Noted>, Calls) {
         let Inner { changes, held, mut calls, calls_held } =
             self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
@@ -223,7 +224,7 @@ impl ChangeLog {
         let mut inner = self.inner();
         let Inner { changes, held, .. } = &mut *inner;
         let changes = changes.entry(concern).or_default();
-        // Rows that are loaded together often refer to the same.
+        // Consecutive rows of a bulk load often reference the same key.
         if changes.last() == Some(&change) {
             return Ok(());
         }
@@ -233,7 +234,8 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// A row was taken from one partition to another: whoever refers to it has it where it is now.
+    /// Records a row's move between partitions. Foreign keys that reference it treat this as an
+    /// update.
     pub(crate) fn moved(
         &self,
         (from, old): (&TableDescriptor, &[Datum]),
@@ -253,7 +255,7 @@ impl ChangeLog {
         Ok(())
     }
 
-    /// A row was written: inserted if there was none before, deleted if there is none after.
+    /// Records a write. `old` is `None` for an insert, and `new` is `None` for a delete.
     pub(crate) fn written(
         &self,
         table: &TableDescriptor,
@@ -267,7 +269,7 @@ impl ChangeLog {
         for reference in table.references.iter().filter(|key| self.enforces(table, key.oid)) {
             let Some(before) = old.map(|row| key_of(row, &reference.columns)) else { break };
             let after = new.map(|row| key_of(row, &reference.columns));
-            // Nobody refers to NULL.
+            // A key that contains NULL cannot be referenced.
             if before.iter().any(Datum::is_null) || after.as_ref() == Some(&before) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! What an execution is given, and what it shares among its operators.
+//! The inputs of an execution and the state that its operators share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,18 +25,19 @@ use crate::pace::Pace;
 use crate::pending::{Pending, Unwritten};
 use crate::row::Row;
 
-/// What a scan needs of a virtual table. The table may give more: the scan has its filter still.
+/// Projection and filter hints for a virtual table. The table may ignore them, because the scan
+/// still applies its filter.
 #[derive(Debug, Default)]
 pub struct Wanted {
-    /// For each column whether it is read. Of others any value will do.
+    /// Whether each column is read. Unread columns may hold any value.
     pub reads: Vec<bool>,
-    /// Values that columns must have, by the columns' names.
+    /// Equality filters, by column name.
     pub equal: Vec<(String, Datum)>,
 }
 
-/// Where the rows of virtual tables come from.
+/// Provides the rows of virtual tables.
 pub trait VirtualTables: Send + Sync {
-    /// The rows of a table that are wanted, with all its columns in the descriptor's order.
+    /// Returns the requested rows, with all columns in descriptor order.
     fn rows(
         &self,
         table: &TableDescriptor,
@@ -45,7 +46,7 @@ pub trait VirtualTables: Send + Sync {
     ) -> SqlResult<Vec<Row>>;
 }
 
-/// There are no virtual tables.
+/// A stub for contexts without virtual tables.
 pub struct NoVirtualTables;
 
 impl VirtualTables for NoVirtualTables {
@@ -59,17 +60,17 @@ impl VirtualTables for NoVirtualTables {
     }
 }
 
-/// Who knows where sequences stand. What is asked is answered outside of the statement's transaction, unless that has
-/// changed the sequence itself.
+/// Provides access to sequences. Requests run outside the statement's transaction, unless that
+/// transaction has altered the sequence.
 pub trait Sequences: Send + Sync {
-    /// Asks something of a sequence.
+    /// Executes a sequence operation.
     fn ask<'f>(
         &'f self,
         txn: &'f mut Txn,
         request: SequenceRequest,
     ) -> BoxFuture<'f, SqlResult<Datum>>;
 
-    /// Where a sequence stands.
+    /// Returns a sequence's current state.
     fn state<'f>(
         &'f self,
         txn: &'f mut Txn,
@@ -77,7 +78,7 @@ pub trait Sequences: Send + Sync {
     ) -> BoxFuture<'f, SqlResult<SequenceState>>;
 }
 
-/// There are no sequences.
+/// A stub for contexts without sequences.
 pub struct NoSequences;
 
 impl Sequences for NoSequences {
@@ -90,9 +91,9 @@ impl Sequences for NoSequences {
     }
 }
 
-/// Who has the session's advisory locks.
+/// Manages the session's advisory locks.
 pub trait AdvisoryLocks: Send + Sync {
-    /// Asks for a lock, for the transaction or beside it, or gives one back.
+    /// Acquires a transaction-level or session-level lock, or releases a lock.
     fn ask<'f>(
         &'f self,
         txn: &'f mut Txn,
@@ -100,7 +101,7 @@ pub trait AdvisoryLocks: Send + Sync {
     ) -> BoxFuture<'f, SqlResult<Datum>>;
 }
 
-/// There are no advisory locks.
+/// A stub for contexts without advisory locks.
 pub struct NoAdvisoryLocks;
 
 impl AdvisoryLocks for NoAdvisoryLocks {
@@ -109,10 +110,10 @@ impl AdvisoryLocks for NoAdvisoryLocks {
     }
 }
 
-/// Who runs functions that users wrote.
+/// Runs user-defined functions.
 pub trait Routines: Send + Sync {
-    /// What a call gives: one value, or any number of them from one that gives a set. Its statements run within the caller's, which
-    /// sees nothing of what they write.
+    /// Calls a function and returns one value, or any number for a set-returning function. Its
+    /// statements are nested in the calling statement, which does not see their writes.
     fn call<'f>(
         &'f self,
         txn: &'f mut Txn,
@@ -140,8 +141,9 @@ pub trait Routines: Send + Sync {
         run(eval);
     }
 
-    /// Calls a trigger's function: the visible columns of the row that it gives, or none if it gives nothing. What the statement has
-    /// not written yet comes along, for those of its statements that could tell.
+    /// Calls a trigger function and returns the visible columns of its result row, if any.
+    /// `unwritten` holds the caller's buffered writes, for nested statements that could observe
+    /// them.
     fn fire<'f>(
         &'f self,
         txn: &'f mut Txn,
@@ -150,7 +152,7 @@ pub trait Routines: Send + Sync {
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>>;
 }
 
-/// There are no such functions.
+/// A stub for contexts without user-defined functions.
 pub struct NoRoutines;
 
 impl Routines for NoRoutines {
@@ -175,29 +177,30 @@ impl Routines for NoRoutines {
     }
 }
 
-/// What a statement is run with, apart from its plan and its transaction.
+/// A statement's inputs, apart from its plan and transaction.
 pub struct ExecContext<'a> {
-    /// What functions may ask.
+    /// The context passed to functions.
     pub eval: EvalContext<'a>,
     /// The values of `$1`, `$2`, …, of the plan's types.
     pub params: &'a [Datum],
     /// The rows of virtual tables.
     pub virtual_tables: &'a dyn VirtualTables,
-    /// Where sequences stand.
+    /// Provides access to sequences.
     pub sequences: &'a dyn Sequences,
     /// The session's advisory locks.
     pub locks: &'a dyn AdvisoryLocks,
-    /// Who runs functions that users wrote.
+    /// Runs user-defined functions.
     pub routines: &'a dyn Routines,
-    /// Takes note of what constraints are about that are checked when the statement is done.
+    /// Records changes for the constraint checks at the end of the statement.
     pub changes: &'a ChangeLog,
-    /// The statement is a transaction by itself, which has not been begun anew yet, and will be if it cannot be serialized.
+    /// True on the first attempt of a single-statement transaction that will be retried after a
+    /// serialization failure.
     pub may_repeat: bool,
 }
 
-/// A plan that is being run, as expressions see it that have it as a subquery: they know no operators.
+/// A running subquery. This trait keeps expression evaluation independent of the operators.
 pub(crate) trait Subplan: Send + Sync {
-    /// The next rows; none at the end.
+    /// Returns the next batch, or `None` at the end.
     fn next<'f>(
         &'f mut self,
         plan: &'f Node,
@@ -216,29 +219,29 @@ pub(crate) struct LazyCte {
     pub(crate) op: Option<Box<dyn Subplan>>,
 }
 
-/// What outlives a call into an execution: a portal keeps it between fetches.
+/// Execution state that a portal keeps between fetches.
 pub(crate) struct Shared {
     /// The statement's memory.
     pub(crate) pool: Pool,
-    /// How subqueries are run.
+    /// Opens subqueries.
     pub(crate) open: OpenSubplan,
     /// Rows of the WITH queries that have been run.
     pub(crate) ctes: Vec<Arc<Vec<Row>>>,
-    /// For them.
+    /// Memory reserved for `ctes`.
     pub(crate) ctes_held: Vec<Reservation>,
-    /// What the steps of recursive queries read, by their numbers.
+    /// The working tables of recursive queries, by query number.
     pub(crate) rounds: BTreeMap<usize, Arc<Vec<Row>>>,
-    /// Values of subqueries that refer to nothing outside, by the address of their plan.
+    /// Results of uncorrelated subqueries, by plan address.
     pub(crate) answers: BTreeMap<usize, Answer>,
-    /// Whether a subquery refers to something outside, by the address of its plan.
+    /// Whether each subquery is correlated, by plan address.
     pub(crate) correlated: BTreeMap<usize, bool>,
-    /// Rows that are asked for again and again.
+    /// Cached rows of plans that are rescanned.
     pub(crate) materialized: Materialized,
     /// Hashed IN lists and arrays.
     pub(crate) value_sets: LookupCache<ValueSet>,
     /// System tables that are looked up for many outer rows.
     pub(crate) row_indexes: LookupCache<RowIndex>,
-    /// Nothing is run by direct operators.
+    /// Disables the direct operators.
     pub(crate) in_batches: bool,
     /// The statement has WITH queries.
     pub(crate) has_ctes: bool,
@@ -247,11 +250,11 @@ pub(crate) struct Shared {
     pub(crate) pace: Pace,
     /// The statement, or a function that it calls, may write.
     pub(crate) writes: bool,
-    /// What the statement has written.
+    /// The statement's writes.
     pub(crate) pending: Pending,
     /// Number of updates and deletes skipped because the statement had already written the row.
     pub(crate) repeated_writes: u64,
-    /// For what the fields above hold.
+    /// Memory reserved for the fields above.
     pub(crate) held: Reservation,
 }
 
@@ -281,24 +284,24 @@ impl Shared {
     }
 }
 
-/// A call into an execution: everything that an operator works with.
+/// The context that operators use during one call into an execution.
 pub(crate) struct Run<'a> {
-    /// What is read through.
+    /// The statement's transaction.
     pub(crate) txn: &'a mut Txn,
-    /// What the statement is run with.
+    /// The statement's inputs.
     pub(crate) ctx: &'a ExecContext<'a>,
-    /// What outlives the call.
+    /// State that outlives this call.
     pub(crate) shared: &'a mut Shared,
-    /// The rows that [`sql_plan::Expr::Outer`] refers to, the nearest last.
+    /// The rows that [`sql_plan::Expr::Outer`] refers to, innermost last.
     pub(crate) outer: Vec<Row>,
 }
 
-/// Work of a batch that is passed on, whatever is in it.
+/// Work units charged per batch, regardless of its contents.
 const STEP: u32 = 16;
 
 impl Run<'_> {
-    /// Between two portions of work: stops a statement that was asked to stop, and now and then lets other tasks of the
-    /// same thread go first.
+    /// Checks for cancellation and periodically yields to other tasks. Called between units of
+    /// work.
     pub(crate) async fn step(&mut self) -> SqlResult<()> {
         let interrupt = self.ctx.eval.interrupt;
         interrupt.spend(STEP)?;

@@ -1,9 +1,10 @@
-//! Direct operators: statements about one row, without batches.
+//! Direct operators: a fast path that runs single-row statements without batches.
 //!
-//! - D1. A plan runs here iff its shape says that it handles at most one row: a chain of Filter and Project over a scan
-//!   of one key or over one row of Values, with or without an INSERT, UPDATE or DELETE above.
-//!   Inner plans of an Apply run here too, so that a lookup for each row makes no batches.
-//! - D2. Expressions mean here what they mean in batches: the evaluator is the same, and so is everything that writes.
+//! - D1. A plan runs here iff its shape guarantees at most one row: a chain of Filter and Project
+//!   over a point scan or a one-row Values, optionally under INSERT, UPDATE or DELETE. Inner plans
+//!   of an Apply also qualify, so per-row lookups build no batches.
+//! - D2. Results are the same as with batches, because both paths share the evaluator and the write
+//!   code.
 
 use sql_plan::{Effects, Node, node};
 use sql_values::error::{SqlError, SqlResult};
@@ -15,7 +16,7 @@ use crate::read::point_row;
 use crate::row::Row;
 use crate::write::{Written, input_of};
 
-/// Steps of a chain at most; longer ones are rare, and not for here.
+/// Maximum chain length. Longer chains are rare and run in batches.
 const MAX_STEPS: usize = 8;
 
 /// True iff a plan can be run by [`rows`].
@@ -55,7 +56,7 @@ pub(crate) fn is_chain(node: &Node) -> bool {
     false
 }
 
-/// The rows of a plan that is direct, and how many it wrote if it writes.
+/// Runs a direct plan. Returns its rows and, for a write, the number of rows affected.
 pub(crate) async fn rows(root: &Node, run: &mut Run<'_>) -> SqlResult<(Vec<Row>, Option<u64>)> {
     let Ok(input) = input_of(root) else {
         return Ok((chain(root, run).await?.into_iter().collect(), None));
@@ -70,8 +71,8 @@ pub(crate) async fn rows(root: &Node, run: &mut Run<'_>) -> SqlResult<(Vec<Row>,
     Ok((written.returned().collect(), Some(affected)))
 }
 
-/// Writes a row for each list of parameters, as one statement: a plan that is direct and writes. Returns how many rows
-/// were written; an error comes with the number of the list that it is about, from zero.
+/// Runs a direct write plan once per parameter list, as a single statement. Returns the number of
+/// rows written, or an error with the zero-based index of the failing list.
 pub(crate) async fn write_each(
     root: &Node,
     params: &[Row],
@@ -87,7 +88,7 @@ pub(crate) async fn write_each(
     for (number, params) in params.iter().enumerate() {
         let ctx = ExecContext { params, ..*run.ctx };
         let shared = &mut *run.shared;
-        // Their values may come from the parameters.
+        // Cached IN lists may depend on the parameters.
         shared.value_sets = LookupCache::new();
         let mut one = Run { txn: run.txn, ctx: &ctx, shared, outer: Vec::new() };
         match chain(input, &mut one).await {
@@ -102,7 +103,7 @@ pub(crate) async fn write_each(
                 let text = "parameters that make no row";
                 return Err((number, SqlError::internal(text)));
             }
-            // The rows before it come first.
+            // Write the earlier rows first: their errors take precedence.
             Err(error) => {
                 failed = Some((number, error));
                 break;
@@ -117,7 +118,7 @@ pub(crate) async fn write_each(
     }
 }
 
-/// The row of a chain, if there is one.
+/// Runs a chain and returns its row, if any.
 pub(crate) async fn chain(node: &Node, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     let mut steps = Vec::new();
     let mut source = node;

@@ -1,11 +1,11 @@
-//! What the transaction's errors are to a client.
+//! Converts transaction errors to SQL errors.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::db::TxnError;
 
 const COULD_NOT_LOCK: &str = "could not obtain lock on row";
 
-/// An error of reading a table: NOWAIT says which.
+/// Adds the table name to a NOWAIT lock error.
 pub(crate) fn of_table(error: SqlError, table: &str) -> SqlError {
     if error.state != SqlState::LOCK_NOT_AVAILABLE || error.message != COULD_NOT_LOCK {
         return error;
@@ -68,9 +68,9 @@ pub fn from_txn(error: TxnError) -> SqlError {
     }
 }
 
-/// What a transaction gave, as a statement reports it.
+/// Converts a transaction result to a SQL result.
 pub trait OrSql<T> {
-    /// Its error as PostgreSQL would report it ([`from_txn`]).
+    /// Maps the error with [`from_txn`].
     fn or_sql(self) -> SqlResult<T>;
 }
 

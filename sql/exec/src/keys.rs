@@ -1,4 +1,4 @@
-//! Rows told apart by their values: the hash table of joins, groups and distinct rows.
+//! Hash tables for joins, grouping and DISTINCT.
 
 use std::cmp::Ordering;
 use std::hash::Hasher;
@@ -14,8 +14,8 @@ use crate::batch;
 use crate::batch::{Batch, NONE};
 use crate::row::Row;
 
-/// A set of keys, numbered from zero in the order of their insertion. Equal is what the types' order calls equal; a NULL
-/// is equal to a NULL.
+/// A set of keys, numbered from zero in insertion order. Equality follows each type's ordering, and
+/// NULL equals NULL.
 pub(crate) struct KeyTable {
     types: Vec<SqlType>,
     keys: Vec<Row>,
@@ -28,19 +28,19 @@ impl KeyTable {
         KeyTable { types, keys: Vec::new(), index: HashTable::new() }
     }
 
-    /// The keys, taken out.
+    /// Returns the keys in insertion order.
     pub(crate) fn into_keys(self) -> Vec<Row> {
         self.keys
     }
 
-    /// The number of a key that is there.
+    /// Returns a key's number, if it is present.
     pub(crate) fn find(&self, key: &[Datum]) -> Option<usize> {
         let hash = self.hash(key);
         let equal = |entry: &(u64, usize)| entry.0 == hash && self.is_key(entry.1, key);
         self.index.find(hash, equal).map(|entry| entry.1)
     }
 
-    /// The number of a key, and whether it is new. What it needs is counted.
+    /// Returns a key's number and whether the key is new. Charges a new key to `held`.
     pub(crate) fn insert(&mut self, key: Row, held: &mut Reservation) -> SqlResult<(usize, bool)> {
         if let Some(number) = self.find(&key) {
             return Ok((number, false));
@@ -69,19 +69,19 @@ impl KeyTable {
     }
 }
 
-/// The keys of whole batches, numbered from zero in the order of their insertion. A key with a NULL has no number.
+/// Numbers the keys of whole batches from zero, in insertion order. Skips keys that contain NULL.
 pub(crate) enum KeyIndex {
-    /// Of one integer.
+    /// Keys of a single integer column.
     Integers(HashTable<(i64, u32)>),
-    /// Of any values.
+    /// All other keys.
     Any(KeyTable),
 }
 
-/// Bytes that a key of one integer needs, with the room that the table keeps.
+/// Memory per integer key, including the table's spare capacity.
 const INTEGER_KEY_BYTES: usize = 2 * size_of::<(i64, u32)>();
 
 impl KeyIndex {
-    /// For keys that are compared pair by pair.
+    /// Creates an index for a join's equality pairs.
     pub(crate) fn of_pairs(equal: &[(Expr, Expr)]) -> Self {
         let is_integer = |(a, b): &(Expr, Expr)| batch::is_integer(a.ty()) && a.ty() == b.ty();
         match equal {
@@ -90,7 +90,8 @@ impl KeyIndex {
         }
     }
 
-    /// The number of each row's key; [`NONE`] for a key with a NULL. Keys that are new are added, and counted.
+    /// Returns each row's key number, or [`NONE`] if the key contains NULL. Inserts new keys and
+    /// charges them to `held`.
     pub(crate) fn insert(&mut self, keys: &Batch, held: &mut Reservation) -> SqlResult<Vec<u32>> {
         let mut numbers = Vec::with_capacity(keys.len());
         match self {
@@ -122,7 +123,7 @@ impl KeyIndex {
         Ok(numbers)
     }
 
-    /// The number of each row's key; [`NONE`] for one that is not there.
+    /// Returns each row's key number, or [`NONE`] if the key is absent.
     pub(crate) fn find(&self, keys: &Batch) -> SqlResult<Vec<u32>> {
         let mut numbers = Vec::with_capacity(keys.len());
         match self {
@@ -144,17 +145,17 @@ impl KeyIndex {
     }
 }
 
-/// Multiplies, and folds the upper half into the lower: every bit of the key reaches those that a table looks at.
+/// Hashes by folded multiplication, so that every key bit affects the bits that the table uses.
 fn hash_integer(key: i64) -> u64 {
     let product = u128::from(key as u64 ^ 0x2d35_8dcc_aa6c_78a5) * 0x9e37_79b9_7f4a_7c15;
     (product >> 64) as u64 ^ product as u64
 }
 
-/// Collects what is hashed: short keys, which are most, are hashed at once.
+/// A buffering hasher that hashes short keys, the common case, in one call.
 struct Collected {
     bytes: [u8; 64],
     len: usize,
-    /// Of a long key, from its beginning.
+    /// The streaming state, once the key outgrows the buffer.
     long: Option<Box<Xxh3Default>>,
 }
 
@@ -190,7 +191,7 @@ impl Hasher for Collected {
     }
 }
 
-/// The order of two values of a type, NULL last.
+/// Compares two values of a type, with NULL last.
 pub(crate) fn compare(ty: SqlType, a: &Datum, b: &Datum) -> Ordering {
     match (a, b) {
         (Datum::Null, Datum::Null) => Ordering::Equal,

@@ -1,29 +1,29 @@
-//! Execution: plans become rows.
+//! The query executor.
 //!
 //! ```text
-//!  Plan ──▶ op (operators over batches) ──▶ direct (one row, no batches) ──▶ eval (one row's value: the meaning)
+//!  Plan ──▶ op (operators over batches) ──▶ direct (one row, no batches) ──▶ eval (expressions)
 //!                 │ batch (Arrow)               │                              ▲
 //!                 └──────────────┬──────────────┘                 ┌────────────┘
 //!                                └──▶ read, write ────────────────┴──▶ store ──▶ txn
 //! ```
 //!
-//! The modules are listed in reading order: each knows only those before it. What goes round nevertheless goes through
-//! [`context::Subplan`]: an operator evaluates expressions, and a subquery in one of them is run by operators.
+//! The modules are listed in reading order: each depends only on earlier ones. [`context::Subplan`]
+//! breaks the one cycle: operators evaluate expressions, whose subqueries run on operators.
 //!
 //! Invariants:
 //!
-//! - X1. A statement means the same whichever way it runs: values come from [`eval`] alone or are computed in a way
-//!   that tests hold to it, and all writing is [`write`]'s.
-//! - X2. A statement sees the transaction as it was when the statement began: its own writes are seen by what follows
-//!   when all of it has run, and not at all if it fails.
-//! - X3. Whatever grows with the data is counted against the statement's memory ([`sql_values::memory`]). Beyond it the
-//!   statement fails with 53200; nothing spills to disk (not built). Whatever takes time is counted, too, and can be
-//!   stopped ([`sql_values::interrupt`]).
-//! - X4. Nothing is read before it is asked for, except by statements that write: those run to their end before the
-//!   first row can be taken from an [`Execution`].
+//! - X1. All execution paths give the same results. Values come from [`eval`] or from code that is
+//!   tested against it, and all writes go through [`write`].
+//! - X2. A statement sees the transaction as of the statement's start. Its writes become visible to
+//!   later statements when it completes, and are discarded if it fails.
+//! - X3. Memory that grows with the data is charged to the statement ([`sql_values::memory`]),
+//!   which fails with 53200 at its limit. CPU work is also metered and can be cancelled
+//!   ([`sql_values::interrupt`]).
+//! - X4. Queries read on demand. Statements that write run to completion before an [`Execution`]
+//!   returns their first row.
 //! - X5. The same plan over the same data gives the same rows in the same order.
 //!
-//! Not done: spilling; merge joins and aggregation of sorted input; reads that answer from an index alone.
+//! Not implemented: spilling to disk, merge joins, streaming aggregation and index-only scans.
 
 pub mod sink;
 
@@ -75,8 +75,8 @@ use op::{Input, Op, open_subplan};
 pub use pending::Unwritten;
 pub use row::Row;
 
-/// Runs a statement to its end, and gives its rows to the sink as they come (rows alone: columns and completion are the
-/// session's). Returns how many rows were written, or for a statement that does not write, how many were given.
+/// Runs a statement to completion and streams its rows to the sink. The session sends the column
+/// descriptions and the command tag. Returns the number of rows written, or returned by a query.
 pub async fn run(
     plan: &Plan,
     txn: &mut Txn,
@@ -85,8 +85,8 @@ pub async fn run(
 ) -> SqlResult<u64> {
     let mut execution = Execution::new(plan, ctx.eval.memory);
     loop {
-        // Rows of a statement that writes may leave before its writes are in the transaction: an error would follow
-        // them, and void them.
+        // RETURNING rows may be sent before the writes reach the transaction. A later error voids
+        // them.
         let rows = execution.next(plan, txn, ctx).await?;
         if rows.is_empty() {
             return Ok(execution.affected());
@@ -102,7 +102,8 @@ pub async fn run(
     }
 }
 
-/// Lets rows leave if there are many. Before the first do, nothing must be left that could make the statement begin anew.
+/// Flushes the sink if it is full. Resolves read uncertainty before the first flush, because the
+/// statement cannot be retried once rows have been sent.
 pub async fn let_leave(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()> {
     if sink.is_full() && sink.can_discard() {
         Box::pin(txn.make_certain()).await.or_sql()?;
@@ -110,8 +111,8 @@ pub async fn let_leave(txn: &mut Txn, sink: &mut dyn ResultSink) -> SqlResult<()
     sink.ready().await
 }
 
-/// Runs an INSERT of one row of parameters, without subqueries, once for each list of them, as one statement. Returns
-/// how many rows were written; an error comes with the number of the list that it is about, from zero.
+/// Runs a single-row INSERT without subqueries once per parameter list, as one statement. Returns
+/// the number of rows written, or an error with the zero-based index of the failing list.
 pub async fn run_each(
     plan: &Plan,
     txn: &mut Txn,
@@ -129,7 +130,7 @@ pub async fn run_each(
     Ok(written)
 }
 
-/// CommandComplete's tag of a statement.
+/// Returns a statement's CommandComplete tag.
 pub fn tag(plan: &Plan, affected: u64) -> String {
     match &plan.root {
         Node::Insert(_) => format!("INSERT 0 {affected}"),
@@ -142,24 +143,24 @@ pub fn tag(plan: &Plan, affected: u64) -> String {
 
 /// How a statement is run.
 enum State {
-    /// Without batches, at once.
+    /// In one step, without batches.
     Direct,
-    /// By operators.
+    /// By batch operators.
     Operators(Op),
-    /// It has ended, or failed.
+    /// The statement has finished or failed.
     Ended,
 }
 
-/// A statement that is being run, for whoever takes its rows in portions. It keeps nothing of the plan, the transaction
-/// or the context: they come along with each call, the plan always the same.
+/// A running statement whose rows are fetched incrementally. It does not borrow the plan,
+/// transaction or context. Each call passes them in, always with the same plan.
 pub struct Execution {
     state: State,
     shared: Shared,
     /// WITH queries have been run.
     started: bool,
-    /// Rows that were made and not yet taken.
+    /// Rows produced but not yet fetched.
     ready: std::collections::VecDeque<Row>,
-    /// For what `ready` holds of a statement that writes.
+    /// Memory reserved for `ready`, if the statement writes.
     held: Reservation,
     written: Option<u64>,
     given: u64,
@@ -168,7 +169,7 @@ pub struct Execution {
 }
 
 impl Execution {
-    /// A statement before its first row, with the memory that it may use: that of each context that it is run with.
+    /// Prepares an execution. Every context passed to it must use `memory` as its pool.
     pub fn new(plan: &Plan, memory: &Pool) -> Self {
         let mut shared = Shared::new(memory.clone(), open_subplan);
         shared.has_ctes = !plan.ctes.is_empty();
@@ -199,23 +200,23 @@ impl Execution {
         &self.shared.pool
     }
 
-    /// It has been run, if only in part.
+    /// True once execution has started.
     pub fn is_begun(&self) -> bool {
         self.started || self.given > 0 || self.written.is_some()
     }
 
-    /// Rows written; of a statement that does not write, rows given so far.
+    /// Returns the number of rows written or, for a query, returned so far.
     pub fn affected(&self) -> u64 {
         self.written.unwrap_or(self.given)
     }
 
-    /// True iff there are no more rows. May be false at the end, until rows were asked for and none came.
+    /// True if no rows remain. May stay false after the last row until another fetch finds the end.
     pub fn is_done(&self) -> bool {
         matches!(self.state, State::Ended) && self.ready.is_empty()
     }
 
-    /// The next rows, `max` at most; fewer only at the end. A statement that writes has run to its end, and its writes
-    /// are in the transaction, before the first row is given.
+    /// Returns the next `max` rows, or fewer at the end. A statement that writes first runs to
+    /// completion and applies its writes to the transaction.
     pub async fn next_rows(
         &mut self,
         plan: &Plan,
@@ -248,8 +249,7 @@ impl Execution {
         Ok(rows)
     }
 
-    /// The next rows, as many as come at once, but `max` at most; none at the end. What they hold is small, whatever
-    /// their number.
+    /// Returns up to `max` rows of the next batch, which bounds their memory. Empty at the end.
     pub async fn next_portion(
         &mut self,
         plan: &Plan,
@@ -269,7 +269,7 @@ impl Execution {
         Ok(rows)
     }
 
-    /// The next rows, as many as come at once; none at the end.
+    /// Returns the rows of the next batch. Empty at the end.
     async fn next(
         &mut self,
         plan: &Plan,

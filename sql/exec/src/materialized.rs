@@ -1,4 +1,4 @@
-//! The rows that a statement's Materialize nodes keep (K3 of `op::materialize`).
+//! The bounded row cache of a statement's Materialize nodes (K3 of `op::materialize`).
 
 use std::collections::BTreeMap;
 
@@ -7,17 +7,17 @@ use sql_values::memory::{Pool, Reservation};
 
 use crate::batch::Batch;
 
-/// Which part of a statement's memory they may take.
+/// The cache may use the statement's memory limit divided by this number.
 const PART: usize = 8;
-/// And how many bytes at most.
+/// Absolute size limit of the cache.
 const BYTES_MAX: usize = 16 << 20;
-/// About what a batch needs beside its columns and its key.
+/// Approximate overhead per cached batch, excluding its columns and key.
 const ENTRY_BYTES: usize = 256;
 
-/// The address of a node, and the values that it has taken from outside.
+/// A node's address and the encoded outer values that it depends on.
 pub(crate) type Key = (usize, Bytes);
 
-/// By key the first answers of an input to the question for its next rows; the last of all is none.
+/// Caches a prefix of the input's batches for each key. `None` marks the end of the input.
 pub(crate) struct Materialized {
     answers: BTreeMap<Key, Vec<Option<Batch>>>,
     held: Reservation,
@@ -30,12 +30,12 @@ impl Materialized {
         Materialized { answers: BTreeMap::new(), held: pool.reserve(), bytes_max }
     }
 
-    /// The answer of a number, if it is kept.
+    /// Returns the batch at position `number`, if it is cached.
     pub(crate) fn get(&self, key: &Key, number: usize) -> Option<Option<Batch>> {
         self.answers.get(key)?.get(number).cloned()
     }
 
-    /// Keeps the answer of a number, if those before it are kept and there is room.
+    /// Caches the batch at position `number`, if all earlier ones are cached and it fits.
     pub(crate) fn put(&mut self, key: &Key, number: usize, answer: Option<&Batch>) {
         let bytes = ENTRY_BYTES + key.1.len() + answer.map_or(0, Batch::bytes);
         if self.answers.get(key).map_or(0, Vec::len) == number

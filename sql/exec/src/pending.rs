@@ -1,4 +1,4 @@
-//! What a statement has written so far, and what it knows of keys that it is about to write.
+//! A statement's write buffer, and the prefetched values of keys that it is about to write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,37 +13,39 @@ use txn::db::{Savepoint, Txn, TxnError};
 use crate::errors::{OrSql, from_txn};
 use crate::row;
 
-/// About what an entry needs beside its key and value.
+/// Approximate overhead per entry, excluding its key and value.
 const ENTRY_BYTES: usize = 96;
-/// What a contested key needs beside itself: mostly the error.
+/// Approximate overhead per contested key, mostly the stored error.
 const CONTEST_BYTES: usize = 512;
-/// Which part of a statement's memory may be what it has written.
+/// Buffered writes may use the statement's memory limit divided by this number.
 const KEPT_PART: usize = 4;
 
-/// Keys with their new values; none for a deletion.
+/// A statement's buffered writes. A value of `None` is a deletion.
 pub(crate) struct Pending {
     entries: BTreeMap<Bytes, Option<Bytes>>,
     bytes: usize,
     held: Reservation,
-    /// What locking reads have found. The locks keep it true; it is forgotten portion by portion to save memory.
+    /// Results of locking reads, which the locks keep valid. Cleared per batch to save memory.
     known: BTreeMap<Bytes, Option<Bytes>>,
     known_held: Reservation,
-    /// Of a statement that has written through: where it began.
+    /// The savepoint taken before the statement's first flush to the transaction.
     through: Option<Savepoint>,
-    /// Keys of the present portion that were written through before.
+    /// Keys of the current batch that an earlier flush has written.
     written: BTreeSet<Bytes>,
-    /// Unique keys that an update has taken from a row that still has them, with what is said if that one keeps them.
+    /// Unique keys that an update has claimed while another row still holds them, each with the
+    /// error to raise if that row keeps the key.
     contested: BTreeMap<Bytes, SqlError>,
     contested_held: Reservation,
-    /// Of a statement whose triggers may write its tables: the keys that it has written through itself.
+    /// The keys that the statement itself has flushed. Tracked only if its triggers may write its
+    /// tables.
     own: Option<BTreeSet<Bytes>>,
     own_held: Reservation,
-    /// Something that it called has looked at its tables.
+    /// True if a trigger or function has accessed the statement's tables.
     touched: bool,
 }
 
-/// What a statement has written and not given to the transaction, lent to what it calls: whoever looks at the statement's tables
-/// there gives it to the transaction before.
+/// A statement's buffered writes, lent to a trigger or function that it calls. A nested statement
+/// flushes them to the transaction before it accesses the caller's tables.
 #[derive(Default)]
 pub struct Unwritten {
     entries: BTreeMap<Bytes, Option<Bytes>>,
@@ -51,17 +53,18 @@ pub struct Unwritten {
     /// The table that is being written, and those that the statement reads.
     table: Option<TableId>,
     reads: Vec<TableId>,
-    /// The keys, since it was given.
+    /// The flushed keys, set by `give`.
     given: Option<Vec<Bytes>>,
 }
 
 impl Unwritten {
-    /// The statement reads these tables.
+    /// Records tables that the statement reads.
     pub fn know_reads(&mut self, tables: impl IntoIterator<Item = TableId>) {
         self.reads.extend(tables);
     }
 
-    /// Another statement looks at the table, or writes it, in a way that one of the two could tell.
+    /// True if a nested statement's access to `table` could observe or affect the calling
+    /// statement.
     pub fn concerns(&self, table: TablePlace, writes: bool) -> bool {
         let span = row::table_span(table);
         self.table == Some(table.id)
@@ -74,7 +77,7 @@ impl Unwritten {
         self.given.is_some()
     }
 
-    /// Gives it to the transaction, which goes back to before it if the statement fails.
+    /// Flushes the writes to the transaction, under a savepoint in case the statement fails.
     pub fn give(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if self.given.is_some() {
             return Ok(());
@@ -107,17 +110,19 @@ impl Pending {
         }
     }
 
-    /// The statement calls what may write its tables: it remembers what it writes itself.
+    /// Starts tracking the statement's own keys, because a trigger or function may write its
+    /// tables.
     pub(crate) fn keep_own(&mut self) {
         self.own.get_or_insert_default();
     }
 
-    /// Something that the statement called has looked at its tables, and may have written them.
+    /// True if a trigger or function has accessed the statement's tables, and so may have written
+    /// them.
     pub(crate) fn is_touched(&self) -> bool {
         self.touched
     }
 
-    /// True iff somebody else has written the key, of those that were looked for.
+    /// True if a nested statement has written the key. Valid only for prefetched keys.
     pub(crate) fn is_foreign(&self, key: &Bytes) -> bool {
         let is_own = self.own.as_ref().is_some_and(|own| own.contains(key));
         self.written.contains(key) && !is_own && !self.entries.contains_key(key)
@@ -132,7 +137,7 @@ impl Pending {
         Ok(())
     }
 
-    /// Lends what is not written to something that is called in the turn of a row of a table.
+    /// Lends the buffered writes to a trigger or function. `table` is the table being written.
     pub(crate) fn lend(&mut self, table: Option<TableId>) -> Unwritten {
         Unwritten {
             entries: std::mem::take(&mut self.entries),
@@ -157,20 +162,20 @@ impl Pending {
         txn.make_room().await.or_sql()
     }
 
-    /// True iff the statement has written this key: of those that were written through, as far as they were prefetched.
+    /// True if the statement has written this key. Flushed keys must have been prefetched.
     pub(crate) fn contains(&self, key: &Bytes) -> bool {
         let is_own = self.own.as_ref().is_some_and(|own| own.contains(key));
         self.entries.contains_key(key) || self.written.contains(key) || is_own
     }
 
-    /// True iff there are writes of the statement that are not kept here any more.
+    /// True if some writes have been flushed to the transaction.
     pub(crate) fn has_written_through(&self) -> bool {
         self.through.is_some()
     }
 
     pub(crate) fn set(&mut self, key: Bytes, value: Option<Bytes>) -> SqlResult<()> {
         let value_bytes = value.as_ref().map_or(0, Bytes::len);
-        // No memory helps against this bound.
+        // Check this limit first, because more memory would not lift it.
         if value_bytes > MAX_VALUE_BYTES {
             return Err(from_txn(TxnError::RowTooLarge { bytes: value_bytes }));
         }
@@ -181,7 +186,7 @@ impl Pending {
         Ok(())
     }
 
-    /// A row gives up a key: it is nobody's, or his who has taken it before.
+    /// Releases a row's key: deletes it, or leaves it to the row that has contested it.
     pub(crate) fn give_up(&mut self, key: Bytes) -> SqlResult<()> {
         if self.contested.remove(&key).is_none() {
             return self.set(key, None);
@@ -192,24 +197,25 @@ impl Pending {
         Ok(())
     }
 
-    /// A row takes a key that another has, which may be about to give it up: the statement fails if it is not.
+    /// Claims a key that another row holds. The statement fails with `otherwise` unless that row
+    /// releases the key.
     pub(crate) fn contest(&mut self, key: Bytes, otherwise: SqlError) -> SqlResult<()> {
         self.contested_held.grow(CONTEST_BYTES + key.len())?;
         self.contested.insert(key, otherwise);
         Ok(())
     }
 
-    /// True iff the row that had this key before the statement still has it, though another has taken it.
+    /// True if a row has claimed this key and its original holder has not released it.
     pub(crate) fn is_contested(&self, key: &Bytes) -> bool {
         self.contested.contains_key(key)
     }
 
-    /// What is there now, if that has been found out: nothing, or a value.
+    /// Returns the key's current value, if it is buffered or prefetched.
     pub(crate) fn known(&self, key: &Bytes) -> Option<&Option<Bytes>> {
         self.entries.get(key).or_else(|| self.known.get(key))
     }
 
-    /// A locking read has found what is there.
+    /// Caches the result of a locking read.
     pub(crate) fn know(&mut self, key: &Bytes, value: Option<Bytes>) -> SqlResult<()> {
         let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
         self.known_held.grow(ENTRY_BYTES + bytes)?;
@@ -217,19 +223,19 @@ impl Pending {
         Ok(())
     }
 
-    /// These keys were written through before.
+    /// Records that an earlier flush has written these keys.
     pub(crate) fn know_written(&mut self, keys: impl IntoIterator<Item = Bytes>) {
         self.written.extend(keys);
     }
 
-    /// Forgets what was found, not what was written.
+    /// Clears the prefetched state but keeps the writes.
     pub(crate) fn forget(&mut self) {
         self.known.clear();
         self.known_held.clear();
         self.written.clear();
     }
 
-    /// Forgets what was written and has not been written through.
+    /// Discards the unflushed writes.
     pub(crate) fn drop_entries(&mut self) {
         self.take_entries();
     }
@@ -240,10 +246,11 @@ impl Pending {
         std::mem::take(&mut self.entries)
     }
 
-    /// If the statement has written more than it should keep, sends it to the transaction's ranges. It still does not see it.
+    /// Flushes the writes to their ranges if the buffer is too large. They remain invisible to the
+    /// statement's reads.
     pub(crate) async fn write_through(&mut self, pool: &Pool, txn: &mut Txn) -> SqlResult<()> {
         let (keys, bytes) = txn.room();
-        // A part of the statement's memory, too, however little that is.
+        // Also respect the statement's memory limit, however small.
         let is_large = self.held.bytes() > pool.limit() / KEPT_PART;
         if self.entries.len() <= keys && self.bytes <= bytes && !is_large {
             return Ok(());
@@ -260,8 +267,8 @@ impl Pending {
         txn.send_buffered().await.or_sql()
     }
 
-    /// The statement is done: its writes become the transaction's, all or none. A transaction that grows large by them
-    /// sends them.
+    /// Applies the finished statement's writes to the transaction atomically. The transaction sends
+    /// them if its own buffer fills.
     pub(crate) async fn apply(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if let Some((_, error)) = self.contested.pop_first() {
             self.abandon(txn);
@@ -273,7 +280,7 @@ impl Pending {
         let begun = match self.through.take() {
             Some(savepoint) => savepoint,
             None if entries.is_empty() => return Ok(()),
-            // One write needs no way back, and neither do those that will fit.
+            // No savepoint is needed for a single write, or for writes known to fit.
             None if entries.len() == 1 || txn.has_room(entries.len(), bytes) => {
                 put_all(entries, txn)?;
                 return txn.make_room().await.or_sql();
@@ -289,13 +296,13 @@ impl Pending {
         txn.make_room().await.or_sql()
     }
 
-    /// The statement has failed: what it has written through is undone.
+    /// Discards a failed statement's writes and rolls back those already flushed.
     pub(crate) fn abandon(&mut self, txn: &mut Txn) {
         self.take_entries();
         self.forget();
         self.contested.clear();
         if let Some(begun) = self.through.take() {
-            // If the transaction has failed with it, there is nothing left to be undone.
+            // If the transaction has failed too, there is nothing to roll back.
             let _ = txn.rollback_to(begun).and_then(|()| txn.release(begun));
         }
     }

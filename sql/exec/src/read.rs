@@ -1,4 +1,4 @@
-//! What a scan reads: entries by their keys, and the rows that entries of other indexes stand for.
+//! Point reads, and row lookups for secondary index entries.
 
 mod matching;
 
@@ -35,16 +35,16 @@ pub(crate) fn locks_in_scan(lock: RowLock, run: &Run<'_>) -> bool {
 /// How rows are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum How {
-    /// What was read holds at the commit.
+    /// An ordinary read, added to the read set.
     Plain,
-    /// Whoever uses them locks them so, and reads them again ([`node::Scan::looks`]).
+    /// A read of candidates that the consumer locks and reads again ([`node::Scan::looks`]).
     Looking(RowLock),
-    /// Under a lock.
+    /// A locking read.
     Locked(RowLock),
 }
 
 impl How {
-    /// Of what a scan reads.
+    /// Returns the read mode of a scan.
     pub(crate) fn of(scan: &node::Scan, run: &Run<'_>) -> Self {
         match (scan.lock, scan.looks) {
             (Some(lock), _) => How::Locked(lock),
@@ -54,7 +54,7 @@ impl How {
         }
     }
 
-    /// The entries of an index: they need their rows' locks, not their own.
+    /// Returns the read mode for index entries. Rows are locked, but secondary entries are not.
     pub(crate) fn of_entries(self, table: &TableDescriptor, index: &IndexDescriptor) -> Self {
         match self {
             How::Locked(_) if !table.holds_rows(index) => How::Plain,
@@ -64,7 +64,7 @@ impl How {
 }
 
 async fn point(key: Bytes, how: How, run: &mut Run<'_>) -> SqlResult<Option<(Bytes, Bytes)>> {
-    // Who can run again need not lock what nobody else wants.
+    // A retryable statement need not lock an uncontended key.
     let is_free = matches!(how, How::Locked(_)) && run.ctx.may_repeat;
     if is_free && let Some(value) = run.txn.get_unlocked(&key).or_sql()? {
         return Ok(value.map(|value| (key, value)));
@@ -76,7 +76,7 @@ async fn point(key: Bytes, how: How, run: &mut Run<'_>) -> SqlResult<Option<(Byt
     Ok(value.or_sql()?.map(|value| (key, value)))
 }
 
-/// The entries that are there, in the order of the keys.
+/// Reads the keys and returns the entries that exist, in the order of `keys`.
 pub(crate) async fn points(keys: Vec<Bytes>, how: How, run: &mut Run<'_>) -> SqlResult<Rows> {
     let values = many(&keys, how, run).await?;
     Ok(keys.into_iter().zip(values).filter_map(|(key, value)| Some((key, value?))).collect())
@@ -91,8 +91,8 @@ async fn many(keys: &[Bytes], how: How, run: &mut Run<'_>) -> SqlResult<Vec<Opti
     .or_sql()
 }
 
-/// Some of the columns of the first rows as they are stored, which are taken out: as many as a batch takes. None of no row.
-/// `missing` has, by column, what rows have that were written without it.
+/// Removes up to one batch from the front of `rows` and decodes the given columns. Returns `None`
+/// if `rows` is empty. `missing` supplies columns that a stored row lacks.
 pub(crate) fn batch(
     rows: &mut Rows,
     (table, columns): (&TableDescriptor, &[ColumnId]),
@@ -125,7 +125,7 @@ pub(crate) fn row_keys(
     entries.iter().map(|(key, value)| store::row_key(table, index, key, value)).collect()
 }
 
-/// The rows of entries of any index.
+/// Fetches the rows for entries of any index.
 pub(crate) async fn rows_of(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -139,9 +139,9 @@ pub(crate) async fn rows_of(
     let keys = row_keys(table, index, &entries)?;
     let may_lack = match how {
         How::Plain => false,
-        // Locked by others, or gone since its entry was read.
+        // The row may be locked by another transaction, or deleted since its entry was read.
         How::Looking(_) => true,
-        // Locked by others.
+        // SKIP LOCKED omits rows that other transactions have locked.
         How::Locked(lock) => lock.policy == WaitPolicy::Skip,
     };
     let values = many(&keys, how, run).await?;
@@ -153,7 +153,7 @@ pub(crate) async fn rows_of(
     keys.into_iter().zip(values).filter_map(row).collect()
 }
 
-/// The row of a scan that reads one key at most, with the scan's columns, if it satisfies the filter.
+/// Runs a point scan. Returns the row's columns if it exists and passes the filter.
 pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
     let node::Scan { table, index, spans, columns, .. } = node;
     let how = How::of(node, run);
@@ -179,7 +179,7 @@ pub(crate) async fn point_row(node: &node::Scan, run: &mut Run<'_>) -> SqlResult
     };
     let entries = [entry].into_iter().collect();
     let rows = rows_of(table, index, entries, how, run).await.map_err(named)?;
-    // None: it is locked by others, and left out.
+    // `rows` is empty if SKIP LOCKED skipped the row.
     let row = rows.iter().next().map(|(_, stored)| store::decode_columns(table, columns, stored));
     let row = row.transpose()?;
     if let (Some(row), Some(filter)) = (&row, &node.filter)

@@ -1,21 +1,23 @@
-//! Rows as keys and values (`docs/storage-format.md`, "Tables").
+//! Encodes rows as keys and values (`docs/internals/storage-format.md`, "Tables").
 //!
 //! ```text
 //!  row of table 16384 (id, name, email), primary key (id), unique (email), index on (name)
 //!
-//!  03 ‖ 16384 ‖ 1 ‖ id          ─▶ 01 (1, id) (2, name) (3, email)      the row
-//!  03 ‖ 16384 ‖ 2 ‖ email       ─▶ 01 id                                unique: points to the row
-//!  03 ‖ 16384 ‖ 3 ‖ name ‖ id   ─▶ 01                                   not unique: the key tells the row
+//!  03 ‖ 16384 ‖ 1 ‖ id          ─▶ 01 (1, id) (2, name) (3, email)   the row
+//!  03 ‖ 16384 ‖ 2 ‖ email       ─▶ 01 id                             unique: id in the value
+//!  03 ‖ 16384 ‖ 3 ‖ name ‖ id   ─▶ 01                                non-unique: id in the key
 //! ```
 //!
 //! Invariants:
-//! - I1: the order of keys is the order of their columns' values, each by [`SqlType::compare`], NULL last when
+//!
+//! - I1: keys sort like their column values under [`SqlType::compare`], with NULL last when
 //!   ascending and first when descending.
-//! - I2: no encoded datum is a prefix of another of its type, so whatever follows does not disturb the order.
-//! - I3: values that are equal have equal keys (1.0 and 1.00, -0 and 0). A key therefore does not say how a value was
-//!   written: the row holds every column, those of its key too.
-//! - I4: a key has no zero byte, which kv would have to escape, but in some uuids and in descending byteas.
-//! - I5: decoding never panics and never reserves more than the bytes at hand could fill.
+//! - I2: no encoded datum is a prefix of another of its type, so a suffix cannot affect the order.
+//! - I3: equal values have equal keys (1.0 and 1.00, -0 and 0). Keys are therefore lossy, and the
+//!   row value stores every column, including the key columns.
+//! - I4: keys contain no zero bytes, which kv would have to escape, except in some uuids and in
+//!   descending byteas.
+//! - I5: decoding never panics and never allocates more than the input could fill.
 
 mod buckets;
 mod key;
@@ -38,17 +40,17 @@ pub use value::{
     decode_columns, decode_datum, decode_row, decode_wanted, encode_datum, encode_row,
 };
 
-/// First byte of the keys of system tables: `kv::range::bootstrap::SYSTEM_PREFIX`, which this crate cannot name. Both
-/// are of the storage format and never change.
+/// First byte of system table keys. Duplicates `kv::range::bootstrap::SYSTEM_PREFIX`, which this
+/// crate cannot import. Both are part of the storage format and never change.
 pub const SYSTEM_PREFIX: u8 = 0x02;
 
-/// First byte of the keys of users' tables: `kv::range::bootstrap::DATA_PREFIX`.
+/// First byte of user table keys in the first database: `kv::range::bootstrap::DATA_PREFIX`.
 pub const DATA_PREFIX: u8 = 0x03;
 
-/// The same in all databases but the first: the database's id follows.
+/// First byte of user table keys in other databases. The database ID follows.
 pub const DATABASES_PREFIX: u8 = 0x04;
 
-/// The first id of a user's table; those below are the system's.
+/// The first user table ID. Lower IDs belong to system tables.
 pub const FIRST_USER_TABLE: TableId = TableId(16_384);
 
 /// A row outside of a batch.
@@ -57,14 +59,14 @@ pub type Row = Vec<Datum>;
 /// Version of the values of rows and of index entries.
 pub const VALUE_VERSION: u8 = 1;
 
-/// Bytes that a key has at most: what one entry may hold of an index's columns.
+/// Maximum length of an index key in bytes.
 pub const KEY_LEN_MAX: usize = 8 * 1024;
 
 fn corrupted(what: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, what)
 }
 
-/// What all keys of a database's tables begin with.
+/// Returns the key prefix of a database's tables.
 pub fn database_prefix(database: DatabaseId) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
     if database == DatabaseId::FIRST {
@@ -76,7 +78,7 @@ pub fn database_prefix(database: DatabaseId) -> Vec<u8> {
     out
 }
 
-/// What all keys of a table begin with.
+/// Returns a table's key prefix.
 pub fn table_prefix(table: TablePlace) -> Vec<u8> {
     let mut out = match table.id < FIRST_USER_TABLE {
         true => vec![SYSTEM_PREFIX],
@@ -86,7 +88,7 @@ pub fn table_prefix(table: TablePlace) -> Vec<u8> {
     out
 }
 
-/// What all keys of an index begin with.
+/// Returns an index's key prefix.
 pub fn index_prefix(table: TablePlace, index: IndexId) -> Vec<u8> {
     let mut out = table_prefix(table);
     ordered::put_integer(&mut out, index.0);
@@ -98,7 +100,7 @@ pub fn prefix_span(prefix: &[u8]) -> Range<Bytes> {
     Bytes::copy_from_slice(prefix)..prefix_end(prefix)
 }
 
-/// The least key after all that begin with a prefix. Every prefix here begins with a byte below ff.
+/// Returns the least key after all keys with this prefix, whose first byte must be below ff.
 fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while end.last() == Some(&0xff) {
@@ -110,7 +112,7 @@ fn prefix_end(prefix: &[u8]) -> Bytes {
     end.into()
 }
 
-/// The keys of a table, indexes and all.
+/// Returns a table's key span, including its indexes.
 pub fn table_span(table: TablePlace) -> Range<Bytes> {
     prefix_span(&table_prefix(table))
 }
@@ -132,7 +134,7 @@ pub fn key_column(
     Ok((table.columns[position].ty, descending))
 }
 
-/// Appends an index's columns of a row; true iff one of them is a NULL that makes the key unlike any other.
+/// Appends a row's index columns. Returns true if a NULL exempts the key from uniqueness.
 fn append_columns(
     out: &mut Vec<u8>,
     table: &TableDescriptor,
@@ -164,7 +166,7 @@ fn primary<'t>(table: &'t TableDescriptor, of: &IndexDescriptor) -> SqlResult<&'
     table.primary_for(of).ok_or_else(|| SqlError::internal("a stored table has no primary index"))
 }
 
-/// The key of a row in an index that holds rows: one datum a column of the table, in its order.
+/// Returns a row's key in an index that stores rows. `row` has all columns, in table order.
 pub fn primary_key(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -177,7 +179,7 @@ pub fn primary_key(
     Ok(out.into())
 }
 
-/// Key and value of a row's entry in an index other than the primary one.
+/// Returns the key and value of a row's secondary index entry.
 pub fn index_entry(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -188,13 +190,13 @@ pub fn index_entry(
     let has_null = append_columns(&mut key, table, index, row)?;
     buckets::insert(&mut key, start, index);
     let mut value = vec![VALUE_VERSION];
-    // NULLs differ from each other: a unique entry with one is told apart by its row, like any that is not unique.
+    // NULLs are distinct, so a unique entry with a NULL is encoded like a non-unique one.
     let to = if index.unique && !has_null { &mut value } else { &mut key };
     append_columns(to, table, primary(table, index)?, row)?;
     Ok((key.into(), value.into()))
 }
 
-/// A key from its first column on.
+/// Strips the index prefix and bucket from a key.
 fn columns_in<'k>(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -205,7 +207,7 @@ fn columns_in<'k>(
     rest.ok_or_else(|| corrupted("a key is not of its index"))
 }
 
-/// The key of the row that an entry of another index stands for.
+/// Returns the primary key that a secondary index entry points to.
 pub fn primary_key_of_entry(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -222,7 +224,7 @@ pub fn primary_key_of_entry(
     if *version != VALUE_VERSION {
         return Err(corrupted("an index entry has an unknown version"));
     }
-    // Exactly one of the two tells the row.
+    // The primary key is in either the key suffix or the value, never both.
     let suffix = if rest.is_empty() { pointer } else { rest };
     if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
         return Err(corrupted("an index entry does not tell its row"));
@@ -235,7 +237,7 @@ pub fn primary_key_of_entry(
     Ok(out.into())
 }
 
-/// The key columns of an entry. They are equal to those of the row, not always written alike (I3).
+/// Decodes an entry's key columns. They equal the row's values but may not be identical (I3).
 pub fn decode_key(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -250,7 +252,8 @@ pub fn decode_key(
         .collect()
 }
 
-/// The key of the only entry with these values: all columns of the primary index, or of a unique one without NULLs.
+/// Returns the key for a point lookup. `values` must cover the primary index, or a unique index
+/// without NULLs.
 pub fn point_key(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -263,7 +266,8 @@ pub fn point_key(
     Ok(key.into())
 }
 
-/// Where entries that begin with these values begin: in each bucket, if the index has any.
+/// Returns the start key of entries that begin with `values`, one per bucket if the index is
+/// sharded.
 pub fn boundaries(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -292,10 +296,10 @@ fn append_values(
 /// A bound of a key column: its value, and whether it is included.
 pub type Bound<'a> = Option<(&'a Datum, bool)>;
 
-/// The keys whose first columns equal the given values, and whose next one lies within bounds of its values (not of
-/// the index's direction). NULL equals NULL here. A bound excludes NULL. None if nothing can:
-/// a bound is NULL, or the bounds cross. These are keys
-/// without buckets: see [`in_buckets`].
+/// Returns the span whose leading columns match `equal` and whose next column is within the bounds.
+/// Bounds refer to value order, regardless of the index's direction, and exclude NULL. In `equal`,
+/// NULL matches NULL. Returns `None` if a bound is NULL or the bounds cross. The keys contain no
+/// bucket: see [`in_buckets`].
 pub fn bounded_span(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -317,7 +321,7 @@ pub fn bounded_span(
         encode_key_datum(&mut key, ty, value, descending)?;
         Ok(key)
     };
-    // In the order of keys; NULLs are at the end that their direction puts them.
+    // Convert to key order. NULLs sort last when ascending and first when descending.
     let (first, last) = if descending { (upper, lower) } else { (lower, upper) };
     let nulls = with(&Datum::Null)?;
     let start = match first {

@@ -15,11 +15,11 @@ use crate::row;
 /// A part of an index, as keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Keys {
-    /// One key that may be there.
+    /// A point lookup.
     Point(Bytes),
     /// `[start, end)`, not empty.
     Span(Bytes, Bytes),
-    /// One span in all buckets of an index, and where its keys' columns begin.
+    /// One span per bucket of a hash-sharded index, and the offset of the columns in its keys.
     Buckets(Vec<Range<Bytes>>, usize),
 }
 

@@ -1,4 +1,5 @@
-//! Rows of tables as entries of indexes: what operators need of [`crate::row`], by one name for all indexes.
+//! Maps rows to index entries. Wraps [`crate::row`] so that operators treat primary and secondary
+//! indexes alike.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
@@ -10,7 +11,7 @@ use crate::row;
 use crate::row::Row;
 pub(crate) use row::{missing, point_key};
 
-/// A plan's lock as a transaction takes it.
+/// Converts a plan's row lock to the transaction layer's type.
 pub(crate) fn txn_lock(lock: RowLock) -> txn::db::RowLock {
     let strength = match lock.strength {
         LockStrength::Update => txn::db::LockStrength::Update,
@@ -26,14 +27,14 @@ pub(crate) fn txn_lock(lock: RowLock) -> txn::db::RowLock {
     txn::db::RowLock { strength, policy }
 }
 
-/// What a row has in an index.
+/// An encoded index entry.
 pub struct Entry {
     /// The key.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// Another row may have this key, and must not: the index is unique, the row has no NULL in it that sets it apart, and the key is not
-    /// one of our own making.
+    /// True if the key needs a uniqueness check: the index is unique, no NULL exempts the row, and
+    /// the key is not a generated row ID.
     pub exclusive: bool,
 }
 
@@ -67,8 +68,9 @@ fn is_exclusive(table: &TableDescriptor, index: &IndexDescriptor, row: &[Datum])
         && !is_random(table, index)
 }
 
-/// The hidden key of a table without one: the time and 64 random bits, which no user can give. To ask whether somebody has it already
-/// would cost a request a row, for an answer that is always no.
+/// True if the key is the hidden row ID of a table without a primary key. The ID is a timestamp
+/// plus 64 random bits and users cannot supply it, so a uniqueness check would waste a request per
+/// row.
 fn is_random(table: &TableDescriptor, index: &IndexDescriptor) -> bool {
     let is_row_id = |id| table.position(id).is_some_and(|at| table.columns[at].is_row_id());
     index.key.iter().all(|(id, _)| is_row_id(*id))
@@ -86,12 +88,12 @@ pub(crate) fn exclusive_key(
     entry_key(table, index, row).map(Some)
 }
 
-/// The row of an entry of the primary index.
+/// Decodes the value of a primary index entry.
 pub(crate) fn decode_row(table: &TableDescriptor, value: &[u8]) -> SqlResult<Row> {
     row::decode_row(table, value)
 }
 
-/// The columns of a row that are wanted, in that order.
+/// Decodes the given columns, in that order.
 pub(crate) fn decode_columns(
     table: &TableDescriptor,
     columns: &[ColumnId],
@@ -100,7 +102,7 @@ pub(crate) fn decode_columns(
     row::decode_wanted(table, columns, value)
 }
 
-/// The key of the row that an entry of another index stands for.
+/// Returns the primary key that a secondary index entry points to.
 pub(crate) fn row_key(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -110,7 +112,7 @@ pub(crate) fn row_key(
     row::primary_key_of_entry(table, index, key, value)
 }
 
-/// The first key after another.
+/// Returns the immediate successor of `key`.
 pub fn after(key: &[u8]) -> Bytes {
     let mut next = Vec::with_capacity(key.len() + 1);
     next.extend_from_slice(key);

@@ -20,7 +20,8 @@ fn item(value: &Datum) -> SqlResult<AclItem> {
     AclItem::of(text).ok_or_else(|| SqlError::internal("an aclitem that is none"))
 }
 
-/// What is allowed of a new object, by its kind: all to its owner, and something to everybody.
+/// Returns the default ACL for an object kind: all privileges for the owner, and any defaults for
+/// PUBLIC.
 fn acl_default(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (kind, owner) = (text(args, 0)?, oid(args, 1)?);
     let (all, own) = match kind {
@@ -57,7 +58,7 @@ fn make(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(Shown { grant: &grant, name: |oid| role_name(ctx, oid) }.to_string()))
 }
 
-/// A row for each privilege.
+/// Returns one row per privilege.
 fn explode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let role = |name: &str| {
         let found = role_of_name(ctx.catalog.roles(), ctx.catalog.bootstrap_name(), name);
@@ -80,7 +81,7 @@ fn explode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(rows.into_iter()))
 }
 
-/// The first has all that the second has.
+/// True if `one` includes every privilege and grant option of `other`.
 fn covers(one: &AclItem, other: &AclItem) -> bool {
     let has = |(letter, option): &(char, bool)| {
         one.privileges.iter().any(|own| own.0 == *letter && own.1 >= *option)
@@ -103,7 +104,7 @@ fn contains(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(found))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1037, "aclcontains", &[ITEMS, ITEM], BOOL, contains),
@@ -114,7 +115,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3943, "acldefault", &[INTERNAL_CHAR, OID], ITEMS, acl_default),
 ];
 
-/// By oid.
+/// Operators to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(968, "@>", (ITEMS, ITEM), BOOL, 1037, (0, 0)),

@@ -1,4 +1,5 @@
-//! Addresses as `pg_depend` has them, the oids of a catalog and of an object and a column's number: what is there, and what it is called.
+//! Functions that resolve and describe `pg_depend` object addresses (catalog oid, object oid,
+//! column number).
 
 use std::sync::Arc;
 
@@ -25,19 +26,19 @@ const NAMESPACE: u32 = 2615;
 const REWRITE: u32 = 2618;
 const TRIGGERS: u32 = 2620;
 
-/// What is at an address.
+/// The object at an address.
 struct Object {
     /// `table`, `table column`, `function`.
     kind: String,
-    /// What names it, from its schema on if it lies in one.
+    /// Parts of the qualified name, starting with the schema if there is one.
     names: Vec<String>,
-    /// Of a function: the types of its arguments.
+    /// Argument types, for a function.
     arguments: Option<Vec<String>>,
-    /// Its name and its schema say which it is.
+    /// True if schema and name identify the object uniquely.
     has_name: bool,
-    /// For programs: the same whatever the search path is.
+    /// Machine-readable identity, independent of the search path.
     identity: String,
-    /// For people.
+    /// Human-readable description.
     described: String,
 }
 
@@ -63,7 +64,7 @@ impl Object {
         }
     }
 
-    /// A part of a table, which is on it.
+    /// Describes a constraint, rule or trigger on a table.
     fn on(
         ctx: &EvalContext<'_>,
         table: &TableDescriptor,
@@ -111,7 +112,7 @@ fn parts(table: &TableDescriptor) -> impl Iterator<Item = (u32, u32, &str)> {
     all.map(|(class, oid, name)| (class, oid, name.as_str())).chain(rule)
 }
 
-/// The tables that may have a part: some oids say which it is.
+/// Returns the tables that may own the object. Some oids encode the table ID.
 fn owners(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     if class == REWRITE {
         return Ok(view_of_rule(ctx, oid)?.into_iter().collect());
@@ -151,9 +152,9 @@ fn part(ctx: &EvalContext<'_>, class: u32, oid: u32) -> SqlResult<Option<Object>
     Ok(None)
 }
 
-/// A type's schema and its name in `pg_type`, and how it is written whatever the search path is.
+/// Returns a type's schema, its `pg_type` name and its fully qualified name.
 fn type_names(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<[String; 3]>> {
-    /// Names that the grammar knows, and that have no schema.
+    /// Type names that are SQL keywords and take no schema.
     const OF_SQL: [&str; 10] = [
         "bigint",
         "bit",
@@ -173,7 +174,7 @@ fn type_names(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<[String; 3]>>
             if OF_SQL.contains(&word) || word.starts_with("time") { "" } else { "pg_catalog." };
         return Ok(Some(["pg_catalog".to_owned(), ty.typname(), format!("{schema}{name}")]));
     }
-    // The type of a made one's arrays has the next oid.
+    // The array type of a user-defined type has the next oid.
     let places = table_of_row_type(oid)
         .map_or(vec![(oid, false), (oid.wrapping_sub(1), true)], |row| vec![row]);
     for (id, is_array) in places {
@@ -324,7 +325,7 @@ fn identify_as_address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRo
     one_row(object(ctx, args)?.map(row), 3)
 }
 
-/// The other way round.
+/// Resolves an object kind and name to an address.
 fn address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     if args.iter().any(Datum::is_null) {
         return one_row(None, 3);
@@ -396,7 +397,7 @@ fn address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
 
 const TEXTS: SqlType = sql_values::types::TypeId::Text.array();
 
-/// By oid. Those with several results give a set of one row.
+/// Functions with several output columns return a set of one row.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     set(3382, "pg_identify_object_as_address", &[OID, OID, INT4], RECORD, identify_as_address, &["type", "object_names", "object_args"])

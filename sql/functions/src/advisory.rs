@@ -1,4 +1,4 @@
-//! Advisory locks. Who has them, the session knows, and the cluster behind it.
+//! Advisory lock functions. The session acquires and tracks the locks, which are cluster-wide.
 
 use sql_catalog::function::{AdvisoryKey, AdvisoryRequest, AskFn, Question};
 use sql_values::error::SqlResult;
@@ -20,7 +20,7 @@ pub(super) const fn asks(
     function(oid, name, args, result, Body::Asks(body)).volatile()
 }
 
-/// What the arguments name.
+/// Builds the lock key from the arguments.
 fn key(args: &[Datum]) -> SqlResult<AdvisoryKey> {
     match args.len() {
         1 => int(args, 0).map(AdvisoryKey::One),
@@ -28,7 +28,7 @@ fn key(args: &[Datum]) -> SqlResult<AdvisoryKey> {
     }
 }
 
-/// For the session or the transaction, exclusive or shared, waited for or not.
+/// Requests a lock: session or transaction scope, exclusive or shared, blocking or not.
 fn lock<const OF_TXN: bool, const SHARED: bool, const WAIT: bool>(
     _: &EvalContext<'_>,
     args: &[Datum],
@@ -50,7 +50,7 @@ fn export_snapshot(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> {
     Ok(Question::Advisory(AdvisoryRequest::ExportSnapshot))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     asks(2880, "pg_advisory_lock", ONE, VOID, lock::<false, false, true>),

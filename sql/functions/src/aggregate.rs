@@ -18,7 +18,7 @@ pub(super) fn first(args: &[Datum]) -> &Datum {
 /// `count(*)` and `count(any)`.
 #[derive(Default)]
 struct Count {
-    /// Also rows whose argument is NULL.
+    /// True to also count rows whose argument is NULL.
     every_row: bool,
     count: i64,
 }
@@ -48,7 +48,7 @@ fn count() -> Box<dyn Accumulator> {
     Box::<Count>::default()
 }
 
-/// What becomes of the sum and number of integers.
+/// The result to compute from the sum and count of integers.
 #[derive(Clone, Copy)]
 enum IntResult {
     /// `bigint`.
@@ -118,8 +118,8 @@ fn avg_int() -> Box<dyn Accumulator> {
     int_sum(IntResult::Mean)
 }
 
-/// The most digits after the point that any of some numbers shows: what is computed from them shows as many. It cannot be told
-/// any more when the last of those numbers is taken back.
+/// Tracks the largest scale among the inputs, which determines the result's scale. It becomes
+/// unknown when the last input with that scale is removed.
 #[derive(Default)]
 pub(super) struct Scale {
     most: u16,
@@ -135,7 +135,7 @@ impl Scale {
         }
     }
 
-    /// False if a number cannot be taken back. NaN and infinities never can.
+    /// Returns false if the value cannot be removed, as is always the case for NaN and infinities.
     pub(super) fn remove(&mut self, value: &Numeric) -> bool {
         if !value.is_finite() {
             return false;
@@ -203,7 +203,7 @@ fn avg_numeric() -> Box<dyn Accumulator> {
     numeric_sum(true)
 }
 
-/// What becomes of the sum and number of floats.
+/// The result to compute from the sum and count of floats.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum FloatResult {
     /// `real`.
@@ -228,7 +228,7 @@ impl Accumulator for FloatSum {
         self.infinite |= !value.is_finite();
         self.sum += value;
         if self.result == FloatResult::SumShort {
-            // A sum of reals is rounded to one at every step.
+            // A sum of `real` values is rounded to `real` at every step.
             self.sum = f64::from(self.sum as f32);
         }
         self.count += 1;
@@ -323,13 +323,13 @@ fn avg_interval() -> Box<dyn Accumulator> {
 struct Extreme {
     best: Datum,
     greatest: bool,
-    /// `character`: blanks at the end do not count.
+    /// True for `character`, which ignores trailing spaces.
     padded: bool,
     candidates: Option<Candidates>,
 }
 
-/// Where values are taken back in the order in which they came: those that are the best of all that came after them, with
-/// their numbers. The first one is the best of all.
+/// Monotonic queue for a sliding window: the values that beat all later values, with their sequence
+/// numbers. The front is the current extreme.
 #[derive(Default)]
 struct Candidates {
     values: VecDeque<(u64, Datum)>,
@@ -342,8 +342,8 @@ impl Extreme {
         Box::new(Extreme { best: Datum::Null, greatest, padded, candidates: None })
     }
 
-    /// True iff a value beats one that came before. Of equal ones that look different (`1.0`, `1.00`) the last one counts,
-    /// but of `character` the first.
+    /// True if `value` replaces the earlier value `other`. Among equal values (`1.0`, `1.00`) the
+    /// last wins, except for `character`, where the first wins.
     fn beats(&self, value: &Datum, other: &Datum) -> bool {
         let order = match (other, value) {
             (Datum::Text(other), Datum::Text(value)) if self.padded => {
@@ -382,7 +382,7 @@ impl Accumulator for Extreme {
         Ok(candidates.values.front().map_or(Datum::Null, |(_, best)| best.clone()))
     }
     fn held(&self) -> usize {
-        // What candidates hold is shared with the rows.
+        // The candidates share their heap data with the rows.
         let candidates = self.candidates.as_ref().map_or(0, |candidates| candidates.values.len());
         heap_bytes(&self.best) + candidates * size_of::<(u64, Datum)>()
     }
@@ -420,7 +420,7 @@ fn max_padded() -> Box<dyn Accumulator> {
     Extreme::boxed(true, true)
 }
 
-/// A fold of values that are not NULL, two by two.
+/// Folds the non-NULL values with a binary function.
 struct Fold {
     value: Option<Datum>,
     with: fn(&Datum, &Datum) -> Datum,
@@ -451,7 +451,7 @@ fn fold(with: fn(&Datum, &Datum) -> Datum) -> Box<dyn Accumulator> {
 
 /// `bool_and` and `bool_or`.
 struct Votes {
-    /// How many are true, and how many false.
+    /// Counts of true and false inputs.
     yes: u64,
     no: u64,
     all: bool,
@@ -488,7 +488,7 @@ fn bool_or() -> Box<dyn Accumulator> {
     Box::new(Votes { yes: 0, no: 0, all: false })
 }
 
-/// Applies to two integers of one width.
+/// Applies `with` to two integers of the same width.
 fn bits(a: &Datum, b: &Datum, with: fn(i64, i64) -> i64) -> Datum {
     match (a, b) {
         (Datum::Int2(a), Datum::Int2(b)) => Datum::Int2(with(i64::from(*a), i64::from(*b)) as i16),
@@ -548,7 +548,7 @@ fn string_agg() -> Box<dyn Accumulator> {
     Box::<Join>::default()
 }
 
-/// `array_agg`: NULLs too.
+/// `array_agg`, which keeps NULLs.
 #[derive(Default)]
 struct Collect {
     values: Vec<Datum>,
@@ -573,7 +573,7 @@ impl Accumulator for Collect {
     }
 }
 
-/// `array_agg` of arrays: one with a dimension more.
+/// `array_agg` over arrays. The result has one more dimension.
 #[derive(Default)]
 struct CollectArrays(Collect);
 

@@ -1,11 +1,12 @@
-//! The names of arguments that a call may give, and the values of those that it leaves out.
+//! Argument names and default values of built-in functions.
 
 use sql_values::types::json::Writer;
 use sql_values::types::{Datum, SqlType};
 
 const PATH: &[&str] = &["target", "path", "vars", "silent"];
 
-/// Functions whose arguments are called by names, in order. (PostgreSQL names more, but nobody calls those by them.)
+/// Argument names, in order, of the functions that support named notation. PostgreSQL names the
+/// arguments of more functions, but those names are rarely used.
 static NAMES: [(&str, &[&str]); 24] = [
     ("is_normalized", &["", ""]),
     ("json_populate_record", &["base", "from_json", "use_json_as_text"]),
@@ -41,7 +42,7 @@ pub(crate) fn argument_names(function: &str) -> Option<&'static [&'static str]> 
     NAMES.iter().find(|(name, _)| *name == function).map(|(_, names)| *names)
 }
 
-/// The defaults of a function's last arguments, if it has such.
+/// Returns the default values of a function's trailing arguments, if any.
 pub(crate) fn defaults(function: &str) -> Option<Vec<(Datum, SqlType)>> {
     let truth = |value| (Datum::Bool(value), SqlType::Bool);
     Some(match function {

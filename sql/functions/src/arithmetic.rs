@@ -7,7 +7,7 @@ use sql_values::types::Datum;
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// An integer type of results.
+/// An integer result type.
 trait Width {
     /// Bits of the type.
     const BITS: u32;
@@ -105,8 +105,8 @@ fn not<W: Width>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     result::<W>(Some(!int(args, 0)?))
 }
 
-/// Bits that leave the type are lost; the machine counts shifts modulo the register, which for the shorter types
-/// has 32 bits.
+/// Shifts left, discarding overflowing bits. As in hardware, the count is taken modulo the register
+/// width, which is 32 bits for the shorter types.
 fn shl<W: Width>(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let by = int(args, 1)? as u32 & (W::BITS.max(32) - 1);
     let shifted = int(args, 0)?.wrapping_shl(by);
@@ -140,10 +140,10 @@ fn same(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(args.first().cloned().unwrap_or(Datum::Null))
 }
 
-/// A float type of results.
+/// A floating-point result type.
 trait Real {
     fn make(value: f64) -> Datum;
-    /// As the type rounds it.
+    /// Rounds to the type's precision.
     fn round(value: f64) -> f64;
 }
 
@@ -176,8 +176,8 @@ pub(super) fn float_underflow() -> SqlError {
     SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "value out of range: underflow")
 }
 
-/// The result of an operation on two floats. A double holds the exact sum, difference or product of two singles, or
-/// enough of it, so that rounding it to a single rounds but once.
+/// Rounds a result and checks for overflow and underflow. An `f64` holds the sum, difference or
+/// product of two `f32` values precisely enough to avoid double rounding.
 fn real<R: Real>(value: f64, args: (f64, f64), may_vanish: bool) -> SqlResult<Datum> {
     let value = R::round(value);
     if value.is_infinite() && !args.0.is_infinite() && !args.1.is_infinite() {

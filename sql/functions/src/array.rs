@@ -1,4 +1,4 @@
-//! Functions of arrays, and those that give rows.
+//! Array functions and set-returning functions.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::heap_bytes;
@@ -11,17 +11,17 @@ use super::comparable::comparable;
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
 
-/// What a text that is an element needs beside its bytes.
+/// Memory overhead of one text element.
 const PART_BYTES: usize = size_of::<Datum>() + 32;
 
-/// Elements that are compared between two counts of the work.
+/// Number of elements compared between interrupt checks.
 const COMPARED: usize = 256;
 
 fn values(args: &[Datum], at: usize) -> SqlResult<&[Datum]> {
     array(args, at).map(|values| &values[..])
 }
 
-/// A dimension of an array by its number, from 1.
+/// Returns the array dimension with the given 1-based number.
 fn dimension(args: &[Datum]) -> SqlResult<Option<Dimension>> {
     let at = usize::try_from(int(args, 1)? - 1).ok();
     Ok(at.and_then(|at| array(args, 0).ok()?.dimensions(first(args)).get(at).copied()))
@@ -31,7 +31,8 @@ fn length(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(dimension(args)?.map_or(Datum::Null, |found| Datum::Int4(found.len)))
 }
 
-/// The least subscript of the first argument: vectors count from 0, which the binder says in an argument behind the others.
+/// Returns the first argument's default lower bound. Vector types start at 0, which the binder
+/// passes as an extra trailing argument.
 fn first(args: &[Datum]) -> i32 {
     match args {
         [_, _, .., Datum::Int4(first)] if args.len() > 2 => *first,
@@ -54,7 +55,7 @@ fn dimensions(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })
 }
 
-/// The first subscript of an array of one dimension, or of none. 0A000 for others.
+/// Returns the lower bound of an empty or one-dimensional array. Fails with 0A000 otherwise.
 fn first_subscript(values: &Array, what: &str) -> SqlResult<i32> {
     if values.is_nested() {
         let text = format!("{what} multidimensional arrays is not supported");
@@ -78,7 +79,7 @@ fn same(a: &Datum, b: &Datum) -> bool {
 fn position(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let [Datum::Array(values), wanted, rest @ ..] = args else { return Ok(Datum::Null) };
     let first = first_subscript(values, "searching for elements in")?;
-    // Nothing is ever found there, wherever it begins.
+    // No match is possible, regardless of the start position.
     if values.is_empty() || (wanted.is_null() && !values.iter().any(Datum::is_null)) {
         return Ok(Datum::Null);
     }
@@ -121,7 +122,7 @@ fn remove(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// The same by a pattern, if there is one (`comparable`).
+/// Like `same`, but first applies the comparison pattern, if any (see `comparable`).
 fn same_by(a: &Datum, b: &Datum, pattern: &[Datum]) -> SqlResult<bool> {
     match pattern {
         [pattern] => Ok(same(&comparable(a, pattern)?, &comparable(b, pattern)?)),
@@ -145,7 +146,7 @@ fn elements(value: Option<&Datum>) -> &[Datum] {
     }
 }
 
-/// An array that is to get an element at an end: its first subscript, which stays.
+/// Returns the lower bound of an array, which appending or prepending preserves.
 fn growing(value: Option<&Datum>) -> SqlResult<i32> {
     match value {
         Some(Datum::Array(values)) if values.is_nested() => {
@@ -159,7 +160,7 @@ fn growing(value: Option<&Datum>) -> SqlResult<i32> {
     }
 }
 
-/// An array of one dimension that begins with a subscript.
+/// Builds a one-dimensional array with the given lower bound.
 fn from_lower(values: Vec<Datum>, lower: i32) -> SqlResult<Datum> {
     let len = i32::try_from(values.len()).unwrap_or(i32::MAX);
     if lower.checked_add(len).is_none() {
@@ -191,7 +192,7 @@ fn incompatible(detail: String) -> SqlError {
         .detail(detail)
 }
 
-/// Two arrays one after the other, or one as a further part of the other, which has a dimension more.
+/// Concatenates two arrays. An array with one dimension fewer becomes a subarray of the other.
 fn cat(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (one, other) = match args {
         [Datum::Array(one), Datum::Array(other)] => (one, other),
@@ -237,7 +238,7 @@ fn contained(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     includes(ctx, values(args, 1)?, values(args, 0)?)
 }
 
-/// NULL is contained in nothing.
+/// Tests array containment. A NULL element never matches.
 fn includes(ctx: &EvalContext<'_>, outer: &[Datum], inner: &[Datum]) -> SqlResult<Datum> {
     for value in inner {
         if !is_among(ctx, value, outer)? {
@@ -257,8 +258,8 @@ fn overlap(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(false))
 }
 
-/// True iff a value that is not NULL is one of others. Who asks for each of many does so much work as both together
-/// make: it is counted.
+/// True if `value` is non-NULL and occurs in `others`. Checks for interrupts because the callers
+/// take quadratic time.
 fn is_among(ctx: &EvalContext<'_>, value: &Datum, others: &[Datum]) -> SqlResult<bool> {
     if value.is_null() {
         return Ok(false);
@@ -311,7 +312,7 @@ fn from_string(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if text.is_empty() {
         return Ok(Datum::Array([].into()));
     }
-    // A part costs more than its bytes: its place, and its text's own.
+    // Each part also needs an array slot and a string header.
     let reserve = |parts: usize| {
         ctx.reserve_elements(parts)?;
         ctx.reserve(text.len().saturating_add(parts.saturating_mul(PART_BYTES)))
@@ -330,14 +331,15 @@ fn from_string(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Array(parts.into()))
 }
 
-/// The elements, whose array the rows keep.
+/// Returns the elements as rows. The iterator keeps the array alive.
 fn unnest(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let values = array(args, 0)?.clone();
     let row = move |at: usize| values.get(at).map(|value| Ok(vec![value.clone()]));
     Ok(Box::new((0..).map_while(row)))
 }
 
-/// Each element with its place, from 1 whatever the array's bounds are. Of several dimensions the first is counted, and has no elements.
+/// Returns each element with its 1-based position, regardless of the bounds. A multidimensional
+/// array yields NULL for each position of its first dimension.
 fn expand(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let values = array(args, 0)?.clone();
     let dimensions = values.dimensions(1);
@@ -369,13 +371,13 @@ fn series(args: &[Datum], make: fn(i64) -> Datum) -> SqlResult<SetRows> {
         return Err(step_is_zero());
     }
     let within = move |value: &i64| if step > 0 { *value <= stop } else { *value >= stop };
-    // Beyond the last number that there is, nothing comes.
+    // The series ends on overflow.
     let values = std::iter::successors(Some(start), move |value| value.checked_add(step));
     Ok(Box::new(values.take_while(within).map(move |value| Ok(vec![make(value)]))))
 }
 
 fn series_int4(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
-    // The values lie between two of the type.
+    // The values lie between two `int4` bounds, so the cast is lossless.
     series(args, |value| Datum::Int4(value as i32))
 }
 
@@ -419,7 +421,7 @@ fn series_numeric(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     })))
 }
 
-/// Timestamps from one to another, each so much later than the one before.
+/// Generates timestamps from start to stop, adding the step to each previous value.
 fn series_of_times(
     args: &[Datum],
     make: fn(i64) -> Datum,
@@ -456,7 +458,7 @@ fn series_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRow
     series_of_times(args, Datum::TimestampTz, move |at, by| zone.add_interval(at, by))
 }
 
-/// The first parts, without so many at the end.
+/// Removes the given number of elements from the end of the first dimension.
 fn trim(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let values = array(args, 0)?;
     let outer = values.dimensions(1).first().copied().unwrap_or(Dimension { len: 0, lower: 1 });
@@ -472,7 +474,7 @@ fn trim(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// An array of one value.
+/// Builds an array filled with one value.
 fn fill(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let null = |what: &str| SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, what);
     let wrong = |detail: &str| {
@@ -507,7 +509,7 @@ fn fill(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Array::shaped(vec![value.clone(); count], dimensions.collect()).map(Datum::Array)
 }
 
-/// The parts of a text as rows.
+/// Splits a string into rows.
 fn text_rows(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let Datum::Array(parts) = from_string(ctx, args)? else {
         return Ok(Box::new(std::iter::empty()));
@@ -515,7 +517,7 @@ fn text_rows(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new((0..).map_while(move |at: usize| parts.get(at).map(|part| Ok(vec![part.clone()])))))
 }
 
-/// How many of sorted bounds a value reaches.
+/// Counts the sorted thresholds that are at or below the value.
 fn bucket(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (Some(value), bounds) = (args.first(), values(args, 1)?) else { return Ok(Datum::Null) };
     if array(args, 1)?.is_nested() {
@@ -546,7 +548,7 @@ fn dims(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// Functions of arrays and of rows, by oid.
+/// Array and set-returning functions, by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(376, "string_to_array", &[TEXT, TEXT, TEXT], TEXT_ARRAY, from_string).lenient(),

@@ -1,8 +1,8 @@
-//! Regular expressions that look around, or back at what a group has matched: `(?=a)`, `(?<!a)`, `\1`. No automaton finds
-//! those, so they are tried out, character by character, and taken back where they fail.
+//! Backtracking matcher for lookaround and backreferences (`(?=a)`, `(?<!a)`, `\1`), which the
+//! automaton-based engine does not support.
 //!
-//! - B1. The time may grow with the power of a text's length: every step counts as work, so that it can be stopped.
-//! - B2. Parentheses within what looks around have no numbers, as in PostgreSQL.
+//! - B1. Matching can take exponential time, so every step counts towards the interrupt check.
+//! - B2. Parentheses inside a lookaround do not capture, as in PostgreSQL.
 
 use std::ops::Range;
 
@@ -13,30 +13,30 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use super::EvalContext;
 
-/// What the groups of a match are, the whole of it first.
+/// Byte ranges of the capture groups. Group 0 is the whole match.
 pub(super) type Groups = Vec<Option<Range<usize>>>;
 
-/// Steps of an expression, at most: repetitions with numbers are written out.
+/// Maximum program size. Bounded repetitions are unrolled.
 const STEPS_MAX: usize = 20_000;
-/// Ways that are still to be tried, at most.
+/// Maximum depth of the backtracking stack.
 const WAYS_MAX: usize = 1 << 20;
-/// Steps between two counts of the work.
+/// Number of steps between interrupt checks.
 const STEPS: u32 = 1 << 8;
-/// Characters that stand for `\1` and the following in what is parsed. Nobody writes them: they mean nothing.
+/// Start of the private-use characters that stand in for backreferences during parsing.
 const REFERENCES: char = '\u{f0000}';
 
-/// What an opening parenthesis is.
+/// The kind of an opening parenthesis.
 #[derive(Clone, Copy)]
 enum Open {
     Group,
-    /// `(?=` or `(?<=`; `wanted` is not the case with an exclamation mark.
+    /// A lookahead or lookbehind. `wanted` is false for the negative forms.
     Look {
         behind: bool,
         wanted: bool,
     },
 }
 
-/// An expression that can be parsed, with what its parentheses are.
+/// A pattern rewritten for the regex parser, with the kind of each parenthesis.
 struct Written {
     pattern: String,
     opens: Vec<Open>,
@@ -53,7 +53,7 @@ impl Written {
             refers: false,
             refers_early: false,
         };
-        // Of each open parenthesis, whether something looks around within it.
+        // For each open parenthesis, whether its contents are inside a lookaround.
         let mut looks = vec![false];
         let mut groups = 0;
         // The number and nesting depth of each group that is still open.
@@ -65,7 +65,7 @@ impl Written {
                 '\\' => {
                     let digits = rest[1..].bytes().take_while(u8::is_ascii_digit).count();
                     let number = |count: usize| rest[1..=count].parse::<u32>().unwrap_or(u32::MAX);
-                    // One digit is a group's; more are if there are so many.
+                    // One digit is always a backreference; more digits only if that group exists.
                     let count =
                         (1..=digits).rev().find(|count| *count == 1 || number(*count) <= groups);
                     match count.map(|count| (count, number(count))) {
@@ -124,13 +124,13 @@ impl Written {
         written
     }
 
-    /// True iff an automaton does not suffice for it.
+    /// True if the pattern needs backtracking.
     fn is_special(&self) -> bool {
         self.refers || self.opens.iter().any(|open| matches!(open, Open::Look { .. }))
     }
 }
 
-/// How long the class is that a text begins with: classes may lie within others.
+/// Returns the length of the character class at the start of `text`. Classes can nest.
 fn class(text: &str) -> usize {
     let mut depth = 0_u32;
     let mut escaped = false;
@@ -151,26 +151,26 @@ fn class(text: &str) -> usize {
     text.len()
 }
 
-/// What is done for a match, one after the other.
+/// A matcher instruction.
 #[derive(Debug)]
 enum Step {
     Text(Box<str>),
     OneOf(Vec<(char, char)>),
-    /// Goes on at the first; if that fails, at the second.
+    /// Continues at the first target, and at the second if that fails.
     Either(usize, usize),
     Jump(usize),
-    /// Keeps where it is.
+    /// Saves the current position in a slot.
     Save(usize),
-    /// Fails if nothing was taken since it was kept: a repetition of nothing would not end.
+    /// Fails if no input was consumed since the slot was saved, to stop empty loops.
     Moved(usize),
     At(Look),
-    /// The steps up to `end` match here, or up to here.
+    /// Lookaround: tests whether the steps up to `end` match starting or ending here.
     Look {
         behind: bool,
         wanted: bool,
         end: usize,
     },
-    /// What a group has matched.
+    /// Backreference to a group.
     Same(usize),
     Done,
 }
@@ -178,15 +178,15 @@ enum Step {
 /// A compiled expression.
 pub(super) struct Program {
     steps: Vec<Step>,
-    /// Groups, with the whole.
+    /// Number of groups, including the whole match.
     groups: usize,
-    /// Places that are kept: two for each group, and those of repetitions.
+    /// Number of position slots: two per group and one per unbounded repetition.
     places: usize,
     opens: Vec<Open>,
     ignores_case: bool,
 }
 
-/// What is still to be tried, and what is to be put back before that.
+/// A backtracking stack entry: an alternative to try, or a slot to restore.
 enum Way {
     Try(usize, usize),
     Restore(usize, Option<usize>),
@@ -197,11 +197,11 @@ fn too_complex() -> SqlError {
     SqlError::new(SqlState::INVALID_REGULAR_EXPRESSION, text)
 }
 
-/// What is wrong with an expression, as those say it who read it: the last line, those before show where.
+/// Converts a regex parser error. Its last line is the reason; earlier lines show the position.
 pub(super) fn invalid(error: &str) -> SqlError {
     let reason = error.lines().last().unwrap_or_default();
     let reason = reason.strip_prefix("error: ").unwrap_or(reason);
-    // PostgreSQL's words, where there is one for it.
+    // Use PostgreSQL's wording where an equivalent exists.
     let reason = match reason {
         "unclosed group" | "unopened group" => "parentheses () not balanced",
         "unclosed character class" => "brackets [] not balanced",
@@ -217,7 +217,7 @@ pub(super) fn invalid(error: &str) -> SqlError {
 }
 
 impl Program {
-    /// None if an automaton finds what the expression says.
+    /// Compiles a pattern. Returns `None` if it does not need backtracking.
     pub(super) fn new(pattern: &str, syntax: syntax::Config) -> SqlResult<Option<Program>> {
         if !pattern.contains("(?") && !pattern.contains('\\') {
             return Ok(None);
@@ -309,7 +309,7 @@ impl Program {
         Ok(())
     }
 
-    /// Characters, and references to groups among them.
+    /// Compiles a literal that may contain backreference placeholders.
     fn text(&mut self, text: &str) -> SqlResult<()> {
         let is_reference = |c: char| (REFERENCES..='\u{f00ff}').contains(&c);
         let mut plain = String::new();
@@ -363,7 +363,7 @@ impl Program {
         Ok(())
     }
 
-    /// The first match that begins at a position or behind it.
+    /// Finds the first match that starts at or after `from`.
     pub(super) fn find(
         &self,
         ctx: &EvalContext<'_>,
@@ -392,7 +392,7 @@ struct Matching<'m> {
 }
 
 impl Matching<'_> {
-    /// True iff the steps from one on match from a position, and to another if one is said.
+    /// True if the program, starting at `step`, matches at `from` and ends at `to` if given.
     fn run(
         &mut self,
         step: usize,
@@ -473,7 +473,7 @@ impl Matching<'_> {
         Ok(false)
     }
 
-    /// True iff the steps from one on match what follows, or what stands before.
+    /// True if the program, starting at `step`, matches the text after or before `here`.
     fn looks(
         &mut self,
         step: usize,
@@ -493,7 +493,7 @@ impl Matching<'_> {
         Ok(false)
     }
 
-    /// How long the text is that repeats another.
+    /// Returns the length of the prefix of `rest` that matches `known`.
     fn repeated(&self, known: &str, rest: &str) -> Option<usize> {
         if !self.program.ignores_case {
             return rest.starts_with(known).then_some(known.len());
@@ -514,7 +514,7 @@ mod tests {
     use sql_values::interrupt::Interrupt;
     use sql_values::memory::Pool;
 
-    /// What an expression finds in a text, or nothing.
+    /// Returns the first match of `pattern` in `text`.
     fn found(pattern: &str, text: &str) -> Option<String> {
         let (interrupt, pool) = (Interrupt::bounded(u32::MAX), Pool::new(usize::MAX));
         let ctx = context(&interrupt, &pool);

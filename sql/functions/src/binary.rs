@@ -1,4 +1,4 @@
-//! Functions of `bytea` that those of text have no counterpart for: single bits and bytes, and hashes.
+//! `bytea` functions with no `text` counterpart: bit and byte access, and hashes.
 
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 use sql_catalog::function::VALUE_LEN_MAX;
@@ -8,7 +8,7 @@ use sql_values::types::Datum;
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function};
 
-/// A place that a value has.
+/// Returns the index argument after a bounds check.
 fn place(args: &[Datum], len: usize) -> SqlResult<usize> {
     let at = int(args, 1)?;
     usize::try_from(at).ok().filter(|at| *at < len).ok_or_else(|| {
@@ -44,7 +44,7 @@ fn set_byte(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bytea(out.into()))
 }
 
-/// The bits of a byte count from its least.
+/// Bits are numbered from the least significant bit of each byte.
 fn get_bit(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let value = bytes(args, 0)?;
     let at = place(args, value.len().saturating_mul(8))?;
@@ -68,7 +68,7 @@ fn set_bit(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bytea(out.into()))
 }
 
-/// Without bytes of a set at the ends.
+/// Trims bytes in the given set from one or both ends.
 fn trimmed(args: &[Datum], start: bool, end: bool) -> SqlResult<Datum> {
     let (value, set) = (bytes(args, 0)?, bytes(args, 1)?);
     let stays = |byte: &u8| !set.contains(byte);
@@ -149,7 +149,7 @@ fn string_agg() -> Box<dyn Accumulator> {
     Box::<Join>::default()
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(721, "get_byte", &[BYTEA, INT4], INT4, get_byte),
     scalar(722, "set_byte", &[BYTEA, INT4, INT4], BYTEA, set_byte),

@@ -1,4 +1,4 @@
-//! Functions of strings of bits.
+//! Bit string functions.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Bits, Datum, SqlType};
@@ -55,7 +55,7 @@ fn not(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     bit(&value)
 }
 
-/// Moved to the left, or to the right where the distance is negative. What comes in is zero.
+/// Shifts left, or right for a negative distance, filling with zeros.
 fn shifted(ctx: &EvalContext<'_>, args: &[Datum], left: i64) -> SqlResult<Datum> {
     let value = bits(ctx, args, 0)?;
     let distance = usize::try_from(left.unsigned_abs()).unwrap_or(usize::MAX).min(value.len);
@@ -79,7 +79,7 @@ fn cat(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(both.datum(SqlType::Varbit(None)))
 }
 
-/// Bits from a place, counted from 1, which may be before the first.
+/// Returns the substring at the 1-based position `from`, which may be less than 1.
 fn cut(value: &Bits, from: i64, length: Option<i64>) -> SqlResult<Bits> {
     let end = match length {
         Some(..0) => {
@@ -134,7 +134,7 @@ fn position(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(found))
 }
 
-/// A place that a string has.
+/// Returns the index argument after a bounds check.
 fn place(args: &[Datum], value: &Bits) -> SqlResult<usize> {
     let at = int(args, 1)?;
     usize::try_from(at).ok().filter(|at| *at < value.len).ok_or_else(|| {
@@ -168,17 +168,18 @@ fn bit_count(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int8(value.bytes.iter().map(|byte| i64::from(byte.count_ones())).sum()))
 }
 
-/// Bits that a value may have.
+/// Maximum length of a bit string.
 const BITS_MAX: i64 = i32::MAX as i64 - 7;
 
-/// The last bits of a number, as many as the type has: one if it does not say, or says what no type can.
+/// Returns as many low bits of an integer as the type modifier specifies, or one bit if the
+/// modifier is missing or invalid.
 fn of_number(ctx: &EvalContext<'_>, args: &[Datum], width: usize) -> SqlResult<Datum> {
     let (value, len) = (int(args, 0)?, int(args, 1)?);
     let len = if (1..=BITS_MAX).contains(&len) { len as usize } else { 1 };
     ctx.reserve(len / 4)?;
     let mut made = Bits::zeros(len);
     for at in 0..len {
-        // Further to the left than the number has bits is its sign.
+        // Sign-extend beyond the integer's width.
         let from_end = (len - 1 - at).min(width - 1);
         made.set(at, value >> from_end & 1 == 1);
     }
@@ -241,7 +242,7 @@ fn bit_xor() -> Box<dyn Accumulator> {
     Box::new(Fold { value: None, with: xor })
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1673, "bitand", &[BIT, BIT], BIT, and),
@@ -271,7 +272,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(6167, "bit_xor", &[BIT], BIT, bit_xor),
 ];
 
-/// By oid. Comparisons are of the types' definitions.
+/// Operators other than comparisons, which come from the type definitions.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(1791, "&", (BIT, BIT), BIT, 1673, (1791, 0)),

@@ -1,4 +1,4 @@
-//! Casts: the functions among them, `pg_cast`, and how a plan's cast is run.
+//! Cast functions, the `pg_cast` table and cast execution.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::json::Json;
@@ -11,11 +11,11 @@ use super::arithmetic::{float_overflow, float_underflow, out_of_range};
 use super::signature::*;
 use super::{Body, Cast, CastContext, CastMethod, EvalContext, Function, ParamType};
 
-/// Bytes of the longest text of a value of bounded length: a timestamp's with its zone, an interval's.
+/// Upper bound on the text length of a fixed-size value, such as a `timestamptz` or an interval.
 const SHORT_TEXT: usize = 80;
 
-/// Casts a value as a plan's `Expr::Cast` means it: by function, representation, or text; elements of arrays one by
-/// one; then the target's modifier. NULL stays NULL.
+/// Executes an `Expr::Cast` by function, binary coercion or text I/O, then applies the target's
+/// modifier. Arrays are cast element by element. NULL stays NULL.
 pub fn cast(
     ctx: &EvalContext<'_>,
     value: Datum,
@@ -28,23 +28,23 @@ pub fn cast(
     }
     let (from, target) = (from.base(), to.base());
     if from == target {
-        // A parameter's text, which only now can be looked up.
+        // The parameter holds an object name that could not be resolved earlier.
         if let (true, Datum::Text(text)) = (target.holds_names(), &value) {
             return input(ctx, target, text);
         }
         return value.apply_modifier(to, explicit);
     }
     if let (Datum::Record(fields), SqlType::Composite(ty)) = (&value, target) {
-        // They are of its types already.
+        // The fields already have the target's field types.
         return Ok(ty.row(fields.to_vec()));
     }
     let found = ctx.functions.cast(from, target).map(|cast| cast.method);
     let converted = match (found, from.element(), target.element()) {
         (Some(CastMethod::Function(oid)), ..) => {
             match ctx.functions.function(oid).map(|f| (f.body, f.args.len())) {
-                // Of a smaller integer an oid is made by way of a larger one.
+                // A `smallint` becomes an oid by way of `integer`, so relabel the result.
                 Some((Body::Scalar(body), 1)) => relabel(body(ctx, &[value])?, target)?,
-                // What it makes depends on the modifier.
+                // The function also takes the type modifier.
                 Some((Body::Scalar(body), _)) => body(ctx, &[value, Datum::Int4(to.typmod())])?,
                 _ => return Err(SqlError::internal(format!("cast function {oid} is missing"))),
             }
@@ -66,12 +66,12 @@ pub fn cast(
     converted.apply_modifier(to, explicit)
 }
 
-/// The same bits as another type.
+/// Reinterprets a value as a binary-compatible type.
 fn relabel(value: Datum, to: SqlType) -> SqlResult<Datum> {
     Ok(match value {
         Datum::Int4(value) if to.is_oid() => Datum::Oid(value as u32),
         Datum::Oid(value) if to == SqlType::Int4 => Datum::Int4(value as i32),
-        // Its type is part of it.
+        // A packed value carries its type.
         Datum::Packed(of, bytes) => Datum::Packed(TypeId::of(to).unwrap_or(of), bytes),
         other => other,
     })
@@ -95,7 +95,7 @@ pub fn output(ctx: &EvalContext<'_>, ty: SqlType, value: &Datum) -> SqlResult<St
         let names = Datum::Array(values.map(name)?);
         return output(ctx, TypeId::Text.array(), &names);
     }
-    // Of a number or a date it is short, whatever they are; the text of many is not.
+    // Only these types can produce text long enough to need a reservation.
     if matches!(
         value,
         Datum::Text(_) | Datum::Bytea(_) | Datum::Packed(..) | Datum::Array(_) | Datum::Record(_)
@@ -105,15 +105,15 @@ pub fn output(ctx: &EvalContext<'_>, ty: SqlType, value: &Datum) -> SqlResult<St
     Ok(value.to_text(ty, &ctx.text_format()))
 }
 
-/// Bytes of a value's text at most, quotes and escapes included.
+/// Returns an upper bound on a value's text length, including quotes and escapes.
 fn shown_bytes(value: &Datum) -> usize {
     match value {
         Datum::Text(text) => 2 * text.len() + 2,
         Datum::Bytea(bytes) => 2 * bytes.len() + 3,
         Datum::Packed(TypeId::Jsonb, bytes) => Json::of(bytes).shown_bytes(),
-        // Whatever it is, a byte is no more than a few letters.
+        // Every other packed type prints at most a few characters per byte.
         Datum::Packed(_, bytes) => 8 * bytes.len() + SHORT_TEXT,
-        // Four places a digit, and zeros up to the point.
+        // Four decimal digits per base-10000 digit, plus zeros up to the decimal point.
         Datum::Numeric(number) => {
             let places = number.digits.len().max(number.weight.unsigned_abs().into());
             4 * places + usize::from(number.scale) + 8
@@ -124,7 +124,7 @@ fn shown_bytes(value: &Datum) -> usize {
     }
 }
 
-/// Within rows quotes are doubled once more.
+/// Bounds the text length of an array or record. Each nesting level doubles the quotes.
 fn shown_bytes_of_all(items: &[Datum]) -> usize {
     items.iter().map(|item| 2 * shown_bytes(item) + 1).sum::<usize>() + 2
 }
@@ -146,10 +146,11 @@ pub fn input(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Datum>
     Datum::parse_text(ty, text, &ctx.text_format())
 }
 
-/// Bytes of a value at most that a text of so many bytes stands for.
+/// Returns an upper bound on the size of the value parsed from `text`.
 pub fn parsed_bytes(ty: SqlType, text: &str) -> usize {
     if ty == SqlType::Jsonb {
-        // Of a number of one digit: its tag, its length, eight bytes. While it is made there may be twice as much.
+        // A one-digit number takes a tag, a length and eight bytes. Construction can need twice
+        // that.
         return text.len().saturating_mul(10);
     }
     if ty.element().is_none() {
@@ -173,7 +174,7 @@ fn to_int8(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     whole(args, "bigint").map(Datum::Int8)
 }
 
-/// A number as a whole one: floats to the nearest even, numerics away from zero.
+/// Rounds to an integer. Ties go to even for floats and away from zero for numerics.
 fn whole(args: &[Datum], name: &str) -> SqlResult<i64> {
     match args.first() {
         Some(Datum::Bool(value)) => Ok(i64::from(*value)),
@@ -182,7 +183,7 @@ fn whole(args: &[Datum], name: &str) -> SqlResult<i64> {
         Some(Datum::Numeric(value)) => value.to_i64(),
         Some(Datum::Float4(_) | Datum::Float8(_)) => {
             let value = float(args, 0)?.round_ties_even();
-            // The bound above is the first float that does not fit; NaN is within no bounds.
+            // The upper bound is the first float that does not fit. NaN fails both comparisons.
             if value >= i64::MIN as f64 && value < i64::MAX as f64 {
                 Ok(value as i64)
             } else {
@@ -258,7 +259,7 @@ fn text_same(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     text(args, 0).map(Datum::text)
 }
 
-/// `character` loses its padding when it becomes something else.
+/// Strips the padding of a `character` value that is cast to another type.
 fn unpadded(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(text(args, 0)?.trim_end_matches(' ')))
 }
@@ -276,7 +277,7 @@ fn to_char(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn int_char(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // A byte with a sign.
+    // `"char"` is a signed byte.
     match i8::try_from(int(args, 0)?) {
         Ok(byte) => Ok(internal_char(byte as u8)),
         _ => Err(out_of_range("\"char\"")),
@@ -317,7 +318,7 @@ fn timestamptz_time(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(local_time(ctx.zone().to_local(micros(args, 0)?)?))
 }
 
-/// Infinities have no time.
+/// Returns the time of day, or NULL for an infinite timestamp.
 fn local_time(micros: i64) -> Datum {
     if datetime::is_infinite(micros) {
         return Datum::Null;
@@ -346,7 +347,7 @@ const fn range(ty: SqlType) -> ParamType {
 }
 
 const fn entry(from: ParamType, to: ParamType, context: CastContext, method: CastMethod) -> Cast {
-    // Only exact types are in the table: a test walks it.
+    // A test checks that the table contains only exact types.
     let (ParamType::Exact(from), ParamType::Exact(to)) = (from, to) else {
         return Cast { from: SqlType::Unknown, to: SqlType::Unknown, context, method };
     };
@@ -433,7 +434,7 @@ const MACADDR: ParamType = ParamType::Exact(SqlType::Macaddr);
 const MACADDR8: ParamType = ParamType::Exact(SqlType::Macaddr8);
 const TIMETZ: ParamType = ParamType::Exact(SqlType::TimeTz(None));
 
-/// `pg_cast`, without the casts of a type to itself: those are of modifiers.
+/// `pg_cast`, without the casts from a type to itself, which only apply modifiers.
 #[rustfmt::skip]
 pub(super) static CASTS: &[Cast] = &[
     by(BOOL, INT4, Explicit, 2558),

@@ -1,8 +1,8 @@
-//! What compares values that the binder has told more of than they know themselves: blanks that do not count, and collations.
+//! Comparisons that need information from the binder: blank padding and collations.
 //!
-//! For arrays and rows it says so by a *pattern*. That of a text is an array of whether it is padded and of its order
-//! ([`IcuOrder::text`]), or NULL for that of bytes; that of a row is a row of patterns; an array has the pattern of its elements; all
-//! else has NULL.
+//! For arrays and records, the binder passes a *pattern*. A string's pattern is an array of a
+//! padding flag and a collation ([`IcuOrder::text`], or NULL for byte order). A record's pattern is
+//! a record of patterns. An array uses its element's pattern. All other types use NULL.
 
 use std::cmp::Ordering;
 
@@ -13,10 +13,10 @@ use sql_values::types::{Datum, IcuOrder, TypeId};
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function, ParamType};
 
-/// How many times as long as its text a sort key is at the most, about.
+/// Approximate upper bound on the ratio of sort key length to text length.
 const KEY_GROWTH: usize = 8;
 
-/// A value that is ordered plainly as this one is by a pattern.
+/// Returns a value whose default order equals the order of `value` under `pattern`.
 pub(super) fn comparable(value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
     Ok(match (value, pattern) {
         (_, Datum::Null) => value.clone(),
@@ -30,7 +30,7 @@ pub(super) fn comparable(value: &Datum, pattern: &Datum) -> SqlResult<Datum> {
         {
             let text = if *is_padded { text.trim_end_matches(' ') } else { text };
             match order {
-                // A text again, since the type stays: each byte as the character behind that of its number.
+                // The result must stay a string, so encode each key byte as code point byte + 1.
                 Datum::Text(order) => {
                     let key = IcuOrder::of_text(order)?.key(text).into_iter();
                     Datum::text(
@@ -55,7 +55,7 @@ fn comparable_form(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     counted(ctx, value, pattern)
 }
 
-/// The sort key of a text in an order, as an index has it; of an array, those of its elements.
+/// Returns a string's collation sort key as stored in indexes, or the keys of an array's elements.
 fn collation_key(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let order = IcuOrder::of_text(text(args, 1)?)?;
     ctx.reserve(heap_bytes(&args[0]).saturating_mul(KEY_GROWTH))?;
@@ -69,10 +69,10 @@ fn collation_key(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// The greatest or least of values, each of which comes with its pattern.
+/// Maximum or minimum of values that each come with a comparison pattern.
 struct Best {
     wanted: Ordering,
-    /// It, and as it is compared.
+    /// The best value and its comparable form.
     best: Option<(Datum, Datum)>,
 }
 
@@ -83,7 +83,7 @@ impl Accumulator for Best {
             return Ok(());
         }
         let form = counted(ctx, value, pattern)?;
-        // Of equal ones the last counts.
+        // The last of equal values wins.
         if self.best.as_ref().is_none_or(|(_, best)| best.compare(&form) != self.wanted) {
             self.best = Some((value.clone(), form));
         }
@@ -107,7 +107,7 @@ fn best<const GREATEST: bool>() -> Box<dyn Accumulator> {
     Box::new(Best { wanted: if GREATEST { Ordering::Greater } else { Ordering::Less }, best: None })
 }
 
-/// GREATEST and LEAST of what follows a pattern. Of equal ones the first counts.
+/// GREATEST and LEAST, with the pattern as first argument. The first of equal values wins.
 fn best_of<const GREATEST: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some((pattern, values)) = args.split_first() else { return Ok(Datum::Null) };
     let mut best = best::<GREATEST>();
@@ -115,7 +115,8 @@ fn best_of<const GREATEST: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlRe
     best.finish(ctx)
 }
 
-/// `lower` and `upper` in an order: of ICU's, by whole words and the language's letters; of the empty one, by ASCII alone.
+/// Collation-aware `lower` and `upper`. ICU collations use context- and language-sensitive case
+/// mapping; the empty collation maps ASCII only.
 fn cased<const UPPER: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (value, order) = (text(args, 0)?, text(args, 1)?);
     ctx.reserve(value.len().saturating_mul(4))?;

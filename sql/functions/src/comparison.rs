@@ -1,4 +1,4 @@
-//! Comparisons of every type with itself, and of those that PostgreSQL compares across.
+//! Comparison functions for every type, and PostgreSQL's cross-type comparisons.
 
 use std::cmp::Ordering;
 use std::sync::LazyLock;
@@ -15,7 +15,7 @@ trait Order {
     fn order(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Ordering>;
 }
 
-/// By value, numbers of different types too.
+/// Compares by value, also across numeric types.
 struct Plain;
 
 impl Order for Plain {
@@ -27,7 +27,7 @@ impl Order for Plain {
     }
 }
 
-/// Without blanks at the end.
+/// Ignores trailing spaces.
 struct Padded;
 
 impl Order for Padded {
@@ -48,7 +48,7 @@ impl Order for Local {
     }
 }
 
-/// Dates or timestamps with instants, in the session's zone.
+/// Compares dates or timestamps with `timestamptz` in the session time zone.
 struct Zoned;
 
 impl Order for Zoned {
@@ -59,7 +59,7 @@ impl Order for Zoned {
                 return Ok(i128::from(*micros));
             }
             let local = local(args, at)?;
-            // Beyond the range of timestamps an offset decides nothing.
+            // Outside the timestamp range, the offset cannot affect the result.
             match i64::try_from(local) {
                 Ok(near) if !datetime::is_infinite(near) => {
                     let offset = i128::from(zone.offset_for_local(near));
@@ -72,12 +72,12 @@ impl Order for Zoned {
     }
 }
 
-/// Local microseconds, of dates too; those reach further than timestamps.
+/// Returns local microseconds, as `i128` because dates have a wider range than timestamps.
 fn local(args: &[Datum], at: usize) -> SqlResult<i128> {
     match args.get(at) {
         Some(Datum::Date(i32::MIN)) => Ok(i128::from(i64::MIN)),
         Some(Datum::Date(i32::MAX)) => Ok(i128::from(i64::MAX)),
-        // No date is beyond infinity.
+        // Finite dates must sort between the infinities.
         Some(Datum::Date(days)) => Ok((i128::from(*days) * i128::from(datetime::DAY))
             .clamp(i128::from(i64::MIN) + 1, i128::from(i64::MAX) - 1)),
         _ => micros(args, at).map(i128::from),
@@ -366,11 +366,11 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2986, "record_ge", &[RECORD, RECORD], BOOL, ge::<Plain>),
 ];
 
-/// The arguments of what compares a type with itself, by type.
+/// Argument types of each type's comparison functions.
 static SIDES: LazyLock<Vec<[ParamType; 2]>> =
     LazyLock::new(|| TypeId::ALL.iter().map(|id| [ParamType::Exact(id.def().ty); 2]).collect());
 
-/// The functions of those types whose definitions have them.
+/// Comparison functions declared by the type definitions.
 pub(super) static OF_TYPES: LazyLock<Vec<Function>> = LazyLock::new(|| {
     let mut functions = Vec::new();
     for (id, sides) in TypeId::ALL.iter().zip(SIDES.iter()) {
@@ -394,7 +394,7 @@ pub(super) static OF_TYPES: LazyLock<Vec<Function>> = LazyLock::new(|| {
     functions
 });
 
-/// Their operators.
+/// Comparison operators declared by the type definitions.
 pub(super) static OPERATORS_OF_TYPES: LazyLock<Vec<Operator>> = LazyLock::new(|| {
     let mut all = Vec::new();
     for id in TypeId::ALL {

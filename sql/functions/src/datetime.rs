@@ -11,7 +11,7 @@ use super::signature::*;
 use super::to_char::Shown;
 use super::{EvalContext, Function};
 
-/// The beginning of the stride that a moment lies in, where one begins at the origin.
+/// Returns the start of the bin that contains a timestamp. Bins are aligned to the origin.
 fn bin(args: &[Datum]) -> SqlResult<i64> {
     let (stride, at, origin) = (interval(args, 0)?, micros(args, 1)?, micros(args, 2)?);
     let overflow = |text: &str| SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, text);
@@ -58,7 +58,7 @@ pub(super) fn local_to_date(micros: i64) -> i32 {
     match micros {
         i64::MIN => i32::MIN,
         i64::MAX => i32::MAX,
-        // Timestamps reach less far than dates.
+        // The timestamp range is narrower than the date range.
         _ => micros.div_euclid(DAY) as i32,
     }
 }
@@ -155,7 +155,7 @@ fn time_plus_date(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     local_plus(date_to_local(date(args, 1)?)?, Interval::of_micros(micros(args, 0)?))
 }
 
-/// A time of day plus another: around the clock.
+/// Adds to a time of day, wrapping around at midnight.
 fn around(micros: i64, by: i64) -> Datum {
     Datum::Time((micros + by % DAY).rem_euclid(DAY))
 }
@@ -252,7 +252,7 @@ fn make_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let zone = match args.get(6) {
         None => ctx.zone(),
         Some(_) => match text(args, 6)? {
-            // Here an offset is one from UTC, and not POSIX's.
+            // This offset uses the ISO sign convention (east is positive), not the POSIX one.
             name if name.starts_with(['+', '-']) => numeric_zone(name)?,
             name if name.starts_with(|c: char| c.is_ascii_digit()) => {
                 let text = format!("invalid input syntax for type numeric time zone: \"{name}\"");
@@ -265,7 +265,8 @@ fn make_timestamptz(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     zone.to_utc(local).map(Datum::TimestampTz)
 }
 
-/// What `make_timestamptz` takes for a zone with a sign: hours east, with minutes or without. If more follows it is a POSIX rule.
+/// Parses a signed zone for `make_timestamptz`: hours east with optional minutes. Trailing text
+/// makes it a POSIX rule.
 fn numeric_zone(name: &str) -> SqlResult<Zone> {
     let (sign, rest) = (if name.starts_with('-') { -1 } else { 1 }, &name[1..]);
     let end = rest.find(|c: char| !c.is_ascii_digit() && c != ':').unwrap_or(rest.len());
@@ -341,7 +342,7 @@ fn trunc_timestamptz_in(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum>
     zone_named(text(args, 2)?)?.date_trunc(text(args, 0)?, micros(args, 1)?).map(Datum::TimestampTz)
 }
 
-/// A zone that a function is given. An offset alone is a POSIX zone here: hours west.
+/// Resolves a time zone argument. A bare offset follows POSIX and means hours west.
 pub(super) fn zone_named(name: &str) -> SqlResult<Zone> {
     let found = match Zone::find(name) {
         Some(Zone::Fixed(offset)) if name.starts_with(['+', '-']) => Some(Zone::Fixed(-offset)),
@@ -378,7 +379,7 @@ fn date_part(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(field_of(ctx, args)?.map_or(Datum::Null, |value| Datum::Float8(value.to_f64())))
 }
 
-/// `date_part` takes a date for a timestamp.
+/// `date_part` treats a date as a timestamp.
 fn date_part_of_date(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let local = Datum::Timestamp(date_to_local(date(args, 1)?)?);
     date_part(ctx, &[Datum::text(text(args, 0)?), local])
@@ -481,7 +482,7 @@ fn to_timestamp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     datetime::check_timestamp(micros as i128).map(Datum::TimestampTz).ok_or_else(out_of_range)
 }
 
-/// The day of a year, a month and a day, in days.
+/// Converts year, month and day arguments to a day number.
 fn day_of(args: &[Datum]) -> SqlResult<i32> {
     let (year, month, day) = (int(args, 0)?, int(args, 1)?, int(args, 2)?);
     datetime::make_date(year, month, day).ok_or_else(|| {
@@ -500,7 +501,7 @@ fn make_time(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     clock(int(args, 0)?, int(args, 1)?, float(args, 2)?).map(Datum::Time)
 }
 
-/// The time of an hour, a minute and a second, in microseconds.
+/// Converts hour, minute and second to microseconds since midnight.
 fn clock(hour: i64, minute: i64, second: f64) -> SqlResult<i64> {
     let valid =
         (0..=24).contains(&hour) && (0..60).contains(&minute) && (0.0..=60.0).contains(&second);
@@ -531,14 +532,13 @@ fn to_char(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if datetime::is_infinite(local) || text(args, 1)?.is_empty() {
         return Ok(Datum::Null);
     }
-    // The longest of what two letters stand for is a zone's name.
+    // The largest expansion is from a two-letter field to a zone name.
     ctx.reserve(text(args, 1)?.len().saturating_mul(16))?;
     let shown = Shown { civil: Civil::from_micros(local), zone: &zone, offset };
     Ok(Datum::text(super::to_char::to_char(&shown, text(args, 1)?)))
 }
 
-/// What a text says by a pattern: days and microseconds, and seconds east of UTC if it says them. None for a pattern
-/// without anything.
+/// Parses the text argument with the format argument.
 fn moment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Moment> {
     let (source, pattern) = (text(args, 0)?, text(args, 1)?);
     ctx.reserve(pattern.len().saturating_mul(64))?;
@@ -549,7 +549,7 @@ fn moment(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Moment> {
 fn text_to_timestamp(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Moment { days, micros, east, digits } = moment(ctx, args)?;
     let zone = east.map_or_else(|| ctx.zone(), Zone::Fixed);
-    // Only the instant has bounds, and not the local time.
+    // The range check applies to the UTC instant, not the local time.
     let local = i128::from(days) * i128::from(DAY) + i128::from(micros);
     let utc = i64::try_from(local).ok().and_then(|local| {
         let offset = i128::from(zone.offset_for_local(local)) * i128::from(SECOND);
@@ -580,8 +580,8 @@ fn interval_to_char(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     super::to_char::interval_to_char(interval(args, 0)?, pattern).map(Datum::text)
 }
 
-/// Functions of dates and times, by oid. Those from 90000 on are keywords in SQL, which PostgreSQL has no
-/// functions for.
+/// Date and time functions, by oid. Oids from 90000 implement SQL keywords that have no function in
+/// PostgreSQL.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(274, "timeofday", &[], TEXT, timeofday).volatile(),

@@ -1,4 +1,4 @@
-//! What the catalog says of things beyond their rows: rules, what can be written, what an index can do.
+//! Catalog information functions: rule definitions, updatability and index properties.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ fn tablespace_location(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(""))
 }
 
-/// The view whose rule this is.
+/// Returns the view that owns a rule.
 pub(super) fn view_of_rule(
     ctx: &EvalContext<'_>,
     oid: u32,
@@ -35,7 +35,7 @@ fn rule_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     )))
 }
 
-/// What can be done to its rows: INSERT, UPDATE and DELETE are bits 3, 2 and 4.
+/// Returns the mask of supported writes: INSERT, UPDATE and DELETE are bits 3, 2 and 4.
 fn changes(table: &TableDescriptor) -> i32 {
     match (&table.kind, &table.view) {
         (TableKind::Stored, None) => 28,
@@ -56,7 +56,7 @@ fn is_column_updatable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
         Some(view) => view.written.iter().any(|id| i64::from(id.0) == column),
         None => column > 0,
     };
-    // PostgreSQL asks for both, UPDATE and DELETE.
+    // PostgreSQL requires both UPDATE and DELETE.
     Ok(Datum::Bool(table.is_some_and(|table| changes(&table) & 20 == 20 && is_written(&table))))
 }
 
@@ -107,7 +107,7 @@ fn row_security_of_name(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datu
     table_of_text(ctx, text(args, 0)?).map(|_| Datum::Bool(false))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(636, "pg_indexam_has_property", &[OID, TEXT], BOOL, access_method_property).stable(),

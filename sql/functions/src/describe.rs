@@ -1,4 +1,4 @@
-//! Functions that clients describe objects with, and the one that changes a setting.
+//! Functions that describe objects to clients, and `set_config`.
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
 use sql_catalog::descriptor::{CheckDescriptor, ColumnId, Deferral, TableDescriptor, TableId};
@@ -25,7 +25,7 @@ fn set_config(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     Ok(Question::Setting(Box::new(SettingChange { name, value, local })))
 }
 
-/// Options as they are kept (`name=value`), as rows.
+/// Expands stored `name=value` options into rows.
 fn options_to_table(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     let Some(Datum::Array(options)) = args.first() else { return Ok(Box::new(std::iter::empty())) };
     let text = |option: &Datum| match option {
@@ -46,7 +46,7 @@ fn options_to_table(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(options.into_iter().map(row)))
 }
 
-/// The definition of a constraint that is no index: a check, whose oid says which it is, or a foreign key.
+/// Returns the definition of a check constraint (located by decoding its oid) or a foreign key.
 pub(super) fn constraint_definition(
     ctx: &EvalContext<'_>,
     oid: u32,
@@ -80,7 +80,7 @@ fn not_valid(validated: bool) -> &'static str {
     if validated { "" } else { " NOT VALID" }
 }
 
-/// What is said of when a constraint is checked.
+/// Returns a constraint's DEFERRABLE clause.
 pub(super) fn deferral(deferral: Deferral) -> &'static str {
     match deferral {
         Deferral::Never => "",
@@ -121,7 +121,7 @@ fn foreign_key_definition(
     ))
 }
 
-/// The definition of the constraint that an index stands for: its oid is the index's.
+/// Returns a constraint's definition. An index-backed constraint shares the index's oid.
 fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if let Some(definition) = constraint_definition(ctx, oid(args, 0)?, is_pretty(args))? {
         return Ok(Datum::text(definition));
@@ -144,7 +144,7 @@ fn get_constraintdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     Ok(Datum::text(format!("{kind} ({}){include}{deferral}", columns.join(", "))))
 }
 
-/// Whether the second argument asks for few parentheses: a width does.
+/// True if the second argument (a flag or a width) requests pretty-printing.
 fn is_pretty(args: &[Datum]) -> bool {
     matches!(args.get(1), Some(Datum::Bool(true) | Datum::Int4(_)))
 }
@@ -157,14 +157,14 @@ fn get_viewdef(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(shown.map_or(Datum::Null, Datum::text))
 }
 
-/// The same of a view by its name.
+/// Like `get_viewdef`, but takes the view's name.
 fn get_viewdef_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let view = table_of_text(ctx, text(args, 0)?)?;
     let shown = ctx.catalog.shown_query(&view, is_pretty(args))?;
     Ok(shown.map_or(Datum::Null, Datum::text))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1387, "pg_get_constraintdef", &[OID], TEXT, get_constraintdef).stable(),

@@ -1,4 +1,4 @@
-//! Texts as bytes of an encoding, and the names of encodings.
+//! Character encoding conversion and encoding names.
 
 use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -7,7 +7,7 @@ use sql_values::types::{Datum, checked_text};
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// `role` is `source ` or `destination `, where a call has either.
+/// Resolves an encoding argument. `role` is `source `, `destination ` or empty, for the error.
 fn encoding(args: &[Datum], at: usize, role: &str) -> SqlResult<Encoding> {
     let name = text(args, at)?;
     Encoding::named(name).ok_or_else(|| {
@@ -16,7 +16,7 @@ fn encoding(args: &[Datum], at: usize, role: &str) -> SqlResult<Encoding> {
     })
 }
 
-/// The text of the first argument, whose encoding the second is.
+/// Decodes the first argument from the encoding named by the second.
 fn decoded(ctx: &EvalContext<'_>, args: &[Datum], role: &str) -> SqlResult<String> {
     let (bytes, from) = (bytes(args, 0)?, encoding(args, 1, role)?);
     ctx.reserve(bytes.len().saturating_mul(if from == Encoding::UTF8 { 1 } else { 3 }))?;
@@ -56,7 +56,7 @@ fn of_database(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(Encoding::UTF8.name()))
 }
 
-/// How many bytes a character has at most.
+/// Returns the maximum number of bytes per character.
 fn widest(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let bytes = |encoding: Encoding| match encoding.name() {
         "EUC_TW" | "UTF8" | "MULE_INTERNAL" | "GB18030" => 4,
@@ -67,7 +67,7 @@ fn widest(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Encoding::numbered(int4(args, 0)?).map(bytes).map_or(Datum::Null, Datum::Int4))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1039, "getdatabaseencoding", &[], NAME, of_database).stable(),

@@ -51,7 +51,7 @@ fn larger(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(args.iter().max_by(|a, b| a.compare(b)).cloned().unwrap_or(Datum::Null))
 }
 
-/// All values of the type, which stand behind the other arguments.
+/// Returns all values of the enum, which are passed as an extra trailing argument.
 fn all(args: &[Datum]) -> SqlResult<&[Datum]> {
     array(args, args.len().saturating_sub(1)).map(|values| &values[..])
 }
@@ -78,7 +78,7 @@ fn range(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Array(all.iter().filter(is_within).cloned().collect()))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3508, "enum_eq", &[ANY_ENUM, ANY_ENUM], BOOL, equal),
@@ -96,7 +96,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3531, "enum_range", &[ANY_ENUM], ANY_ARRAY, range).stable().lenient().with_values(),
 ];
 
-/// By oid.
+/// Operators to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(3516, "=", (ANY_ENUM, ANY_ENUM), BOOL, 3508, (3516, 3517)),

@@ -1,8 +1,9 @@
-//! What PostgreSQL has as extensions and is built in here: of pgcrypto hashes, keyed hashes and random bytes, and all of uuid-ossp; of later
-//! versions of it, `uuidv7`.
-//! CREATE EXTENSION takes these names, and has nothing to do.
+//! Built-in versions of PostgreSQL extension functions: pgcrypto's digests, HMACs and random bytes,
+//! all of uuid-ossp, and `uuidv7` from later PostgreSQL versions. CREATE EXTENSION accepts these
+//! extensions as a no-op.
 //!
-//! PostgreSQL gives such functions the next free oids; here they have some that it leaves to what is made with a cluster.
+//! PostgreSQL assigns extension functions the next free oids. Meridian uses fixed oids from the
+//! range that PostgreSQL reserves for `initdb`.
 
 use hmac::digest::block_api::BlockSizeUser;
 use hmac::{KeyInit, Mac, SimpleHmac};
@@ -15,7 +16,7 @@ use sql_values::types::Datum;
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// The bytes of a text or of bytes.
+/// Returns the bytes of a `text` or `bytea` argument.
 pub(super) fn data(args: &[Datum], at: usize) -> SqlResult<&[u8]> {
     match args.get(at) {
         Some(Datum::Bytea(bytes)) => Ok(bytes),
@@ -34,7 +35,7 @@ fn keyed<H: Digest + BlockSizeUser>(key: &[u8], data: &[u8]) -> Vec<u8> {
     mac.finalize().into_bytes().to_vec()
 }
 
-/// What a hash gives of data, and of a key and data.
+/// The digest and HMAC functions of a hash algorithm.
 type Hash = (fn(&[u8]) -> Vec<u8>, fn(&[u8], &[u8]) -> Vec<u8>);
 
 fn hash(name: &str) -> SqlResult<Hash> {
@@ -72,7 +73,7 @@ fn random_bytes(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bytea(bytes.take(count as usize).collect()))
 }
 
-/// Marks bytes as a UUID of a version.
+/// Sets the version and variant bits of a UUID.
 fn versioned(mut bytes: [u8; 16], version: u8) -> Datum {
     bytes[6] = bytes[6] & 0x0f | version << 4;
     bytes[8] = bytes[8] & 0x3f | 0x80;
@@ -102,7 +103,7 @@ const GREGORIAN: i64 = 0x01d3_bf7a_e1e2_4000;
 /// Microseconds from the Unix epoch to 2000-01-01.
 const UNIX_EPOCH: i64 = 946_684_800_000_000;
 
-/// By the time, in steps of which the lowest is by lot, and a node's number that is none's.
+/// Generates a version 1 UUID. The sub-microsecond digit and the node ID are random.
 fn by_time(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     let random = (ctx.random)().to_be_bytes();
     let time = ((ctx.clock)() * 10 + i64::from(random[0] % 10) + GREGORIAN).to_be_bytes();
@@ -112,7 +113,7 @@ fn by_time(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     bytes[6..8].copy_from_slice(&time[..2]);
     bytes[8..10].copy_from_slice(&random[..2]);
     bytes[10..].copy_from_slice(&random[2..]);
-    // A multicast address is no interface's.
+    // The multicast bit prevents collisions with real MAC addresses.
     bytes[10] |= 1;
     Ok(versioned(bytes, 1))
 }
@@ -124,13 +125,14 @@ fn by_lot(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(versioned(bytes, 4))
 }
 
-/// Of version 7: by the time to a microsecond, then by lot. Those of one statement ascend.
+/// Generates a version 7 UUID: a microsecond timestamp followed by random bits. Values ascend as
+/// the clock advances.
 fn ascending(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     let unix = (ctx.clock)().saturating_add(UNIX_EPOCH).max(0);
     let (millis, micros) = (unix / 1_000, (unix % 1_000) as u16);
     let mut bytes = [0; 16];
     bytes[..6].copy_from_slice(&millis.to_be_bytes()[2..]);
-    // The 12 bits behind the version: 10 of microseconds, 2 by lot.
+    // The 12 bits after the version: 10 for microseconds, 2 random.
     let random = (ctx.random)();
     let fine = micros << 2 | (random >> 62) as u16;
     bytes[6..8].copy_from_slice(&fine.to_be_bytes());
@@ -146,7 +148,7 @@ fn by_sha1(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     named(args, hashed::<Sha1>, 5)
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(15_500, "digest", &[TEXT, TEXT], BYTEA, digest),

@@ -1,4 +1,4 @@
-//! `to_char` of numbers and intervals, and `to_number`.
+//! `to_char` for numbers, and `to_number`.
 
 use std::borrow::Cow;
 
@@ -10,14 +10,14 @@ use super::picture::{self, Digits, Picture};
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// Decimal places that a float has, and one of single precision.
+/// Significant decimal digits of `float8` and `float4`.
 const FLOAT8_PLACES: usize = 15;
 const FLOAT4_PLACES: usize = 6;
 
-/// Bytes that a part of a picture becomes at most: a Roman number.
+/// Maximum output size of one format element, reached by Roman numerals.
 const PART_BYTES: usize = 16;
 
-/// The picture of a call.
+/// Parses the format argument.
 fn picture_of(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Picture> {
     let text = text(args, 1)?;
     ctx.reserve(text.len().saturating_mul(PART_BYTES))?;
@@ -25,13 +25,13 @@ fn picture_of(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Picture> {
     Picture::parse(text)
 }
 
-/// A number's text with its sign apart.
+/// Splits a formatted number into sign and digits.
 fn apart(text: &str) -> Digits<'_> {
     let digits = text.strip_prefix('-').unwrap_or(text);
     Digits { digits: Cow::Borrowed(digits), negative: digits.len() < text.len() }
 }
 
-/// With one sign before it, if only a blank.
+/// Prefixes a non-negative number with a space in place of the sign.
 fn padded(text: String) -> Datum {
     Datum::text(if text.starts_with('-') { text } else { format!(" {text}") })
 }
@@ -44,7 +44,7 @@ fn as_roman(picture: &Picture, number: i64) -> SqlResult<Datum> {
     shown(picture, &picture::roman(number))
 }
 
-/// Digits with so many places behind the point, and an exponent of two digits at least.
+/// Formats with `places` decimals and an exponent of at least two digits.
 fn scientific(value: f64, places: usize) -> String {
     let text = format!("{value:.places$e}");
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
@@ -53,7 +53,8 @@ fn scientific(value: f64, places: usize) -> String {
     format!("{mantissa}e{sign}{digits:0>2}")
 }
 
-/// The same of a numeric, exactly. As in PostgreSQL, what is rounded up to ten stays ten.
+/// Like `scientific`, but exact. As in PostgreSQL, a mantissa that rounds up to 10 is not
+/// renormalized.
 fn scientific_numeric(ctx: &EvalContext<'_>, value: &Numeric, places: usize) -> SqlResult<String> {
     let plain = value.abs().to_string();
     ctx.reserve(2 * plain.len())?;
@@ -64,7 +65,7 @@ fn scientific_numeric(ctx: &EvalContext<'_>, value: &Numeric, places: usize) -> 
         Some(at) if at < point => point - at - 1,
         Some(at) => point - at,
     };
-    // One place more than is shown decides how the last is rounded.
+    // Keep one extra digit for rounding.
     let digits = plain.chars().skip(first.unwrap_or(0)).filter(char::is_ascii_digit);
     let digits: String = digits.take(places + 2).collect();
     let (whole, fraction) = digits.split_at(1);
@@ -160,7 +161,7 @@ fn float_to_char(ctx: &EvalContext<'_>, args: &[Datum], most: usize) -> SqlResul
     let mut value = value;
     if picture.shift {
         let power = 10f64.powi(i32::try_from(picture.shifted).unwrap_or(i32::MAX));
-        // Of single precision, it stays so.
+        // A `float4` stays in single precision.
         value =
             if most == FLOAT4_PLACES { f64::from((value * power) as f32) } else { value * power };
         picture.before += picture.shifted;
@@ -172,7 +173,7 @@ fn float_to_char(ctx: &EvalContext<'_>, args: &[Datum], most: usize) -> SqlResul
         }
         value => format!("{value:.places$}"),
     };
-    // Beyond what a float has there is nothing to show.
+    // Omit digits beyond the float's precision.
     let whole = text(value.abs(), 0).len();
     picture.behind = picture.behind.min(most.saturating_sub(whole));
     shown(&picture, &text(value, picture.behind))
@@ -197,7 +198,7 @@ fn to_number(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     value.mul(&power, ctx.interrupt).map(Datum::Numeric)
 }
 
-/// These functions, by oid.
+/// Number formatting functions, by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1772, "to_char", &[NUMERIC, TEXT], TEXT, numeric_to_char).stable(),

@@ -1,15 +1,16 @@
-//! `to_timestamp` and `to_date` of a text by a pattern: PostgreSQL's rules.
+//! Format parsing for `to_timestamp` and `to_date`, following PostgreSQL's rules.
 //!
-//! Fields take numbers or names from the text; blanks and separators in the pattern stand for one such in the text, or none;
-//! any other character of the pattern for any character of the text. What is skipped beyond the pattern counts for what
-//! comes after it, unless `FX` says that all is of fixed width.
+//! A field consumes a number or a name. A space or separator in the pattern matches at most one
+//! space or separator, and any other pattern character matches any input character. Extra skipped
+//! whitespace counts against the following pattern characters, unless `FX` selects fixed-width
+//! parsing.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::datetime::{DAY, SECOND, civil_from_days, month_days};
 
 use super::to_char::{DAYS, FIELDS, JULIAN_EPOCH, MONTHS, ROMAN, julian_day};
 
-/// Which calendar a field is of.
+/// The calendar that a field belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Calendar {
     Gregorian,
@@ -27,13 +28,13 @@ enum Node {
     Fixed,
     /// A blank or a separator.
     Blank(char),
-    /// In quotes.
+    /// A quoted character.
     Literal(char),
-    /// A letter that is no field.
+    /// A letter that is not part of a field.
     Letter(char),
 }
 
-/// Hours, and so on, of a text: zero is what has not been said.
+/// Parsed field values. Zero means unset.
 #[derive(Default)]
 struct Fields {
     hour: i32,
@@ -62,8 +63,8 @@ struct Fields {
     calendar: Option<Calendar>,
 }
 
-/// What a text says: days since 2000, microseconds of the day, and seconds east of UTC and the digits of a second to be
-/// rounded to, if there are any.
+/// A parse result: days since 2000, microseconds of the day, and optionally seconds east of UTC and
+/// the fractional precision to round to.
 pub(super) struct Moment {
     pub(super) days: i64,
     pub(super) micros: i64,
@@ -135,7 +136,7 @@ fn is_separator(c: char) -> bool {
     c.is_ascii_graphic() && !c.is_ascii_alphanumeric()
 }
 
-/// Fields that are digits, which a number before them must not take.
+/// True for numeric fields, whose digits the preceding field must not consume.
 fn is_digits(name: &str) -> bool {
     const WORDS: [&str; 20] = [
         "A.D.", "A.M.", "B.C.", "P.M.", "AD", "AM", "BC", "PM", "DAY", "Day", "DY", "Dy", "MONTH",
@@ -153,19 +154,19 @@ fn calendar_of(name: &str) -> Option<Calendar> {
     }
 }
 
-/// A text under way.
+/// Parser state.
 struct Reader<'t> {
     text: &'t str,
     at: usize,
-    /// Skipped beyond what the pattern has.
+    /// Number of input characters skipped in excess of the pattern.
     skipped: i64,
     fixed: bool,
-    /// Every character of the pattern is to be there.
+    /// True if every pattern character must match exactly.
     is_standard: bool,
     fields: Fields,
 }
 
-/// The node that a field is read for.
+/// The pattern field being read.
 struct Field<'n> {
     name: &'static str,
     shown: &'n str,
@@ -173,12 +174,12 @@ struct Field<'n> {
     greedy: bool,
 }
 
-/// What a text says by a pattern.
+/// Parses `text` with `pattern`.
 pub(super) fn from_char(text: &str, pattern: &str) -> SqlResult<Moment> {
     read(text, &nodes(pattern), false)
 }
 
-/// Of what a template has fields.
+/// The kinds of fields in a template.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Parts {
     pub(super) date: bool,
@@ -186,7 +187,7 @@ pub(super) struct Parts {
     pub(super) zone: bool,
 }
 
-/// The same by a template of the SQL standard, of which every character counts.
+/// Parses `text` with an SQL-standard template, in which every character must match.
 pub(super) fn from_standard(text: &str, template: &str) -> SqlResult<(Parts, Moment)> {
     let nodes = nodes(template);
     let mut parts = Parts::default();
@@ -284,7 +285,7 @@ impl<'t> Reader<'t> {
         blanks as i64
     }
 
-    /// What the text has for a character of the pattern.
+    /// Consumes the input for a non-field pattern character.
     fn pass(&mut self, node: &Node) -> SqlResult<()> {
         let next = self.rest().chars().next().unwrap_or(' ');
         match node {
@@ -318,7 +319,7 @@ impl<'t> Reader<'t> {
         Ok(())
     }
 
-    /// A number of so many characters, and how many it has.
+    /// Reads a number of nominal width `length`. Returns it and the number of bytes consumed.
     fn number(&mut self, node: &Field<'_>, length: usize) -> SqlResult<(i32, usize)> {
         let begin = self.at;
         self.skip_blanks();
@@ -356,7 +357,7 @@ impl<'t> Reader<'t> {
         Ok((value, self.at - begin))
     }
 
-    /// Which of some names comes next.
+    /// Consumes one of `names` and returns its index.
     fn name(&mut self, node: &Field<'_>, names: &[&str]) -> SqlResult<i32> {
         let rest = self.rest();
         let begins =
@@ -427,7 +428,7 @@ impl<'t> Reader<'t> {
                         self.at += 1;
                         if sign == '-' { -1 } else { 1 }
                     }
-                    // What was taken for a separator was a sign.
+                    // The skipped separator was a minus sign.
                     _ if self.skipped > 0 && before == Some('-') => -1,
                     _ => 1,
                 };
@@ -524,7 +525,7 @@ impl<'t> Reader<'t> {
     }
 }
 
-/// The year that fewer than four digits mean: the nearest to 2020.
+/// Expands a year of fewer than four digits to the year nearest 2020.
 fn near_2020(year: i32) -> i32 {
     match year {
         ..70 | 100..520 => year + 2_000,
@@ -534,14 +535,14 @@ fn near_2020(year: i32) -> i32 {
     }
 }
 
-/// The Julian day before the first of a year of weeks.
+/// Returns the Julian day before the start of an ISO week-numbering year.
 fn before_weeks_of(year: i64) -> i64 {
     let fourth = julian_day(year, 1, 4);
     fourth - fourth.rem_euclid(7) - 1
 }
 
 impl Fields {
-    /// What they say together.
+    /// Validates the fields and combines them into a date and time.
     #[expect(clippy::too_many_lines, reason = "one field decides what the next one means")]
     fn moment(mut self, text: &str) -> SqlResult<Moment> {
         let overflow = || {
@@ -573,7 +574,7 @@ impl Fields {
         let said_year = self.year != 0 || self.century != 0;
         let mut year = self.year_of();
         let (mut month, mut day) = (1i64, 1i64);
-        // Year, month and day have been said, or are the outcome of others.
+        // Whether year, month and day were given or derived from other fields.
         let (mut has_month, mut has_day) = (false, false);
         let mut has_year = said_year;
         let mut date_of = |julian: i64, year: &mut i64, month: &mut i64, day: &mut i64| {
@@ -586,7 +587,7 @@ impl Fields {
         if self.week != 0 {
             let week = i64::from(self.week);
             if self.calendar == Some(Calendar::Weeks) {
-                // Sunday is the first weekday in the field, and the last of a week.
+                // The field numbers Sunday as 1, but Sunday ends an ISO week.
                 let weekday = i64::from(self.weekday);
                 let within = match weekday {
                     0 => 1,
@@ -671,7 +672,7 @@ impl Fields {
         Ok(Moment { days, micros, east, digits: self.micro_digits })
     }
 
-    /// The year, of which 0 is 1 BC.
+    /// Returns the astronomical year, where 0 is 1 BC.
     fn year_of(&self) -> i64 {
         let before = self.is_before_christ != 0;
         let century = i64::from(self.century) * if before { -1 } else { 1 };

@@ -1,4 +1,5 @@
-//! Hashes of values as PostgreSQL's own indexes and partitions have them. Applications make keys of advisory locks with them.
+//! The hash functions of PostgreSQL's hash indexes and partitions. Applications use them to derive
+//! advisory lock keys.
 
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, value_hash};
@@ -6,7 +7,7 @@ use sql_values::types::{Datum, value_hash};
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// The lower half of the one without a seed.
+/// Returns the low 32 bits of the hash with seed 0.
 fn plain(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(args.first().map_or(0, |value| value_hash(value, 0)) as i32))
 }
@@ -16,7 +17,7 @@ fn seeded(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int8(args.first().map_or(seed, |value| value_hash(value, seed)) as i64))
 }
 
-/// Blanks at the end do not count.
+/// Strips trailing spaces from the first argument.
 fn trimmed(args: &[Datum]) -> SqlResult<Vec<Datum>> {
     let value = Datum::text(text(args, 0)?.trim_end_matches(' '));
     Ok(std::iter::once(value).chain(args.iter().skip(1).cloned()).collect())
@@ -30,7 +31,7 @@ fn seeded_padded(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     seeded(ctx, &trimmed(args)?)
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(400, "hashtext", &[TEXT], INT4, plain),
     scalar(425, "hashint4extended", &[INT4, INT8], INT8, seeded),

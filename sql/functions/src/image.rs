@@ -1,4 +1,5 @@
-//! Rows compared by the bytes of their values (`*=`, `*<`): equal are only those that no function tells apart.
+//! Record image operators (`*=`, `*<`), which compare the fields' binary representations. Only
+//! indistinguishable records are equal.
 
 use std::cmp::Ordering;
 
@@ -27,7 +28,7 @@ fn compare(args: &[Datum]) -> SqlResult<Ordering> {
     for (at, (a, b)) in left.iter().zip(right).enumerate() {
         let order = match (a.is_null(), b.is_null()) {
             (true, true) => Ordering::Equal,
-            // NULL is behind everything.
+            // NULL sorts last.
             (true, false) => Ordering::Greater,
             (false, true) => Ordering::Less,
             (false, false) => {

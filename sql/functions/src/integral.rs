@@ -1,4 +1,4 @@
-//! Divisors, multiples and factorials of numerics, and the buckets of histograms.
+//! `gcd`, `lcm` and `factorial` for numerics, and `width_bucket`.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::interrupt::Interrupt;
@@ -11,7 +11,7 @@ use super::{EvalContext, Function};
 /// The largest number whose factorial PostgreSQL computes.
 const FACTORIAL_MAX: i64 = 32_177;
 
-/// With the scale of two others at least.
+/// Raises the scale of `value` to at least that of `a` and `b`.
 fn shown_like(value: Numeric, a: &Numeric, b: &Numeric) -> SqlResult<Numeric> {
     value.add(&a.sub(a)?)?.add(&b.sub(b)?)
 }
@@ -59,7 +59,8 @@ fn factorial(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// The product of all whole numbers between two. By halves: most products are of numbers of the same length.
+/// Multiplies the integers in `from..=to` by binary splitting, which keeps operands of similar
+/// length.
 fn product(from: i64, to: i64, within: &Interrupt) -> SqlResult<Numeric> {
     if to - from < 4 {
         let numbers = (from..=to).map(i128::from);
@@ -73,7 +74,7 @@ fn bucket_error(what: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION, what)
 }
 
-/// The number of buckets, of which there is one at least.
+/// Returns the bucket count, which must be positive.
 fn count_of(args: &[Datum]) -> SqlResult<i32> {
     match int4(args, 3)? {
         ..=0 => Err(bucket_error("count must be greater than zero")),
@@ -112,7 +113,7 @@ fn width_bucket_numeric(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datu
     let all = Numeric::from(count);
     let part = operand.sub(first)?.abs().mul(&all, ctx.interrupt)?;
     let share = part.div(&second.sub(first)?.abs(), ctx.interrupt)?;
-    // The quotient may be rounded up to what is too much.
+    // The quotient may have been rounded up past the last bucket.
     if !share.compare(&all).is_lt() {
         return Ok(Datum::Int4(count));
     }
@@ -149,7 +150,7 @@ fn width_bucket_float(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(bucket.min(count - 1) + 1))
 }
 
-/// These functions, by oid.
+/// Registry entries, by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(320, "width_bucket", &[FLOAT8, FLOAT8, FLOAT8, INT4], INT4, width_bucket_float),

@@ -1,5 +1,5 @@
-//! Types' input and output functions. Drivers look them up to learn which types have a binary form (`typreceive`) and what a
-//! type's array is. Queries call those alone that give the binary form (`typsend`).
+//! Type input and output functions. Drivers look them up to detect binary support (`typreceive`)
+//! and array types. Only the send functions (`typsend`) can be called from queries.
 
 use std::sync::LazyLock;
 
@@ -30,11 +30,11 @@ pub struct TypeFunctions {
     pub subscript: u32,
 }
 
-/// A function that exists by its name.
+/// A function that is listed in the catalog but cannot be called.
 pub struct NamedFunction {
-    /// Its oid in `pg_proc`.
+    /// The oid in `pg_proc`.
     pub oid: u32,
-    /// Its name.
+    /// The function name.
     pub name: &'static str,
     /// Oid of the result's type.
     pub result: u32,
@@ -80,7 +80,7 @@ pub fn functions() -> &'static [NamedFunction] {
     &FUNCTIONS
 }
 
-/// The name of one.
+/// Returns the name of a type I/O function.
 pub(super) fn name_of(oid: u32) -> Option<&'static str> {
     let at = FUNCTIONS.binary_search_by_key(&oid, |function| function.oid).ok()?;
     Some(FUNCTIONS[at].name)
@@ -97,7 +97,7 @@ pub(super) fn signature(oid: u32) -> Option<String> {
     Some(format!("{}({})", function.name, types.collect::<Option<Vec<_>>>()?.join(",")))
 }
 
-/// The one of a name.
+/// Returns the oid of the type I/O function with this name.
 pub(super) fn named(name: &str) -> Option<u32> {
     FUNCTIONS.iter().find(|known| known.name == name).map(|known| known.oid)
 }
@@ -111,7 +111,7 @@ static FUNCTIONS: LazyLock<Vec<NamedFunction>> = LazyLock::new(|| {
     functions.extend(of_definition(TypeId::Text.array().def(), ANYARRAY, true));
     for id in TypeId::ALL {
         let def = id.def();
-        // Of records and ranges the input takes the type, of others the modifier if there is one.
+        // Record and range input functions take the type; others take the modifier, if any.
         let (made, takes_more) = match def.form {
             Form::Range => (ANYRANGE, true),
             Form::Multirange => (ANYMULTIRANGE, true),
@@ -128,7 +128,7 @@ static FUNCTIONS: LazyLock<Vec<NamedFunction>> = LazyLock::new(|| {
         function.oid != 0 && SENDERS.iter().all(|sender| sender.oid != function.oid)
     });
     functions.sort_by_key(|function| function.oid);
-    // All ranges have the same ones.
+    // All range types share the same functions.
     functions.dedup_by_key(|function| function.oid);
     functions
 });
@@ -144,7 +144,7 @@ static SENT: LazyLock<Vec<[ParamType; 1]>> = LazyLock::new(|| {
         .collect()
 });
 
-/// What gives the binary form of a value: of each type that has a function of its own for it.
+/// The callable send functions, for each type that has its own.
 pub(super) static SENDERS: LazyLock<Vec<Function>> = LazyLock::new(|| {
     let mut functions: Vec<Function> = Vec::new();
     for (id, sent) in TypeId::ALL.iter().zip(SENT.iter()) {
@@ -167,7 +167,7 @@ fn send(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bytea(bytes))
 }
 
-/// A `"char"` is kept as a text, and not sent as one.
+/// Sends a `"char"` as one byte, although it is stored as text.
 fn send_byte(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(args
         .first()

@@ -1,16 +1,16 @@
-//! Functions and operators of `json` and `jsonb`. Of most there are two: those of `json` give pieces of the text that was
-//! written, those of `jsonb` build values of what it means.
+//! Functions and operators for `json` and `jsonb`. Most have two variants: the `json` one returns
+//! slices of the original text, and the `jsonb` one works on the parsed value.
 //!
-//! | file | what |
+//! | File | Contents |
 //! |---|---|
-//! | `text` | the parts of a `json`, by their places in its text |
-//! | `make` | any value as `json` or `jsonb` |
-//! | `access` | what is within a value |
-//! | `change` | values with something set, added or taken away |
-//! | `aggregate` | values of many rows |
-//! | `record` | rows and columns of what a value holds |
-//! | `moment` | dates and times among the items of a path |
-//! | `path` | SQL's path language |
+//! | `text` | locating elements and members in `json` text |
+//! | `make` | conversion of SQL values to `json` or `jsonb` |
+//! | `access` | extraction and containment |
+//! | `change` | setting, inserting and deleting |
+//! | `aggregate` | aggregates |
+//! | `record` | conversion to records and rows |
+//! | `moment` | datetime items in paths |
+//! | `path` | the SQL/JSON path language |
 
 mod text;
 
@@ -65,20 +65,20 @@ fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
 }
 
-/// A part of a value as a value.
+/// Copies a nested value into its own datum.
 fn part(ctx: &EvalContext<'_>, json: Json<'_>) -> SqlResult<Datum> {
     ctx.reserve(json.bytes().len())?;
     Ok(json.to_document().into())
 }
 
-/// A part of a value as text, where NULL stands for nothing and for `null`.
+/// Returns a nested value as text, or NULL if it is missing or JSON `null`.
 fn plain(ctx: &EvalContext<'_>, json: Option<Json<'_>>) -> SqlResult<Datum> {
     let Some(json) = json else { return Ok(Datum::Null) };
     ctx.reserve(json.shown_bytes())?;
     Ok(json.to_plain().map_or(Datum::Null, Datum::text))
 }
 
-/// Makes a value, whose bytes are counted when it is there: what it is made of has been.
+/// Builds a `jsonb`. Memory is reserved afterwards, since the inputs are already accounted for.
 fn written(
     ctx: &EvalContext<'_>,
     write: impl FnOnce(&mut Writer) -> SqlResult<()>,

@@ -1,14 +1,16 @@
-//! The built-in functions, operators, casts and aggregates: their bodies and their rows, family by family. What a row
-//! holds is `sql-catalog`'s ([`sql_catalog::function`]); all rows together are the [`registry`], which sessions hand to
-//! whoever plans and runs statements. Nobody else names this crate, so an edit of a body builds little anew.
+//! Built-in functions, operators, casts and aggregates, with one module per family.
+//! [`sql_catalog::function`] defines the entry types. The entries form the [`registry`], which
+//! sessions pass to the planner and executor. Those crates do not depend on this one, so editing a
+//! function rebuilds little.
 //!
-//! - A function asks for nothing but what [`EvalContext`] gives: the catalog and the session's settings come through its
-//!   interfaces, time and random numbers too. So none of them knows sessions, and constants can be folded.
-//! - Whatever a body makes it counts before ([`EvalContext::reserve`]), and a loop that may take long counts its work.
-//! - What other rows do (a cast, the text of a value, a function by its oid) a body asks of [`EvalContext::functions`]:
-//!   the registry is made of all families, so none of them may use it.
+//! - A function gets the catalog, settings, time and random numbers only through [`EvalContext`].
+//!   Functions are therefore independent of sessions, and constants can be folded.
+//! - A function reserves memory before allocating ([`EvalContext::reserve`]) and checks for
+//!   interrupts in long loops.
+//! - A function reaches casts, text output and other functions through [`EvalContext::functions`].
+//!   The registry depends on all families, so no family may use it directly.
 //!
-//! The modules stand in reading order.
+//! The modules are listed in reading order.
 
 mod arguments;
 mod signature;

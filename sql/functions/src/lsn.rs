@@ -66,7 +66,7 @@ fn smaller(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::lsn(place(args, 0)?.min(place(args, 1)?)))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3165, "pg_wal_lsn_diff", &[PG_LSN, PG_LSN], NUMERIC, difference),
@@ -79,7 +79,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(6103, "pg_lsn", &[NUMERIC], PG_LSN, from_numeric),
 ];
 
-/// By oid. Comparisons are of the type's definition.
+/// Operators other than comparisons, which come from the type definition.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(3228, "-", (PG_LSN, PG_LSN), NUMERIC, 3237, (0, 0)),

@@ -35,7 +35,7 @@ fn or(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     made(id, a.iter().zip(b).map(|(a, b)| a | b))
 }
 
-/// Who made the device: the first three bytes.
+/// Keeps the first three bytes, which identify the manufacturer.
 fn trunc(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (id, bytes) = address(args, 0)?;
     made(id, bytes.iter().enumerate().map(|(at, byte)| if at < 3 { *byte } else { 0 }))
@@ -63,7 +63,7 @@ fn narrower(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     made(TypeId::Macaddr, [*a, *b, *c, *d, *e, *f].into_iter())
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(753, "trunc", &[MACADDR], MACADDR, trunc),
@@ -79,7 +79,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(4125, "macaddr8_set7bit", &[MACADDR8], MACADDR8, set_seventh),
 ];
 
-/// By oid. Comparisons are of the types' definitions.
+/// Operators other than comparisons, which come from the type definitions.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::prefix(3147, "~", MACADDR, MACADDR, 3144),

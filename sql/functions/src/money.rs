@@ -30,14 +30,14 @@ fn subtract(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     money(amount(args, 0)?.checked_sub(amount(args, 1)?))
 }
 
-/// A float as an amount, rounded to the nearest even.
+/// Converts a float to `money`, rounding ties to even.
 fn rounded(value: f64) -> SqlResult<Datum> {
     let value = value.round_ties_even();
     let fits = value >= i64::MIN as f64 && value < i64::MAX as f64;
     money(fits.then_some(value as i64))
 }
 
-/// An amount times a number, whichever comes first.
+/// Multiplies an amount by a number, in either argument order.
 fn multiply(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (at, by) =
         if args.first().is_some_and(|arg| arg.as_money().is_some()) { (0, 1) } else { (1, 0) };
@@ -84,7 +84,7 @@ fn of_numeric(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn to_numeric(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // A quotient would have so many digits as PostgreSQL's division gives, which may be too few.
+    // Multiply, because the scale that division selects can be too small.
     let hundredth = Numeric::parse("0.01")?;
     Numeric::from(amount(args, 0)?).mul(&hundredth, ctx.interrupt).map(Datum::Numeric)
 }
@@ -185,7 +185,7 @@ fn sum() -> Box<dyn Accumulator> {
     Box::<Sum>::default()
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(846, "cash_mul_flt4", &[MONEY, FLOAT4], MONEY, multiply),
@@ -216,7 +216,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3824, "money", &[NUMERIC], MONEY, of_numeric).stable(),
 ];
 
-/// By oid. Comparisons are of the type's definition.
+/// Operators other than comparisons, which come from the type definition.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(843, "*", (MONEY, FLOAT4), MONEY, 846, (845, 0)),

@@ -1,4 +1,4 @@
-//! `parse_ident`: a qualified name taken apart.
+//! `parse_ident`, which splits a qualified name.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -31,7 +31,7 @@ fn parse(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
                 part.push_str(before);
                 behind = after;
                 match behind.strip_prefix('"') {
-                    // Twice it is one.
+                    // A doubled quote is a literal quote.
                     Some(more) => behind = more,
                     None => break,
                 }
@@ -63,6 +63,6 @@ fn parse(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 pub(super) static FUNCTIONS: &[Function] =
     &[scalar(1268, "parse_ident", &[TEXT, BOOL], TEXT_ARRAY, parse)];

@@ -1,4 +1,4 @@
-//! Names of what the catalog has, taken apart and found: what types of names and functions about the catalog both need.
+//! Parses and resolves object names for the `reg` types and the catalog functions.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use sql_values::types::{Datum, SqlType, UserType};
 
 use super::{EvalContext, ParamType};
 
-/// The function with this oid that a user wrote: the descriptor that has it, and the oid.
+/// Finds a user-defined function by oid. Returns its descriptor and the oid.
 pub(super) fn written_function(
     ctx: &EvalContext<'_>,
     oid: u32,
@@ -30,7 +30,7 @@ pub(super) fn written_function(
     Ok(None)
 }
 
-/// The name of functions that users wrote, with its schema where others are found without.
+/// Returns a user-defined function's name, qualified unless the search path finds it first.
 pub(super) fn routine_called(ctx: &EvalContext<'_>, group: &TableDescriptor) -> SqlResult<String> {
     let name = quoted_identifier(group.routine_name());
     let found = ctx.catalog.routines(None, group.routine_name())?;
@@ -40,7 +40,7 @@ pub(super) fn routine_called(ctx: &EvalContext<'_>, group: &TableDescriptor) -> 
     })
 }
 
-/// A type with its schema, where it would not be found without: a dump finds nothing so.
+/// Returns a type's name, qualified if it is not on the search path, as during a dump.
 pub(super) fn type_called(ctx: &EvalContext<'_>, ty: ParamType) -> String {
     let ParamType::Exact(exact) = ty else { return ty.name() };
     let element = match exact {
@@ -58,7 +58,7 @@ pub(super) fn schema_oid(ctx: &EvalContext<'_>, schema: &str) -> Option<u32> {
     known.map(|(_, oid)| oid)
 }
 
-/// Takes a name apart: `schema.name`, each quoted or in any case.
+/// Splits `schema.name` and folds unquoted parts to lower case.
 pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option<String>, String)> {
     let invalid = || SqlError::new(SqlState::INVALID_NAME, "invalid name syntax");
     let mut parts = vec![String::new()];
@@ -71,7 +71,7 @@ pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option
             '"' => quoted = !quoted,
             '.' if !quoted => parts.push(String::new()),
             c if !quoted && c.is_whitespace() => {
-                // Blanks may only stand beside a dot.
+                // Reject unquoted whitespace inside the name.
                 if chars.by_ref().any(|c| !c.is_whitespace()) {
                     return Err(invalid());
                 }
@@ -99,7 +99,7 @@ pub(super) fn split_name(ctx: &EvalContext<'_>, text: &str) -> SqlResult<(Option
     }
 }
 
-/// The oid of the type of a name: of a table's rows too, and of arrays.
+/// Resolves a type name to its oid, including table row types and arrays.
 pub(super) fn type_oid(ctx: &EvalContext<'_>, name: &str) -> SqlResult<Option<u32>> {
     match ctx.catalog.type_named(name) {
         Ok(ty) => return Ok(Some(ty.oid())),

@@ -33,7 +33,7 @@ fn abbreviated(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(shown(network, network.bits < network.width()))
 }
 
-/// The first groups of an address, without the longest run of zeros among them.
+/// Formats the first groups of an IPv6 address, eliding the longest run of zeros.
 fn first_groups(network: Network, groups: usize) -> String {
     let group = |at: usize| network.number >> (112 - 16 * at) & 0xffff;
     let (mut zeros, mut run) = (0..0, 0..0);
@@ -41,7 +41,7 @@ fn first_groups(network: Network, groups: usize) -> String {
         if group(at) == 0 {
             run = if run.is_empty() { at..at + 1 } else { run.start..run.end + 1 };
         }
-        // One that is no longer is not forgotten, as in PostgreSQL.
+        // As in PostgreSQL, a run that is not the longest so far is not reset.
         if (group(at) != 0 || at + 1 == groups) && run.len() > zeros.len() {
             zeros = std::mem::take(&mut run);
         }
@@ -61,7 +61,7 @@ fn first_groups(network: Network, groups: usize) -> String {
     text
 }
 
-/// Without what only the host has: `10.1/16`, `2001:db8/32`.
+/// Formats a network without its host part: `10.1/16`, `2001:db8/32`.
 fn abbreviated_network(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let network = network(args, 0)?;
     if network.is_v6 {
@@ -116,7 +116,7 @@ fn to_cidr(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(network(args, 0)?.network().datum(SqlType::Cidr))
 }
 
-/// With another number of bits; -1 are all.
+/// Sets the mask length. -1 selects the full address width.
 fn resized(args: &[Datum]) -> SqlResult<Network> {
     let network = network(args, 0)?;
     let bits = match int(args, 1)? {
@@ -141,7 +141,7 @@ fn same_family(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(network(args, 0)?.is_v6 == network(args, 1)?.is_v6))
 }
 
-/// The smallest network that has both.
+/// Returns the smallest network that contains both arguments.
 fn merge(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (a, b) = (network(args, 0)?, network(args, 1)?);
     if a.is_v6 != b.is_v6 {
@@ -152,7 +152,7 @@ fn merge(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Network { bits, ..a }.network().datum(SqlType::Cidr))
 }
 
-/// True iff a network has another in it, or is it.
+/// True if `outer` contains or equals `inner`.
 fn includes(outer: Network, inner: Network) -> bool {
     outer.is_v6 == inner.is_v6
         && outer.bits <= inner.bits
@@ -225,7 +225,7 @@ fn add_to(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn subtract(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // The least number stays what it is, as in PostgreSQL.
+    // Negating `i64::MIN` wraps, as in PostgreSQL.
     moved(network(args, 0)?, int(args, 1)?.wrapping_neg().into())
 }
 
@@ -238,7 +238,7 @@ fn distance(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int8(if a.number < b.number { -apart } else { apart }))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(598, "abbrev", &[INET], TEXT, abbreviated),
@@ -270,7 +270,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(4071, "inet_same_family", &[INET, INET], BOOL, same_family),
 ];
 
-/// By oid. Comparisons are of the type's definition.
+/// Operators other than comparisons, which come from the type definition.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(931, "<<", (INET, INET), BOOL, 927, (933, 0)),

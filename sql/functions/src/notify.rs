@@ -1,4 +1,4 @@
-//! Notifications: what a session says, and on what it listens.
+//! Functions for LISTEN and NOTIFY.
 
 use sql_catalog::function::SetRows;
 use sql_values::error::SqlResult;
@@ -8,7 +8,7 @@ use super::signature::*;
 use super::{EvalContext, Function};
 
 fn notify(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // NULL says nothing, on no channel.
+    // A NULL channel or payload counts as an empty string.
     let or_empty = |index: usize| if args[index].is_null() { Ok("") } else { text(args, index) };
     ctx.session.say(or_empty(0)?, or_empty(1)?)?;
     Ok(Datum::text(""))
@@ -23,7 +23,7 @@ fn usage(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Float8(ctx.session.unheard()))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     set(3035, "pg_listening_channels", &[], TEXT, channels, &["pg_listening_channels"]).stable(),

@@ -53,7 +53,7 @@ fn min_scale(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(numeric(args, 0)?.min_scale().map_or(Datum::Null, Datum::Int4))
 }
 
-/// A function of one float that cannot leave the type.
+/// Defines unary float functions that cannot overflow.
 macro_rules! float_fns {
     ($($name:ident = $body:expr;)*) => { $(
         fn $name(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -84,7 +84,7 @@ fn degrees(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Float8(result))
 }
 
-/// Sine and its kin take no infinity.
+/// Defines trigonometric functions, which reject infinite input.
 macro_rules! trigonometric {
     ($($name:ident = $body:expr;)*) => { $(
         fn $name(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

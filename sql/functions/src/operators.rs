@@ -1,4 +1,4 @@
-//! Operators: names for functions.
+//! The table that maps operators to their functions.
 
 use super::signature::*;
 use super::{Operator, ParamType};

@@ -1,5 +1,5 @@
-//! Aggregates over the ordered rows of a group: percentiles, and the most frequent value. Rows come in the order of WITHIN
-//! GROUP; what the call has in front of it comes along with each of them.
+//! Ordered-set aggregates: percentiles and `mode`. Rows arrive in WITHIN GROUP order, each preceded
+//! by the direct arguments.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::datum_bytes;
@@ -9,13 +9,13 @@ use sql_values::types::{Datum, Interval, TypeId};
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function};
 
-/// Values of a group, of which some are wanted.
+/// Collects a group's values to compute percentiles.
 struct Percentile {
-    /// Where: between 0 for the first and 1 for the last. One, or an array.
+    /// The requested fraction between 0 and 1, or an array of fractions.
     wanted: Datum,
     values: Vec<Datum>,
     held: usize,
-    /// Between two values, if what is wanted lies there.
+    /// True to interpolate between adjacent values.
     is_continuous: bool,
 }
 
@@ -42,7 +42,7 @@ impl Percentile {
     }
 }
 
-/// The value so far on the way from one to another.
+/// Interpolates linearly between `low` and `high`.
 fn between(low: &Datum, high: &Datum, share: f64) -> SqlResult<Datum> {
     let ends = [low.clone(), high.clone()];
     if let Datum::Interval { .. } = low {
@@ -60,7 +60,7 @@ impl Accumulator for Percentile {
         let [wanted, value] = args else { return Ok(()) };
         if self.values.is_empty() && self.wanted.is_null() {
             self.wanted = wanted.clone();
-            // The result has as many elements.
+            // Also account for the result, which has one element per fraction.
             self.held += 2 * datum_bytes(wanted);
         }
         if !value.is_null() {
@@ -95,7 +95,7 @@ fn percentile_cont() -> Box<dyn Accumulator> {
     percentile(true)
 }
 
-/// The first of the longest run of equal values. With each value, how often it has come.
+/// Finds the first longest run of equal values. Each field is a count and a value.
 struct Mode {
     best: (u64, Datum),
     last: (u64, Datum),
@@ -132,7 +132,7 @@ fn mode() -> Box<dyn Accumulator> {
 const FLOAT8_ARRAY: super::ParamType = super::ParamType::Exact(TypeId::Float8.array());
 const INTERVAL_ARRAY: super::ParamType = super::ParamType::Exact(TypeId::Interval.array());
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     ordered_set(3972, "percentile_disc", &[FLOAT8, ANY_ELEMENT], ANY_ELEMENT, percentile_disc),

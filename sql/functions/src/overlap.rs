@@ -1,4 +1,4 @@
-//! `OVERLAPS`: whether two spans of time have something in common. A span has its two ends, in any order, or one and a length.
+//! `OVERLAPS`. A period is given as two endpoints in either order, or as a start and a length.
 
 use std::cmp::Ordering;
 
@@ -9,11 +9,11 @@ use sql_values::types::{Datum, SqlType};
 use super::signature::*;
 use super::{EvalContext, Function, ParamType};
 
-/// The ends of a span, the first one first; none for an end that is not known.
+/// Returns a period's endpoints in ascending order, with `None` for NULL.
 fn span(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<[Option<i64>; 2]> {
     let end = |value: &Datum| match value {
         Datum::Time(at) | Datum::Timestamp(at) | Datum::TimestampTz(at) => Some(*at),
-        // In the order of the type: of two that are the same in UTC, the eastern one first. No offset has 18 bits.
+        // Match the `timetz` order: UTC time, then the eastern zone first. Offsets fit in 18 bits.
         Datum::Packed(..) => TimeTz::of(value).map(|time| {
             let east = i64::from(time.east);
             ((time.micros - east * SECOND) << 18) - east
@@ -25,7 +25,7 @@ fn span(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<[Option<i
         (Some(start), Some(length @ Datum::Interval { .. })) if !start.is_null() => {
             let by = interval(std::slice::from_ref(length), 0)?;
             Some(match start {
-                // Around midnight, as the sum of a time and an interval goes.
+                // Wrap around at midnight, as `time + interval` does.
                 Datum::Time(at) => (at + by.micros.rem_euclid(DAY)).rem_euclid(DAY),
                 Datum::TimestampTz(at) => ctx.zone().add_interval(*at, by)?,
                 _ => add_interval_to_local(micros(args, at)?, by)?,
@@ -45,7 +45,7 @@ fn overlaps(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (end, later, later_end) = match a.cmp(&b) {
         Ordering::Greater => (b_end, a, a_end),
         Ordering::Less => (a_end, b, b_end),
-        // What begins together has that in common, if the ends are known.
+        // Periods with the same start overlap, provided both ends are non-NULL.
         Ordering::Equal => {
             let is_known = a_end.is_some() && b_end.is_some();
             return Ok(if is_known { Datum::Bool(true) } else { Datum::Null });
@@ -60,7 +60,7 @@ fn overlaps(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 const TIMETZ: ParamType = ParamType::Exact(SqlType::TimeTz(None));
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1271, "overlaps", &[TIMETZ, TIMETZ, TIMETZ, TIMETZ], BOOL, overlaps).lenient(),

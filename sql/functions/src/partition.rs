@@ -1,4 +1,4 @@
-//! What the catalog says of partitions.
+//! Partition information functions.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use sql_values::types::{Datum, SqlType, partition_hash};
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
 
-/// Partitions within each other at most: more are none.
+/// Maximum number of partition levels to follow.
 const MAX_DEPTH: usize = 100;
 
 fn table(ctx: &EvalContext<'_>, id: u32) -> SqlResult<Option<Arc<TableDescriptor>>> {
@@ -26,7 +26,7 @@ fn key_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(text.map_or(Datum::Null, Datum::text))
 }
 
-/// The tables that a partition is within: itself first, then what it is a part of.
+/// Returns a partition followed by its ancestors.
 fn line(ctx: &EvalContext<'_>, id: u32) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     let mut line: Vec<_> = table(ctx, id)?.into_iter().collect();
     while let Some(last) = line.last().filter(|last| last.family.is_partition)
@@ -41,7 +41,7 @@ fn line(ctx: &EvalContext<'_>, id: u32) -> SqlResult<Vec<Arc<TableDescriptor>>> 
     Ok(line)
 }
 
-/// The conditions of all levels, the outermost first.
+/// Returns the partition constraints of all levels, outermost first.
 fn constraint_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let line = line(ctx, oid(args, 0)?)?;
     let levels = line.iter().zip(line.iter().skip(1)).rev();
@@ -53,7 +53,7 @@ fn constraint_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Dat
         [] => Datum::Null,
         [only] => Datum::text(only.as_str()),
         all => {
-            // A conjunction is one with those around it.
+            // Flatten nested conjunctions.
             let inner = |text: &String| match text.strip_prefix("((") {
                 Some(_) if !text.contains(" OR ") && text.contains(" AND ") => {
                     text[1..text.len() - 1].to_owned()
@@ -103,7 +103,7 @@ fn tree(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(all.into_iter().map(row)))
 }
 
-/// A key lies in the partition by hash that has this modulus and remainder.
+/// Tests whether a key belongs to the hash partition with this modulus and remainder.
 fn satisfies_hash(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (Some(modulus), Some(remainder)) =
         (args.get(1).and_then(Datum::as_i64), args.get(2).and_then(Datum::as_i64))
@@ -128,7 +128,7 @@ fn satisfies_hash(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(partition_hash(args.get(3..).unwrap_or_default()) % modulus == remainder))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3352, "pg_get_partkeydef", &[OID], TEXT, key_definition).stable(),

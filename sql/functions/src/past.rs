@@ -1,4 +1,4 @@
-//! Times to read the past at: CockroachDB's functions for AS OF SYSTEM TIME.
+//! CockroachDB-compatible functions for AS OF SYSTEM TIME.
 
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, datetime};
@@ -6,15 +6,15 @@ use sql_values::types::{Datum, datetime};
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// How long ago any replica knows all that there will ever be, in microseconds: timestamps are closed three seconds behind the
-/// present, and half a second apart where nothing is written.
+/// Staleness in microseconds at which any replica can serve a read. Closed timestamps trail the
+/// present by three seconds and advance every half second on idle ranges.
 const FOLLOWER_LAG: i64 = 4_200_000;
 
 fn follower_read_timestamp(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::TimestampTz(ctx.statement_time - FOLLOWER_LAG))
 }
 
-/// What it is beside that, the session sees: the earliest time that will do.
+/// Returns its argument. The session treats it as the earliest acceptable read timestamp.
 fn with_min_timestamp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     micros(args, 0).map(Datum::TimestampTz)
 }

@@ -11,25 +11,25 @@ use super::EvalContext;
 use super::backtrack::{Program, invalid};
 use super::search::{Expression, REGEX_SIZE_MAX, Way};
 
-/// Compiled expressions that are kept: a statement has few, and compiling takes longer than matching.
+/// Capacity of the compiled regex cache. Statements use few patterns, and compiling costs more than
+/// matching.
 const REGEX_CACHE_LEN_MAX: usize = 32;
 
 static REGEX_CACHE: Mutex<VecDeque<(Key, Arc<Expression>)>> = Mutex::new(VecDeque::new());
 
-/// An expression as it is written, and how it is read.
+/// Cache key: the pattern and its options.
 type Key = (String, RegexOptions);
 
-/// Characters that LIKE looks at between two counts of its work: a pattern of many `%` takes time with the square of the
-/// text's length.
+/// Number of LIKE steps between interrupt checks. Patterns with `%` can take quadratic time.
 const LIKE_STEPS: u32 = 4_096;
 
 /// `text LIKE pattern`, with a backslash as escape.
 pub(super) fn like(ctx: &EvalContext<'_>, text: &str, pattern: &str) -> SqlResult<bool> {
-    // Bytes of the same characters are the same; only what stands for any character has to know where they begin.
+    // Literals can be compared bytewise. Only wildcards need character boundaries.
     matches(ctx, text.as_bytes(), pattern.as_bytes(), width)
 }
 
-/// The same of `bytea`, of which every byte counts.
+/// LIKE for `bytea`, where each byte is one character.
 pub(super) fn bytes_like(ctx: &EvalContext<'_>, bytes: &[u8], pattern: &[u8]) -> SqlResult<bool> {
     matches(ctx, bytes, pattern, |_| 1)
 }
@@ -41,7 +41,7 @@ fn matches(
     width: impl Fn(u8) -> usize,
 ) -> SqlResult<bool> {
     let (mut t, mut p) = (0, 0);
-    // Where to go on when what follows the last `%` does not match: it then takes one character more.
+    // Backtracking point: after a mismatch, the last `%` consumes one more character.
     let mut retry: Option<(usize, usize)> = None;
     let mut steps = 0;
     loop {
@@ -50,7 +50,7 @@ fn matches(
             ctx.spend(4)?;
             steps = 0;
         }
-        // How far the pattern and the text go on together.
+        // Bytes consumed from the pattern and the text.
         let matched = match pattern.get(p) {
             Some(b'%') => {
                 p += 1;
@@ -58,7 +58,7 @@ fn matches(
                 continue;
             }
             Some(b'_') => text.get(t).map(|first| (1, width(*first))),
-            // Without text left nothing is looked at, not even whether the pattern is one.
+            // At the end of the text, fail without validating the escape.
             Some(b'\\') if t == text.len() => None,
             Some(b'\\') => {
                 let Some(literal) = pattern.get(p + 1) else {
@@ -89,7 +89,7 @@ fn matches(
     }
 }
 
-/// Bytes of a character that begins so.
+/// Returns the length of a UTF-8 character from its first byte.
 fn width(first: u8) -> usize {
     match first {
         0xf0.. => 4,
@@ -99,7 +99,7 @@ fn width(first: u8) -> usize {
     }
 }
 
-/// A LIKE pattern with another escape character, as one with a backslash.
+/// Rewrites a LIKE pattern with a custom escape character to use a backslash.
 pub(super) fn like_escape(pattern: &str, escape: &str) -> SqlResult<String> {
     let mut chars = escape.chars();
     let escape = chars.next();
@@ -124,7 +124,7 @@ pub(super) fn like_escape(pattern: &str, escape: &str) -> SqlResult<String> {
     Ok(out)
 }
 
-/// How an expression is read: PostgreSQL's options, by letter or at the expression's beginning (`(?in)…`).
+/// PostgreSQL's regex options, given as flag letters or embedded in the pattern (`(?in)…`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct RegexOptions {
     ignore_case: bool,
@@ -132,21 +132,21 @@ pub(super) struct RegexOptions {
     lines: bool,
     /// `^` and `$` match at newlines.
     anchors: bool,
-    /// Blanks and comments count for nothing.
+    /// Whitespace and comments are ignored.
     expanded: bool,
-    /// Nothing is special.
+    /// The pattern is a literal string.
     literal: bool,
-    /// All matches: for functions that replace or find.
+    /// Find or replace all matches.
     pub(super) global: bool,
 }
 
 impl RegexOptions {
-    /// Those of the operators: with or without regard to case.
+    /// Returns the options for the match operators.
     pub(super) fn with_case(ignore_case: bool) -> RegexOptions {
         RegexOptions { ignore_case, ..RegexOptions::default() }
     }
 
-    /// From the letters that a function is given.
+    /// Parses a function's flags argument.
     pub(super) fn of(letters: &str) -> SqlResult<RegexOptions> {
         let mut options = RegexOptions::default();
         for letter in letters.chars() {
@@ -158,7 +158,7 @@ impl RegexOptions {
         Ok(options)
     }
 
-    /// From the letters that XQuery has: a dot matches no newline unless they say so.
+    /// Parses XQuery flags. A dot matches a newline only with `s`.
     pub(super) fn of_xquery(letters: &str) -> RegexOptions {
         RegexOptions {
             ignore_case: letters.contains('i'),
@@ -169,7 +169,7 @@ impl RegexOptions {
         }
     }
 
-    /// The same, for those who build what searches themselves.
+    /// Converts the options for the lazy DFA and the backtracking matcher.
     fn syntax(self) -> syntax::Config {
         syntax::Config::new()
             .case_insensitive(self.ignore_case)
@@ -189,7 +189,7 @@ impl RegexOptions {
             'x' => self.expanded = true,
             't' => self.expanded = false,
             'q' => self.literal = true,
-            // Rust's expressions are advanced ones: what these exclude is not excluded.
+            // Basic and extended syntax are treated as advanced syntax, without their restrictions.
             'b' | 'e' => self.literal = false,
             other => {
                 return Err(SqlError::new(
@@ -201,7 +201,7 @@ impl RegexOptions {
         Ok(())
     }
 
-    /// Takes the options at an expression's beginning.
+    /// Applies the options embedded at the start of a pattern and translates the rest.
     fn embedded(&mut self, pattern: &str) -> String {
         if self.literal {
             return regex::escape(pattern);
@@ -215,7 +215,7 @@ impl RegexOptions {
             && letters.chars().all(|letter| "bceimnpqstwx".contains(letter))
         {
             for letter in letters.chars() {
-                // All letters are known.
+                // The letters were validated above.
                 let _ = self.set(letter);
             }
             pattern = rest;
@@ -224,13 +224,13 @@ impl RegexOptions {
     }
 }
 
-/// The longest regular expression. The bound on what is compiled does not bound what is parsed before: kilobytes for each
-/// class of two letters. PostgreSQL ends at about the same length.
+/// Maximum pattern length, close to PostgreSQL's. The compiled size limit does not bound parsing,
+/// where a two-character class can take kilobytes.
 const PATTERN_BYTES_MAX: usize = 64 << 10;
 
-/// A compiled regular expression, in PostgreSQL's dialect as far as it can be said in Rust's.
+/// Compiles a PostgreSQL regular expression, as far as Rust's syntax can express it.
 pub(super) fn regex(pattern: &str, options: RegexOptions) -> SqlResult<Arc<Expression>> {
-    // Not a matter of the expression.
+    // `global` does not affect compilation.
     let mut options = RegexOptions { global: false, ..options };
     let key = (pattern.to_owned(), options);
     if let Ok(cache) = REGEX_CACHE.lock()
@@ -268,10 +268,11 @@ fn whole(translated: &str, options: RegexOptions) -> SqlResult<Regex> {
     built.map_err(|error| invalid(&error.to_string()))
 }
 
-/// Escapes of PostgreSQL that Rust's expressions spell otherwise.
+/// Translates PostgreSQL regex syntax to Rust's.
 fn translate(pattern: &str, lines: bool) -> String {
     let mut out = String::with_capacity(pattern.len());
-    // What SIMILAR makes of the text in front of a part: as short as it can be, whatever is repeated in it.
+    // The prefix that SIMILAR generates must match as little as possible, so make all its
+    // repetitions lazy.
     if let Some(rest) = pattern.strip_prefix("^(?:")
         && let Some((front, part)) = rest.split_once("){1,1}?(")
     {
@@ -287,7 +288,7 @@ fn translate(pattern: &str, lines: bool) -> String {
                 Some('m' | '<') => out.push_str("\\b{start}"),
                 Some('M' | '>') => out.push_str("\\b{end}"),
                 Some('Z') => out.push_str("\\z"),
-                // A backspace, a backslash, and other signs by name.
+                // Character escapes: backspace, backslash, ESC and control characters.
                 Some('b') => out.push_str("\\x08"),
                 Some('B') => out.push_str("\\\\"),
                 Some('e') => out.push_str("\\x1b"),
@@ -314,7 +315,8 @@ fn translate(pattern: &str, lines: bool) -> String {
                     out.push_str("\\]");
                 }
             }
-            // Inside a class only `[:` is special; Rust gives meaning to a plain bracket and to doubled signs.
+            // In a class, PostgreSQL treats only `[:` as special. Rust also interprets `[`, `&&`
+            // and `~~`.
             '[' if chars.peek() == Some(&':') => {
                 out.push('[');
                 for c in chars.by_ref() {
@@ -328,7 +330,7 @@ fn translate(pattern: &str, lines: bool) -> String {
                 out.push('\\');
                 out.push(c);
             }
-            // Only in front of a number it bounds a repetition.
+            // A brace starts a repetition bound only before a digit.
             '{' if !in_class && !chars.peek().is_some_and(char::is_ascii_digit) => {
                 out.push_str("\\{");
             }

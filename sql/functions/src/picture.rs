@@ -1,14 +1,15 @@
-//! `to_char` of numbers and `to_number`: PostgreSQL's number pictures.
+//! PostgreSQL's number formats for `to_char` and `to_number`.
 //!
-//! A picture is read once into what it demands as a whole ([`Picture`]) and a list of what stands in it. Then a number's
-//! digits run along it ([`write()`]), or a text does ([`read`]). The rules are those of PostgreSQL's own formatter, which are
-//! a program more than a grammar: where the sign goes, for instance, depends on how many places are still blank.
+//! A format is parsed once into global flags and a list of elements ([`Picture`]), which then drive
+//! formatting ([`write()`]) or parsing ([`read`]). The rules follow the behaviour of PostgreSQL's
+//! formatter, which has no simple grammar: for example, the sign's position depends on the number
+//! of leading blanks.
 
 use std::borrow::Cow;
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
-/// What stands in a picture.
+/// A format element.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Part {
     Comma,
@@ -26,12 +27,12 @@ enum Part {
     Ordinal {
         lower: bool,
     },
-    /// FM, S, PR, V, B, C, EEEE, SP: what they do is in [`Picture`].
+    /// FM, S, PR, V, B, C, EEEE or SP, whose effect is recorded in [`Picture`].
     Mark,
     Literal(char),
 }
 
-/// Where S stands.
+/// The position of the `S` sign.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Anchor {
     #[default]
@@ -40,19 +41,19 @@ enum Anchor {
     Behind,
 }
 
-/// A picture.
+/// A parsed number format.
 #[derive(Default)]
 pub(super) struct Picture {
     parts: Vec<Part>,
-    /// Places before the point, behind it, and behind V.
+    /// Digit positions before the decimal point, after it, and after `V`.
     pub(super) before: usize,
     pub(super) behind: usize,
     pub(super) shifted: usize,
-    /// The place of the first 0, and the last one's.
+    /// Positions of the first and last `0`.
     zero_start: usize,
     zero_end: usize,
     anchor: Anchor,
-    /// Places before S.
+    /// Digit positions before `S`.
     before_anchor: usize,
     has_zero: bool,
     has_point: bool,
@@ -77,7 +78,7 @@ fn wrong(text: &str) -> SqlError {
 }
 
 impl Picture {
-    /// Reads a picture.
+    /// Parses a format string.
     pub(super) fn parse(text: &str) -> SqlResult<Picture> {
         let mut picture = Picture::default();
         let mut rest = text;
@@ -108,7 +109,7 @@ impl Picture {
         Ok(picture)
     }
 
-    /// Takes text up to its closing quote; what follows that is returned.
+    /// Consumes a quoted literal and returns the rest of the format.
     fn literal<'t>(&mut self, quoted: &'t str) -> &'t str {
         let mut chars = quoted.char_indices().peekable();
         while let Some((at, c)) = chars.next() {
@@ -123,7 +124,7 @@ impl Picture {
         ""
     }
 
-    /// What a keyword demands of the whole.
+    /// Validates a keyword and updates the format's flags.
     fn demand(&mut self, word: &str, lower: bool) -> SqlResult<Part> {
         if self.exponent && word != "EEEE" {
             return Err(wrong("\"EEEE\" must be the last pattern used"));
@@ -236,23 +237,23 @@ impl Picture {
     }
 }
 
-/// A number's digits, with its point; the sign apart.
+/// A number's digits and decimal point, with a separate sign.
 pub(super) struct Digits<'t> {
     pub(super) digits: Cow<'t, str>,
     pub(super) negative: bool,
 }
 
-/// A number of which the places before the point do not fit.
+/// Returns the placeholder for a number whose integer part does not fit.
 fn overflowing(before: usize, behind: usize) -> String {
     format!("{}.{}", "#".repeat(before), "#".repeat(behind))
 }
 
-/// What stands for a number with an exponent that is none.
+/// Returns the `EEEE` placeholder for NaN and infinities.
 pub(super) fn no_exponent(picture: &Picture) -> String {
     format!(" {}.{}", "#".repeat(picture.before), "#".repeat((picture.behind + 4).max(1)))
 }
 
-/// The Roman number of a whole one.
+/// Converts an integer to Roman numerals.
 pub(super) fn roman(number: i64) -> String {
     const VALUES: [(i64, &str); 13] = [
         (1_000, "M"),
@@ -300,18 +301,18 @@ fn ordinal(digits: &str) -> SqlResult<&'static str> {
     })
 }
 
-/// A number on its way into a picture.
+/// State for formatting a number.
 struct Writer<'p> {
     picture: &'p Picture,
     digits: &'p [u8],
-    /// Of the digits.
+    /// Current index in `digits`.
     at: usize,
-    /// Which of them, counted from the picture's first place.
+    /// Current digit position in the format.
     place: usize,
     blanks: usize,
-    /// Places in all, but for one: less than none where the picture has no digits.
+    /// Number of digit positions minus one. Negative if the format has none.
     count: isize,
-    /// The last digit that FM leaves.
+    /// Index of the last digit that `FM` keeps.
     relevant: Option<usize>,
     anchor: Anchor,
     bracket: bool,
@@ -323,7 +324,7 @@ struct Writer<'p> {
     out: String,
 }
 
-/// A number by its picture. Roman numbers come as digits.
+/// Formats a number. For `RN`, the digits are already Roman numerals.
 pub(super) fn write(picture: &Picture, number: &Digits<'_>) -> SqlResult<String> {
     let length = number.digits.find('.').unwrap_or(number.digits.len());
     let before = picture.before;
@@ -372,7 +373,7 @@ pub(super) fn write(picture: &Picture, number: &Digits<'_>) -> SqlResult<String>
     for part in &picture.parts {
         writer.part(*part, &digits)?;
     }
-    // Beyond the digits that a float has nothing is shown, whatever the picture has more.
+    // Output ends where a float's digits run out, even if the format continues.
     let out = writer.out;
     Ok(out.split('\0').next().unwrap_or_default().to_owned())
 }
@@ -411,7 +412,7 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// A lonely zero before the point, which only a 0 in the picture shows.
+    /// True for a lone zero before the decimal point, which only a `0` in the format prints.
     fn is_hidden_zero(&self) -> bool {
         let zero = self.digits.first() == Some(&b'0');
         !self.picture.has_zero && self.at == 0 && zero && self.picture.behind != 0
@@ -456,7 +457,7 @@ impl Writer<'_> {
         self.place += 1;
     }
 
-    /// The sign before the first digit.
+    /// Writes the leading sign.
     fn sign(&mut self) {
         if self.picture.has_sign {
             if self.anchor == Anchor::Before {
@@ -482,7 +483,7 @@ impl Writer<'_> {
                 self.out.push('.');
             }
         } else if self.relevant.is_some_and(|last| self.at > last) && part != Part::Zero {
-            // FM leaves zeros at the end out.
+            // `FM` omits trailing zeros.
         } else if self.is_hidden_zero() {
             if !self.picture.fill {
                 self.out.push(' ');
@@ -497,15 +498,15 @@ impl Writer<'_> {
     }
 }
 
-/// What a text says of a number.
+/// A parsed number.
 pub(super) struct Read {
     /// Sign, digits and point.
     pub(super) text: String,
-    /// Digits behind the point.
+    /// Number of digits after the decimal point.
     pub(super) behind: usize,
 }
 
-/// A text on its way through a picture.
+/// State for parsing a number.
 struct Reader<'t> {
     picture: &'t Picture,
     text: &'t [u8],
@@ -517,7 +518,7 @@ struct Reader<'t> {
     point: bool,
 }
 
-/// A number from a text, by its picture.
+/// Parses a number according to a format.
 pub(super) fn read(picture: &Picture, text: &str) -> SqlResult<Read> {
     for (is, what) in [(picture.exponent, "EEEE"), (picture.roman, "RN")] {
         if is {
@@ -551,7 +552,7 @@ impl Reader<'_> {
         self.text.get(self.at).copied()
     }
 
-    /// Passes a character.
+    /// Skips one character.
     fn skip(&mut self) {
         self.at += 1;
         while self.next().is_some_and(|byte| byte & 0xc0 == 0x80) {
@@ -559,7 +560,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Passes characters that are no part of a number, so many at most.
+    /// Skips up to `count` non-numeric characters.
     fn skip_others(&mut self, count: usize) {
         for _ in 0..count {
             if self.next().is_none_or(|byte| b"0123456789.,+-".contains(&byte)) {
@@ -648,7 +649,7 @@ impl Reader<'_> {
         self.pass();
     }
 
-    /// A place of the picture has been used, whatever it was used for.
+    /// Advances one byte. A digit position consumes input even if it did not match.
     fn pass(&mut self) {
         self.at += 1;
     }

@@ -1,7 +1,7 @@
-//! Inquiries about privileges: `has_table_privilege` and its like, `pg_has_role`.
+//! Privilege inquiry functions: `has_*_privilege` and `pg_has_role`.
 //!
-//! All take a role first, or mean whoever asks; then a thing by name or oid, whose oid may be of nothing, which gives NULL; and at last
-//! privileges, of which one is enough.
+//! The arguments are an optional role (by default the current user), an object by name or oid, and
+//! a list of privileges, any one of which suffices. An unknown oid yields NULL.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use super::signature::*;
 use super::system::{reg_missing, reg_name, reg_oid, relation};
 use super::{EvalContext, Function};
 
-/// Privileges that are asked for, each with whether it is to be given on too.
+/// The privileges to test, each with its WITH GRANT OPTION flag.
 type Asked = Vec<(Privileges, bool)>;
 
 fn unrecognized(part: &str) -> SqlError {
@@ -24,13 +24,13 @@ fn unrecognized(part: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
 }
 
-/// `select, insert with grant option`.
+/// Parses a privilege list such as `select, insert with grant option`.
 fn privileges_of(args: &[Datum], kind: Securable) -> SqlResult<Asked> {
     let part = |part: &str| {
         let part = part.trim();
         let lower = part.to_ascii_lowercase();
         let bare = lower.strip_suffix(" with grant option");
-        // An old word that means nothing any more.
+        // The obsolete RULE privilege is accepted and ignored.
         let word = match bare.unwrap_or(&lower).trim_end() {
             "rule" if kind == Securable::Table => return Ok((Privileges::NONE, true)),
             word => word,
@@ -56,7 +56,8 @@ fn role_at(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<u32> {
     })
 }
 
-/// Whoever is meant, and the arguments behind it; `own`: how many there are besides.
+/// Returns the role to test and the remaining arguments. `own` is the argument count without a
+/// role.
 fn asked<'a>(
     ctx: &EvalContext<'_>,
     args: &'a [Datum],
@@ -70,7 +71,7 @@ fn asked<'a>(
     Ok((authority(ctx, role.unwrap_or(BOOTSTRAP_ROLE)), args))
 }
 
-/// One of the privileges is there.
+/// Tests whether the role has any of the privileges.
 fn has_one(authority: &Authority, rights: &Rights, kind: Securable, asked: &Asked) -> Datum {
     let has = |(wanted, option): &(Privileges, bool)| {
         let known = match option {
@@ -93,7 +94,7 @@ fn relation_at(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Option<Arc<Ta
     Ok(relation(ctx, found)?.map(|(table, _)| table))
 }
 
-/// The oid of the function or type that the first argument is, or names, or says in figures.
+/// Resolves a function or type given as an oid, a name or a numeric string.
 fn object_at(ctx: &EvalContext<'_>, ty: SqlType, args: &[Datum]) -> SqlResult<u32> {
     let Some(Datum::Text(name)) = args.first() else { return oid(args, 0) };
     match name.parse() {
@@ -102,7 +103,7 @@ fn object_at(ctx: &EvalContext<'_>, ty: SqlType, args: &[Datum]) -> SqlResult<u3
     }
 }
 
-/// What everybody may with a system table: look at it.
+/// Returns a table's ACL, adding SELECT for PUBLIC on non-secret system tables.
 fn rights_of(table: &TableDescriptor) -> Rights {
     let mut rights = table.rights.own.clone();
     if table.id.0 < 16_384 && !sql_catalog::system::is_secret(table) {
@@ -131,7 +132,7 @@ fn sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(has_one(&authority, &table.rights.own, Securable::Sequence, &asked))
 }
 
-/// On these columns, or on the table.
+/// Tests the privileges on the table or on any of `columns`.
 fn on_columns<'c>(
     authority: &Authority,
     table: &TableDescriptor,
@@ -239,7 +240,7 @@ fn routine(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })
 }
 
-/// USAGE of what nobody can be kept from.
+/// Tests USAGE on an object that every role may use.
 fn usage_of_all(args: &[Datum], exists: bool, is_owner: bool) -> SqlResult<Datum> {
     let mut has = false;
     for part in text(args, args.len().saturating_sub(1))?.split(',') {
@@ -271,7 +272,8 @@ fn language(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     usage_of_all(args, true, authority.is_superuser)
 }
 
-/// Of what only superusers have privileges on, since none can be granted: one of these words is asked for.
+/// Tests privileges that cannot be granted, so only superusers have them. `words` lists the valid
+/// names.
 fn superusers_alone(
     authority: &Authority,
     args: &[Datum],
@@ -301,7 +303,7 @@ fn tablespace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     superusers_alone(&authority, args, &["create"], exists)
 }
 
-/// There are no servers, and no wrappers of foreign data.
+/// Foreign servers and foreign-data wrappers never exist.
 fn foreign<const IS_SERVER: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (authority, args) = asked(ctx, args, 2)?;
     if let Some(Datum::Text(name)) = args.first() {
@@ -312,7 +314,7 @@ fn foreign<const IS_SERVER: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlR
 
 fn parameter(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     const WORDS: &[&str] = &["set", "alter system"];
-    // Of all that may be wrong, PostgreSQL names the privilege first here.
+    // PostgreSQL validates the privilege before the role here.
     let last = &args[args.len().saturating_sub(2)..];
     superusers_alone(&authority(ctx, BOOTSTRAP_ROLE), last, WORDS, true)?;
     let (authority, args) = asked(ctx, args, 2)?;
@@ -345,7 +347,7 @@ fn has_role(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(false))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1922, "has_table_privilege", &[NAME, TEXT, TEXT], BOOL, table).stable(),

@@ -1,5 +1,6 @@
-//! `random` and `setseed`. Behind a seed come the numbers that PostgreSQL gives behind it: those of xoroshiro128** (Blackman and Vigna),
-//! whose state SplitMix64 makes. Identifiers and secrets never come from that.
+//! `random` and `setseed`. A seed produces the same sequence as in PostgreSQL: xoroshiro128**
+//! (Blackman and Vigna), initialized with SplitMix64. Identifiers and secrets never use this
+//! generator.
 
 use std::sync::PoisonError;
 
@@ -9,7 +10,7 @@ use sql_values::types::Datum;
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// Bits of a number.
+/// Random bits per result.
 const BITS: u32 = 52;
 
 fn next([a, b]: &mut [u64; 2]) -> u64 {
@@ -50,7 +51,7 @@ fn set_seed(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(""))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1598, "random", &[], FLOAT8, random).volatile(),

@@ -1,4 +1,5 @@
-//! Functions of ranges and multiranges. A range is taken for a multirange of one, so that most are written once.
+//! Range and multirange functions. Most share one implementation by treating a range as a
+//! one-element multirange.
 
 use std::cmp::Ordering;
 
@@ -17,7 +18,7 @@ fn invalid(text: &str) -> SqlError {
     SqlError::new(SqlState::DATA_EXCEPTION, text)
 }
 
-/// The ends of the ranges of an argument that are not empty, in order.
+/// Returns the bounds of an argument's non-empty ranges, in order.
 fn ends(args: &[Datum], at: usize) -> Vec<Ends<'_>> {
     match args.get(at) {
         Some(Datum::Array(ranges)) => ranges.iter().filter_map(bounds_of).collect(),
@@ -38,7 +39,7 @@ fn upper_order(a: &Bound, b: &Bound) -> Ordering {
     Range::order((a, false), (b, false))
 }
 
-/// A range ends before another begins.
+/// True if the upper bound lies before the lower bound.
 fn ends_before(upper: &Bound, lower: &Bound) -> bool {
     Range::order((upper, false), (lower, true)).is_lt()
 }
@@ -80,7 +81,7 @@ fn value_contained(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     has(&ends(args, 1), &args[0])
 }
 
-/// Compares the first and the last ends of two arguments; false if one of them is empty.
+/// Applies `test` to the outermost bounds of both arguments. False if either is empty.
 fn outer(args: &[Datum], test: impl Fn(Ends<'_>, Ends<'_>) -> bool) -> SqlResult<Datum> {
     let (a, b) = (ends(args, 0), ends(args, 1));
     let around = |all: &[Ends<'_>]| -> Option<(Bound, Bound)> {
@@ -110,7 +111,7 @@ fn adjacent(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     outer(args, |a, b| Range::touch(a.1, b.0) || Range::touch(b.1, a.0))
 }
 
-/// An end of a range, or of all of a multirange.
+/// Returns the lower bound of a range or multirange.
 fn lower(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(ends(args, 0).first().and_then(|ends| ends.0.value.clone()).unwrap_or(Datum::Null))
 }
@@ -155,7 +156,7 @@ fn cmp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(args[0].compare(&args[1]) as i32))
 }
 
-/// The type of the result, which the call has behind its arguments.
+/// Returns the result type, which is passed as an extra trailing argument.
 fn result_type(args: &[Datum]) -> SqlResult<SqlType> {
     let ty = args.last().and_then(Datum::as_i64).and_then(SqlType::numbered);
     ty.ok_or_else(|| SqlError::internal("a range of no type"))
@@ -165,13 +166,13 @@ fn range_type(ty: SqlType) -> SqlType {
     ty.as_range().unwrap_or(ty)
 }
 
-/// Ranges of ends as a multirange.
+/// Builds a multirange from pairs of bounds.
 fn joined(all: &[Ends<'_>], ty: SqlType) -> SqlResult<Datum> {
     let one = |ends: &Ends<'_>| Range::new(range_type(ty), ends.0.clone(), ends.1.clone());
     Ok(Range::normal(all.iter().map(one).collect::<SqlResult<_>>()?))
 }
 
-/// The only range of a multirange; one that is empty if there is none.
+/// Converts a multirange to a range. Fails with `refusal` if it has several.
 fn single(ranges: Datum, ty: SqlType, refusal: &str) -> SqlResult<Datum> {
     match &ranges {
         Datum::Array(ranges) => match &**ranges {
@@ -212,7 +213,7 @@ fn intersect(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn minus_all(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // What an end of what goes leaves on its other side.
+    // A bound of the removed range bounds the remainder, with inclusivity inverted.
     let other = |bound: &Bound| Bound { value: bound.value.clone(), inclusive: !bound.inclusive };
     let own = |ends: Ends<'_>| (ends.0.clone(), ends.1.clone());
     let mut left: Vec<(Bound, Bound)> = ends(args, 0).into_iter().map(own).collect();
@@ -241,7 +242,7 @@ fn minus(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     single(minus_all(ctx, args)?, result_type(args)?, refusal)
 }
 
-/// The smallest range that has all that is in the arguments.
+/// Returns the smallest range that covers the arguments.
 fn merge(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let ty = result_type(args)?;
     let all = [ends(args, 0), if args.len() > 2 { ends(args, 1) } else { Vec::new() }].concat();
@@ -336,7 +337,7 @@ impl Accumulator for Intersection {
                 intersect(ctx, &[before, next.clone(), number])?
             }
             (Some(before), next) => {
-                // Of ranges, which know their types.
+                // A multirange carries no type, so take it from a member range.
                 let first = |value: &Datum| match value {
                     Datum::Array(ranges) => ranges.first().map(Datum::natural_type),
                     _ => None,
@@ -367,7 +368,7 @@ fn range_intersect_agg() -> Box<dyn Accumulator> {
 
 macro_rules! constructors {
     ($($name:literal $variant:ident $of:expr, $two:literal $three:literal; $multi:literal $multi_variant:ident $none:literal $one:literal $many:literal $id:ident;)*) => {
-        /// Those that are named after their type.
+        /// Constructor functions, named after their types.
         #[rustfmt::skip]
         pub(super) static CONSTRUCTORS: &[Function] = &[$(
             scalar($two, $name, &[$of, $of], ParamType::Exact(SqlType::$variant), construct).lenient().with_type(),
@@ -388,7 +389,7 @@ constructors! {
     "int8range" Int8Range INT8, 3945 3946; "int8multirange" Int8Multirange 4295 4296 4297 Int8Range;
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     set(1293, "unnest", &[MULTIRANGE], RANGE, unnest, &["unnest"]),
@@ -471,7 +472,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(6227, "range_agg", &[MULTIRANGE], MULTIRANGE, range_agg),
 ];
 
-/// By oid.
+/// Operators to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(2860, "=", (MULTIRANGE, MULTIRANGE), BOOL, 4244, (2860, 2861)),

@@ -1,4 +1,4 @@
-//! Functions of regular expressions, but for the operators that only ask for a match.
+//! The `regexp_*` functions. The match operators are in `text`.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use super::search::{Expression, Search, after};
 use super::signature::*;
 use super::{EvalContext, Function, SetRows};
 
-/// Bytes of a part in an array, beside its own.
+/// Memory overhead of one array element.
 const PART_BYTES: usize = size_of::<Datum>() + 32;
 
-/// The matches of an expression in a text, one after the other. A match of nothing right behind another is one.
+/// Iterates over matches, including an empty match directly after another match.
 struct Matches<'t> {
     expression: &'t Expression,
     text: &'t str,
     search: Search<'t>,
-    /// Where the next one may begin.
+    /// Earliest start of the next match.
     from: usize,
 }
 
@@ -42,12 +42,12 @@ impl<'t> Matches<'t> {
     }
 }
 
-/// All of a match.
+/// Returns the range of the whole match.
 fn whole(found: &Groups) -> Option<Range<usize>> {
     found.first().cloned().flatten()
 }
 
-/// The expression of a function that has no use for the flag g.
+/// Compiles the pattern of a function that rejects the `g` flag.
 fn expression(args: &[Datum], flags: Option<usize>, function: &str) -> SqlResult<Arc<Expression>> {
     let letters = match flags {
         Some(at) if at < args.len() => text(args, at)?,
@@ -61,7 +61,7 @@ fn expression(args: &[Datum], flags: Option<usize>, function: &str) -> SqlResult
     regex(text(args, 1)?, options)
 }
 
-/// A number that an argument gives, of a least value; one if it is not there.
+/// Returns an integer argument that must be at least `least`, or 1 if it is absent.
 fn number(args: &[Datum], at: usize, name: &str, least: i32) -> SqlResult<usize> {
     if at >= args.len() {
         return Ok(1);
@@ -74,7 +74,7 @@ fn number(args: &[Datum], at: usize, name: &str, least: i32) -> SqlResult<usize>
     Ok(usize::try_from(value).unwrap_or(0))
 }
 
-/// The byte of the character that an argument says to begin at. One past the end is beyond every match.
+/// Converts the `start` argument to a byte offset. An offset past the end matches nothing.
 fn start(args: &[Datum], at: usize) -> SqlResult<usize> {
     let character = number(args, at, "start", 1)? - 1;
     let text = text(args, 0)?;
@@ -82,7 +82,7 @@ fn start(args: &[Datum], at: usize) -> SqlResult<usize> {
     Ok(byte.unwrap_or(text.len() + 1))
 }
 
-/// The groups of a match, or all of it if there are none.
+/// Returns the capture groups, or the whole match if there are none.
 fn groups(ctx: &EvalContext<'_>, text: &str, found: Groups) -> SqlResult<Datum> {
     let first = usize::from(found.len() > 1);
     let mut parts = Vec::new();
@@ -128,7 +128,7 @@ fn regexp_split_to_table(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Set
     Ok(Box::new(parts.into_iter().map(|part| Ok(vec![part]))))
 }
 
-/// What lies between the matches.
+/// Returns the substrings between matches.
 fn split(ctx: &EvalContext<'_>, args: &[Datum], function: &str) -> SqlResult<Vec<Datum>> {
     let expression = expression(args, Some(2), function)?;
     let text = text(args, 0)?;
@@ -142,7 +142,7 @@ fn split(ctx: &EvalContext<'_>, args: &[Datum], function: &str) -> SqlResult<Vec
     let mut from = 0;
     while let Some(found) = matches.next(ctx)? {
         let Some(whole) = whole(&found) else { break };
-        // A match of nothing splits only between characters that another has not split.
+        // Ignore empty matches at either end or directly after another match.
         if whole.start < text.len() && whole.end > from {
             keep(&text[from..whole.start])?;
             from = whole.end;
@@ -168,7 +168,8 @@ fn regexp_count(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(count))
 }
 
-/// The bytes of a group of a match: which match, the flags and which group stand at these places of the arguments.
+/// Returns a capture group's byte range. The tuple holds the argument positions of the match
+/// number, the flags and the group number.
 fn group_of(
     ctx: &EvalContext<'_>,
     args: &[Datum],
@@ -186,7 +187,7 @@ fn group_of(
         }
     }
     let found = matches.next(ctx)?;
-    // Without groups the whole match is the first.
+    // Without capture groups, group 1 is the whole match.
     let group = |found: &Groups| if found.len() == 1 && group == 1 { 0 } else { group };
     let part = found.and_then(|found| found.get(group(&found)).cloned().flatten());
     Ok(part.map(|part| (part.start, part.end)))
@@ -222,7 +223,7 @@ fn regexp_replace(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     replace(ctx, args, options, 0, which)
 }
 
-/// With where to begin, and which match (zero is all).
+/// `regexp_replace` with a start position and a match number (0 for all).
 fn regexp_replace_from(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let options = RegexOptions::of(if args.len() > 5 { text(args, 5)? } else { "" })?;
     let start = start(args, 3)?;
@@ -262,7 +263,7 @@ fn replace(
     Ok(Datum::text(out))
 }
 
-/// Writes what takes a match's place: `\1` is a group and `\&` the whole match.
+/// Expands the replacement string: `\1` is a group and `\&` is the whole match.
 fn expand(replacement: &str, source: &str, found: &Groups, out: &mut String) {
     let mut chars = replacement.chars();
     while let Some(c) = chars.next() {

@@ -1,4 +1,4 @@
-//! The tables of all families, as one.
+//! Combines the tables of all function families into the registry.
 
 use std::sync::LazyLock;
 
@@ -75,7 +75,7 @@ static FAMILIES: &[&[Function]] = &[
     unicode::FUNCTIONS,
 ];
 
-/// With those that types' definitions make.
+/// Returns all families, including those generated from type definitions.
 fn families() -> Vec<&'static [Function]> {
     let families = FAMILIES.iter().chain(json::FUNCTIONS).copied();
     families.chain([comparison::OF_TYPES.as_slice(), io::SENDERS.as_slice()]).collect()

@@ -1,4 +1,4 @@
-//! `regprocedure`, `regoper`, `regoperator`, `regrole` and `regcollation`: oids by names that are more than a word.
+//! Input and output for `regprocedure`, `regoper`, `regoperator`, `regrole` and `regcollation`.
 
 use sql_catalog::descriptor::roles::{name_of_role, role_of_name};
 use sql_catalog::function::Operator;
@@ -12,7 +12,7 @@ use super::naming::{
 use super::signature::*;
 use super::{EvalContext, Function, ParamType, io};
 
-/// A name with types in parentheses behind it, taken apart.
+/// Splits `name(type, ...)` into the name and the type oids.
 fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, Vec<Option<u32>>)> {
     let invalid = |what: &str| {
         let text = format!("expected a {what} parenthesis");
@@ -37,7 +37,7 @@ fn with_types<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<(&'t str, V
     Ok((name.trim(), types.collect::<SqlResult<_>>()?))
 }
 
-/// An operator's name without its schema; none if it is in one that has no operators.
+/// Returns an operator's unqualified name, or `None` if its schema has no operators.
 fn operator_name<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<Option<&'t str>> {
     let is_sign = |c: char| "+-*/<>=~!@#%^&|`?".contains(c);
     let (schema, name) = match text.rfind('.') {
@@ -45,7 +45,7 @@ fn operator_name<'t>(ctx: &EvalContext<'_>, text: &'t str) -> SqlResult<Option<&
         _ => (None, text),
     };
     if name.is_empty() || !name.chars().all(is_sign) {
-        // No operator has such a name, if it is one.
+        // This cannot name an operator, but still report bad syntax or a missing schema.
         return match split_name(ctx, text)? {
             (Some(schema), _) if schema_oid(ctx, &schema).is_none() => Err(no_schema(&schema)),
             _ => Ok(None),
@@ -71,7 +71,7 @@ fn role_named(ctx: &EvalContext<'_>, name: &str) -> Option<u32> {
     role_of_name(ctx.catalog.roles(), ctx.catalog.bootstrap_name(), name)
 }
 
-/// The oid that a text of one of these types names.
+/// Resolves a name to an oid.
 pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Option<u32>> {
     match ty {
         SqlType::RegProcedure => {
@@ -136,7 +136,7 @@ pub(super) fn oid_of(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResul
     }
 }
 
-/// Why a text of one of these types names nothing.
+/// Returns the error for a name that does not resolve.
 pub(super) fn missing(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlError {
     match ty {
         SqlType::RegProcedure => {
@@ -163,7 +163,7 @@ pub(super) fn missing(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlErro
     }
 }
 
-/// The name that a value of one of these types shows.
+/// Returns the display name of an oid.
 pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult<Option<String>> {
     Ok(match ty {
         SqlType::RegProcedure => match ctx.functions.function(oid) {
@@ -181,7 +181,7 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
                 Some(format!("{}({})", routine_called(ctx, &group)?, types.join(",")))
             }
         },
-        // Of all these types only operators have no dash for none.
+        // Only the operator types print oid 0 as `0` instead of `-`.
         SqlType::RegOper | SqlType::RegOperator if oid == 0 => Some("0".to_owned()),
         SqlType::RegOper | SqlType::RegOperator => {
             let all = ctx.functions.all_operators();
@@ -211,7 +211,7 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
     })
 }
 
-/// NULL where a schema, or what is named, does not exist.
+/// Resolves a name, returning NULL if it is ambiguous or the schema or object is missing.
 fn found(ctx: &EvalContext<'_>, ty: SqlType, args: &[Datum]) -> SqlResult<Datum> {
     let is_none = [SqlState::INVALID_SCHEMA_NAME, SqlState::AMBIGUOUS_FUNCTION];
     match oid_of(ctx, ty, text(args, 0)?.trim()) {
@@ -240,7 +240,7 @@ fn to_regcollation(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     found(ctx, SqlType::RegCollation, args)
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3476, "to_regoperator", &[TEXT], REGOPERATOR, to_regoperator).stable(),

@@ -1,5 +1,5 @@
-//! How large relations and databases are: the bytes of their keys and values in one replica, before compression. The executor asks the
-//! transaction (`txn::db::Txn::bytes_in`).
+//! Relation and database sizes: the uncompressed bytes of keys and values in one replica. The
+//! executor gets them from `txn::db::Txn::bytes_in`.
 
 use sql_catalog::descriptor::database::Database;
 use sql_catalog::descriptor::{IndexDescriptor, TableKind};
@@ -15,7 +15,8 @@ const fn asks(oid: u32, name: &'static str, args: &'static [ParamType], body: As
     function(oid, name, args, INT8, Body::Asks(body)).volatile()
 }
 
-/// Some of what belongs to a relation: itself, its indexes, or both. A table's rows are its primary index, which so takes nothing of its own.
+/// Requests the size of a relation, its indexes, or both. The primary index holds the rows, so it
+/// counts as the table and has size 0 as an index.
 fn parts(
     ctx: &EvalContext<'_>,
     args: &[Datum],
@@ -47,7 +48,7 @@ fn in_total(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     parts(ctx, args, true, true)
 }
 
-/// PostgreSQL keeps maps beside a relation's rows; here they take nothing.
+/// Requests the size of a fork. All forks except `main` have size 0.
 fn of_fork(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     match text(args, 1)? {
         "main" => of_relation(ctx, args),
@@ -76,7 +77,7 @@ fn of_database_named(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Questio
     Ok(Question::Size(Measured::Database(found)))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     asks(2168, "pg_database_size", &[NAME], of_database_named),

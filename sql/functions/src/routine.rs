@@ -1,4 +1,4 @@
-//! Functions as people read them: those that are built in, and those that users wrote.
+//! Prints the signatures and definitions of built-in and user-defined functions.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::routine::{BodyForm, Parameter, ParameterMode, RoutineDescriptor};
@@ -10,7 +10,7 @@ use super::naming::{type_called, written_function};
 use super::signature::{OID, TEXT, oid, scalar};
 use super::{Body, EvalContext, Function, Volatility};
 
-/// A parameter as a definition has it.
+/// Formats a parameter declaration.
 fn parameter(
     ctx: &EvalContext<'_>,
     routine: &RoutineDescriptor,
@@ -18,7 +18,7 @@ fn parameter(
     with_default: bool,
 ) -> String {
     let mut text = match parameter.mode {
-        // What a procedure takes is said, for it is called with what it gives, too.
+        // Procedures print IN explicitly, because their calls also list OUT parameters.
         ParameterMode::In if routine.is_procedure => "IN ",
         ParameterMode::In | ParameterMode::Table => "",
         ParameterMode::Out => "OUT ",
@@ -94,7 +94,7 @@ fn identity_arguments(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum>
     arguments(ctx, oid(args, 0)?, false)
 }
 
-/// A delimiter that a text does not have.
+/// Returns a dollar-quote delimiter that does not occur in `text`.
 fn delimiter(text: &str, word: &str) -> String {
     let mut word = word.to_owned();
     while text.contains(&format!("${word}$")) {
@@ -144,7 +144,7 @@ fn definition(
     text
 }
 
-/// The statements of a function that has them as such, and not as a string.
+/// Returns an SQL-standard function body, or `None` if the body is a string.
 fn body(routine: &RoutineDescriptor) -> Option<String> {
     match routine.form {
         BodyForm::Text => None,
@@ -164,7 +164,7 @@ fn function_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum
     Ok(routine.map_or(Datum::Null, |routine| Datum::text(definition(ctx, &group, routine))))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2098, "pg_get_functiondef", &[OID], TEXT, function_definition).stable(),

@@ -1,11 +1,11 @@
-//! Regular expressions over long texts, byte by byte, so that a search can be stopped.
+//! Interruptible regex search over long strings.
 //!
-//! The `regex` crate searches in time that grows with the product of a text's and an expression's length, which is long
-//! when both are, and it cannot be stopped. So texts beyond [`SHORT_BYTES`] are gone through with a lazily built
-//! automaton, whose steps are counted. It finds the same matches: the same crate uses it inside.
+//! The `regex` crate takes time proportional to text length times pattern length and cannot be
+//! interrupted. Strings longer than [`SHORT_BYTES`] are therefore scanned with a lazy DFA, with
+//! interrupt checks. The crate uses the same DFA internally, so the matches are identical.
 //!
-//! HAZARD: an expression with a Unicode word boundary, in a text beyond ASCII, has no such automaton: it is left to the
-//! `regex` crate.
+//! HAZARD: the DFA cannot handle Unicode word boundaries in non-ASCII text. Those searches fall
+//! back to the `regex` crate.
 
 use std::ops::Range;
 use std::sync::OnceLock;
@@ -21,30 +21,31 @@ use sql_values::error::SqlResult;
 use super::EvalContext;
 use super::backtrack::{Groups, Program};
 
-/// Bytes that a compiled expression takes at most.
+/// Maximum size of a compiled expression, in bytes.
 pub(super) const REGEX_SIZE_MAX: usize = 1 << 20;
-/// Texts up to this length are searched at once: a tenth of a second for the longest expression.
+/// Strings up to this length are searched without interrupt checks, which takes 0.1 s with the
+/// longest pattern.
 const SHORT_BYTES: usize = 1 << 10;
-/// Steps between two counts of the work. A step takes some nanoseconds, or as long as the expression where it makes a new
-/// state.
+/// DFA steps between interrupt checks. A step takes nanoseconds, or time proportional to the
+/// pattern if it creates a state.
 const STEPS: usize = 1 << 10;
-/// Work of so many steps.
+/// Work units charged per `STEPS` steps.
 const STEPS_WORK: usize = 8;
-/// How an expression is looked for.
+/// The matching engine.
 pub(super) enum Way {
-    /// By the `regex` crate.
+    /// The `regex` crate.
     Whole(Regex),
-    /// By trying it out.
+    /// The backtracking matcher.
     Tried(Program),
 }
 
 /// A compiled expression.
 pub(super) struct Expression {
     way: Way,
-    /// What it was compiled from.
+    /// The translated pattern.
     source: String,
     syntax: syntax::Config,
-    /// Made when a long text asks for it; none if there is none.
+    /// Lazy DFAs, built for the first long string. `None` if the build fails.
     automata: OnceLock<Option<Automata>>,
 }
 
@@ -53,7 +54,7 @@ impl Expression {
         Expression { way, source, syntax, automata: OnceLock::new() }
     }
 
-    /// The groups of the first match from a position on.
+    /// Returns the groups of the first match at or after `from`.
     pub(super) fn groups(
         &self,
         ctx: &EvalContext<'_>,
@@ -81,7 +82,7 @@ impl Expression {
     }
 }
 
-/// Where the search for further matches goes on: behind a match, and a character further if it is empty.
+/// Returns where to resume searching: the end of the match, plus one character if it is empty.
 pub(super) fn after(text: &str, found: Range<usize>) -> usize {
     match found.is_empty() {
         true => found.end + text[found.end..].chars().next().map_or(1, char::len_utf8),
@@ -89,11 +90,11 @@ pub(super) fn after(text: &str, found: Range<usize>) -> usize {
     }
 }
 
-/// What the text has of the expression.
+/// The result of a DFA scan.
 enum Found {
     Nothing,
     At(usize),
-    /// Not to be found out this way.
+    /// The DFA gave up.
     Unknown,
 }
 
@@ -128,8 +129,8 @@ impl<'t> Search<'t> {
         }
     }
 
-    /// Where the next match begins, from a position on; none if there is none. From there the `regex` crate finds it
-    /// without looking further than its end.
+    /// Returns the start of the next match at or after `from`. From there, the `regex` crate does
+    /// not scan past the match's end.
     pub(super) fn next(&self, ctx: &EvalContext<'_>, from: usize) -> SqlResult<Option<usize>> {
         if let Some(automata) = self.automata {
             let mut cache = automata.create_cache();
@@ -138,7 +139,8 @@ impl<'t> Search<'t> {
                 Found::Nothing => return Ok(None),
                 Found::At(end) => {
                     let start = backward(ctx, automata.reverse(), back, self.text, from, end)?;
-                    // An empty match may lie within a character: which one counts is the crate's to say.
+                    // An empty match may split a character, so leave that case to the `regex`
+                    // crate.
                     if let Found::At(start) = start
                         && start < end
                     {
@@ -158,7 +160,8 @@ impl<'t> Search<'t> {
     }
 }
 
-/// The end of the first match from a position on; of any match, if that is enough.
+/// Finds the end of the first match at or after `from`. With `any`, stops at the earliest match
+/// state.
 fn forward(
     ctx: &EvalContext<'_>,
     dfa: &DFA,
@@ -178,7 +181,7 @@ fn forward(
         state = next;
         if state.is_tagged() {
             if state.is_match() {
-                // It is told one byte late.
+                // The DFA reports matches one byte late.
                 found = Found::At(at);
                 if any {
                     return Ok(found);
@@ -226,7 +229,7 @@ fn backward(
             }
         }
     }
-    // What stands before decides assertions at the beginning.
+    // Assertions at the start depend on the preceding byte.
     let last = match from.checked_sub(1) {
         Some(before) => dfa.next_state(cache, state, text.as_bytes()[before]),
         None => dfa.next_eoi_state(cache, state),

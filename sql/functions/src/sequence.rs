@@ -1,4 +1,4 @@
-//! Functions about sequences. Where one stands, the executor asks of whoever runs the statement.
+//! Sequence functions. The executor forwards requests for sequence values to the session.
 
 use sql_catalog::descriptor::rights::Securable;
 use sql_catalog::descriptor::sequence::SequenceDescriptor;
@@ -37,7 +37,7 @@ fn put(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Question> {
     Ok(Question::Sequence(SequenceRequest::Set { id, value, is_called }))
 }
 
-/// The sequence that goes with a column.
+/// Returns the name of the sequence that a column owns.
 fn serial_sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let table = table_of_text(ctx, text(args, 0)?)?;
     let name = text(args, 1)?;
@@ -54,7 +54,7 @@ fn serial_sequence(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(found.map_or(Datum::Null, |sequence| Datum::text(qualified_in_full(&sequence))))
 }
 
-/// What a sequence is, as a record.
+/// Returns a sequence's parameters as a record.
 fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let id = oid(args, 0)?;
     let table = ctx.catalog.table_by_id(TableId(id))?;
@@ -84,7 +84,7 @@ fn parameters(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::record(numbers.into_iter().chain(rest).collect()))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     asks(1574, "nextval", &[REGCLASS], next),

@@ -1,4 +1,4 @@
-//! What tools ask about the server that they are connected to.
+//! Server information functions.
 
 use std::net::SocketAddr;
 
@@ -25,7 +25,7 @@ fn port<const IS_CLIENT: bool>(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<
     Ok(end(ctx, IS_CLIENT).map_or(Datum::Null, |end| Datum::Int4(end.port().into())))
 }
 
-/// Its flags were read then, too.
+/// Returns the node's start time, which is also when it loaded its configuration.
 fn started(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(ctx.session.node_started().map_or(Datum::Null, Datum::TimestampTz))
 }
@@ -56,7 +56,7 @@ fn words(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<SetRows> {
     })))
 }
 
-/// As `pg_class` has it: a relation's own oid, if anything is stored of it.
+/// Returns `pg_class.relfilenode`: the relation's oid, or NULL if it has no storage.
 fn file_node(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let id = TableId(oid(args, 0)?);
     let found = relation(ctx, id.0)?;
@@ -75,7 +75,8 @@ fn type_names(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(names.collect::<SqlResult<Vec<_>>>()?.join(", ")))
 }
 
-/// By oid. Those that give NULL do so in a PostgreSQL that is no standby, has no collector of its log, and compresses no value.
+/// The functions that return NULL match a PostgreSQL primary without a log collector or value
+/// compression.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(315, "pg_jit_available", &[], BOOL, always_false).volatile(),

@@ -1,4 +1,4 @@
-//! Functions that whoever runs the statement answers: those that wait, and those about the transaction.
+//! Functions that the session executes: sleeps and transaction IDs.
 
 use sql_catalog::function::Question;
 use sql_values::error::SqlResult;
@@ -37,7 +37,7 @@ fn transaction_as_xid8(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Question> 
     Ok(Question::Transaction { as_xid8: true })
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     asks(2626, "pg_sleep", &[FLOAT8], VOID, sleep),

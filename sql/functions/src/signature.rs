@@ -1,4 +1,4 @@
-//! How the tables of functions are written, and how bodies take their arguments.
+//! Helpers for declaring functions and reading their arguments.
 
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Array, Datum, Interval, Numeric, SqlType, TypeId};
@@ -101,7 +101,7 @@ pub(super) const fn scalar(
     function(oid, name, args, result, Body::Scalar(body))
 }
 
-/// A strict, immutable function that gives rows; with the names of their columns.
+/// Declares a strict, immutable set-returning function with the given column names.
 pub(super) const fn set(
     oid: u32,
     name: &'static str,
@@ -113,7 +113,7 @@ pub(super) const fn set(
     function(oid, name, args, result, Body::Set(body, columns))
 }
 
-/// An aggregate. It sees NULLs and skips them as it likes.
+/// Declares an aggregate. It receives NULL inputs and decides whether to skip them.
 pub(super) const fn aggregate(
     oid: u32,
     name: &'static str,
@@ -124,7 +124,7 @@ pub(super) const fn aggregate(
     function(oid, name, args, result, Body::Aggregate(make)).lenient()
 }
 
-/// An aggregate over ordered rows.
+/// Declares an ordered-set aggregate.
 pub(super) const fn ordered_set(
     oid: u32,
     name: &'static str,
@@ -135,7 +135,7 @@ pub(super) const fn ordered_set(
     function(oid, name, args, result, Body::OrderedSet(make)).lenient()
 }
 
-/// A window function. It sees NULLs.
+/// Declares a window function. It receives NULL inputs.
 pub(super) const fn window(
     oid: u32,
     name: &'static str,
@@ -167,7 +167,7 @@ getters! {
     bytes: &bytes::Bytes = Datum::Bytea(value) => value;
     text: &str = Datum::Text(value) => value;
     date: i32 = Datum::Date(value) => *value;
-    /// Of a time, a timestamp or a timestamptz.
+    /// Reads a `time`, `timestamp` or `timestamptz` argument.
     micros: i64 = Datum::Time(value) | Datum::Timestamp(value) | Datum::TimestampTz(value) => *value;
     interval: Interval = Datum::Interval { months, days, micros } =>
         Interval { months: *months, days: *days, micros: *micros };
@@ -184,7 +184,7 @@ pub(super) fn int4(args: &[Datum], at: usize) -> SqlResult<i32> {
     i32::try_from(int(args, at)?).map_err(|_| mismatch(args, at, "an integer of 4 bytes"))
 }
 
-/// An oid; integers count too, since their casts change nothing.
+/// Reads an oid argument. Also accepts integers, which are binary-coercible.
 pub(super) fn oid(args: &[Datum], at: usize) -> SqlResult<u32> {
     Ok(int(args, at)? as u32)
 }

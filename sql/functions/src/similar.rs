@@ -1,4 +1,4 @@
-//! SIMILAR TO: the standard's patterns, made into regular expressions as PostgreSQL makes them.
+//! Translates SIMILAR TO patterns to regular expressions, as PostgreSQL does.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -7,12 +7,12 @@ use super::signature::*;
 use super::text::substring_regex;
 use super::{EvalContext, Function};
 
-/// The regular expression. What stands between two escaped double quotes becomes a group, and the text before it is as short as it
-/// can be.
+/// Translates a pattern. The part between two escaped double quotes becomes a group, and the part
+/// before it matches as little as possible.
 fn expression(pattern: &str, escape: Option<char>) -> SqlResult<String> {
     let mut out = String::with_capacity(pattern.len() + 8);
     out.push_str("^(?:");
-    // How many brackets are open, and whether the last character has opened the first: then a closing one is like others.
+    // Bracket depth, and whether a class has just opened, in which case `]` is a literal.
     let (mut depth, mut begins, mut quotes) = (0_u32, false, 0);
     let mut chars = pattern.chars().peekable();
     while let Some(c) = chars.next() {
@@ -61,7 +61,7 @@ fn expression(pattern: &str, escape: Option<char>) -> SqlResult<String> {
     Ok(out)
 }
 
-/// The character that escapes: none for an empty text.
+/// Returns the escape character, or `None` for an empty string.
 fn escape(text: &str) -> SqlResult<Option<char>> {
     let mut chars = text.chars();
     let escape = chars.next();
@@ -80,7 +80,8 @@ fn similar_to_escape(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     expression(pattern, escape).map(Datum::text)
 }
 
-/// Before PostgreSQL 13 patterns became this: views keep it. Without an escape it is the backslash.
+/// The function that SIMILAR TO used before PostgreSQL 13, still found in view definitions. A NULL
+/// escape means a backslash.
 fn similar_escape(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     match args {
         [Datum::Null, _] => Ok(Datum::Null),

@@ -1,4 +1,4 @@
-//! Sizes in bytes as people write them.
+//! Formats and parses human-readable sizes.
 
 use bytes::BytesMut;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -11,7 +11,7 @@ use super::{EvalContext, Function};
 /// Each 1024 times the one before.
 const UNITS: [&str; 6] = ["bytes", "kB", "MB", "GB", "TB", "PB"];
 
-/// In the largest unit in which it is no more than 10239, rounded.
+/// Formats a size in the smallest unit in which it rounds to at most 10239.
 fn pretty(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let size = match args.first() {
         Some(Datum::Numeric(_)) => numeric(args, 0)?.clone(),
@@ -37,7 +37,8 @@ fn pretty(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Null)
 }
 
-/// Bytes that PostgreSQL would store: those of a type of fixed size, or a length word and what its binary form has.
+/// Estimates PostgreSQL's storage size: the type's fixed size, or a length header plus the binary
+/// form.
 fn column_size(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(value) = args.first() else { return Ok(Datum::Null) };
     let ty = value.natural_type();
@@ -63,7 +64,7 @@ fn bytes_of(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let digits = signless.len()
         - signless.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.').len();
     let mut end = trimmed.len() - signless.len() + digits;
-    // An exponent, if it is one.
+    // `e` starts an exponent only if digits follow.
     if let Some(rest) = trimmed[end..].strip_prefix(['e', 'E']) {
         let bare = rest.strip_prefix(['+', '-']).unwrap_or(rest);
         let count = bare.len() - bare.trim_start_matches(|c: char| c.is_ascii_digit()).len();
@@ -86,7 +87,7 @@ fn bytes_of(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     size.to_i64().map(Datum::Int8).map_err(|_| out_of_range("bigint"))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1269, "pg_column_size", &[ANY], INT4, column_size).stable(),
     scalar(2288, "pg_size_pretty", &[INT8], TEXT, pretty),

@@ -1,4 +1,5 @@
-//! Functions of the numbers of transactions, and of snapshots: `xid8` and `pg_snapshot`, and before them `bigint` and `txid_snapshot`.
+//! Transaction ID and snapshot functions for `xid8` and `pg_snapshot`, and for the legacy `bigint`
+//! and `txid_snapshot`.
 
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::{Datum, SqlType, snapshot_of};
@@ -14,7 +15,7 @@ fn numbers(args: &[Datum], at: usize) -> SqlResult<Vec<u64>> {
     found.ok_or_else(|| SqlError::internal("a snapshot that is none"))
 }
 
-/// A transaction's, of whatever type.
+/// Reads a transaction ID of any type.
 fn number(args: &[Datum], at: usize) -> SqlResult<u64> {
     args.get(at).and_then(Datum::as_xid).map_or_else(|| Ok(int(args, at)? as u64), Ok)
 }
@@ -51,12 +52,12 @@ fn narrow(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::xid(number(args, 0)? as u32))
 }
 
-/// Monitors ask how near the numbers are to wrapping around: here they never do.
+/// Returns 0. Monitoring tools use `age` to detect ID wraparound, which Meridian does not have.
 fn age(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Int4(0))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(68, "xideq", &[XID, XID], BOOL, equal::<true>),
@@ -76,7 +77,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(5071, "xid", &[XID8], XID, narrow),
 ];
 
-/// By oid. Comparisons of `xid8` are of the type's definition.
+/// `xid` operators. The `xid8` comparisons come from the type definition.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(352, "=", (XID, XID), BOOL, 68, (352, 3315)),

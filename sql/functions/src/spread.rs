@@ -1,4 +1,4 @@
-//! Aggregates of how far values are from their mean: variance and standard deviation.
+//! Variance and standard deviation aggregates.
 
 use sql_values::error::SqlResult;
 use sql_values::types::{Datum, Numeric};
@@ -8,7 +8,7 @@ use super::arithmetic::float_overflow;
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function};
 
-/// Variance and standard deviation, exactly, of integers and numerics.
+/// Exact variance and standard deviation for integers and numerics.
 struct NumericSpread {
     count: i64,
     sum: Numeric,
@@ -17,12 +17,12 @@ struct NumericSpread {
     spread: Spread,
 }
 
-/// Which measure.
+/// The statistic to compute.
 #[derive(Clone, Copy)]
 struct Spread {
-    /// Of a sample: divides by one less.
+    /// True for the sample statistic, which divides by n - 1.
     sample: bool,
-    /// The root.
+    /// True for the standard deviation, false for the variance.
     deviation: bool,
 }
 
@@ -79,7 +79,7 @@ impl Accumulator for NumericSpread {
     }
 }
 
-/// The same of floats, by the method of Youngs and Cramer.
+/// Variance and standard deviation for floats, using the Youngs-Cramer algorithm.
 struct FloatSpread {
     count: f64,
     sum: f64,
@@ -132,7 +132,7 @@ fn float_spread<const SAMPLE: bool, const DEVIATION: bool>() -> Box<dyn Accumula
     Box::new(FloatSpread { count: 0.0, sum: 0.0, squares: 0.0, infinite: false, spread })
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(2148, "variance", &[INT8], NUMERIC, numeric_spread::<true, false>),

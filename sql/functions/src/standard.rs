@@ -1,4 +1,4 @@
-//! What `information_schema` says of a type, and the helpers by which tools that read the catalog say the same.
+//! Type attributes for `information_schema`, and its helper functions that tools call directly.
 
 use sql_catalog::system;
 use sql_values::error::{SqlError, SqlResult};
@@ -7,10 +7,10 @@ use sql_values::types::{Datum, Measure, NAME_MAX, SqlType, cut_bytes};
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// What the views give for the octets of strings of any length.
+/// The octet length reported for unbounded strings.
 const OCTETS_MAX: i32 = 1 << 30;
 
-/// A type's measure in the columns of the standard's views; none is NULL.
+/// A type's size attributes in `information_schema`. `None` is shown as NULL.
 #[derive(Default)]
 pub struct Sizes {
     /// `character_maximum_length`.
@@ -30,7 +30,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// Those of a type with its modifier; of a domain, of what it is over.
+    /// Returns the attributes of a type with its modifier, or of a domain's base type.
     pub fn of(ty: SqlType) -> Sizes {
         let ty = ty.underlying();
         let name = ty.name();
@@ -56,13 +56,13 @@ impl Sizes {
     }
 }
 
-/// What a function is called where its name alone is not enough: the name, cut as far as it must be, and its oid.
+/// Returns a function's unique name: its name, truncated as needed, followed by its oid.
 pub fn specific_name(name: &str, oid: u32) -> String {
     let end = format!("_{oid}");
     format!("{}{end}", cut_bytes(name, NAME_MAX - end.len()))
 }
 
-/// Of the type that an oid and a modifier are.
+/// Returns the attributes for an oid and a type modifier.
 fn sizes(args: &[Datum]) -> SqlResult<Sizes> {
     let (ty, typmod) = (SqlType::from_oid(oid(args, 0)?), int4(args, 1)?);
     Ok(ty.map(|ty| Sizes::of(ty.with_typmod(typmod))).unwrap_or_default())
@@ -72,7 +72,7 @@ fn number(args: &[Datum], which: fn(Sizes) -> Option<i32>) -> SqlResult<Datum> {
     Ok(which(sizes(args)?).map_or(Datum::Null, Datum::Int4))
 }
 
-/// A column of an argument that is a row of a system table.
+/// Reads a column from an argument that is a system table row.
 fn field(args: &[Datum], at: usize, table: &str, column: &str) -> SqlResult<Datum> {
     let columns =
         system::table("pg_catalog", table).map(|table| table.columns.clone()).unwrap_or_default();
@@ -87,7 +87,8 @@ fn field(args: &[Datum], at: usize, table: &str, column: &str) -> SqlResult<Datu
     .ok_or_else(|| SqlError::unsupported(format!("a row that is none of {table} in this place")))
 }
 
-/// Of rows of `pg_attribute` and `pg_type`: what the first says, or of a domain what the second does.
+/// Reads `of_domain` from the `pg_type` row for a domain, otherwise `of_column` from the
+/// `pg_attribute` row.
 fn beneath(args: &[Datum], of_column: &str, of_domain: &str) -> SqlResult<Datum> {
     match field(args, 1, "pg_type", "typtype")? == Datum::text("d") {
         true => field(args, 1, "pg_type", of_domain),
@@ -99,7 +100,7 @@ fn concatenated(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(specific_name(text(args, 0)?, oid(args, 1)?)))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(266, "nameconcatoid", &[NAME, OID], NAME, concatenated),

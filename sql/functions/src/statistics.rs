@@ -1,4 +1,4 @@
-//! Aggregates over pairs of numbers: how far one follows the other.
+//! Regression, covariance and correlation aggregates.
 
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
@@ -7,7 +7,7 @@ use super::arithmetic::float_overflow;
 use super::signature::*;
 use super::{Accumulator, EvalContext, Function};
 
-/// The sums of pairs (y, x), by the method of Youngs and Cramer: as PostgreSQL has them, digit by digit.
+/// Youngs-Cramer sums over (y, x) pairs. The results match PostgreSQL's to the last digit.
 struct Pairs {
     count: f64,
     x: f64,
@@ -31,7 +31,7 @@ impl Accumulator for Pairs {
             self.xx += x_far * x_far * scale;
             self.yy += y_far * y_far * scale;
             self.xy += x_far * y_far * scale;
-            // An infinite sum is an overflow unless what went into it was infinite.
+            // An infinite sum is an overflow unless an input was infinite.
             let x_is_finite = x.is_finite() && x_before.is_finite();
             let y_is_finite = y.is_finite() && y_before.is_finite();
             if x_is_finite && (self.x.is_infinite() || self.xx.is_infinite())
@@ -97,7 +97,7 @@ impl Accumulator for PairCount {
 
 const PAIR: &[super::ParamType] = &[FLOAT8, FLOAT8];
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(2818, "regr_count", PAIR, INT8, || Box::<PairCount>::default()),

@@ -18,10 +18,10 @@ use super::naming::{routine_called, schema_oid, split_name, type_oid, written_fu
 use super::signature::*;
 use super::{EvalContext, Function, regs};
 
-/// The release whose behaviour this is: clients branch on it.
+/// The PostgreSQL version that Meridian emulates. Clients branch on it.
 pub(super) const SERVER_VERSION: &str = "15.0";
 
-/// A table or index with this oid: the table, and the index if it is one.
+/// Finds a table or index by oid. Returns the table and, for an index, its position.
 pub(super) fn relation(
     ctx: &EvalContext<'_>,
     oid: u32,
@@ -55,7 +55,7 @@ pub(super) fn qualified(
     Ok(format!("{}.{name}", quoted_identifier(&table.schema)))
 }
 
-/// The name that a value of a `reg` type shows; None if it shows its number or is of another type.
+/// Returns the display name of a `reg` value, or `None` for a numeric display or another type.
 pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult<Option<String>> {
     match ty {
         SqlType::RegClass => match relation(ctx, oid)? {
@@ -68,7 +68,7 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
         SqlType::RegProc => {
             let name = ctx.functions.function(oid).map(|function| function.name);
             if let Some(name) = name.or_else(|| io::name_of(oid)) {
-                // A name that several have does not say which is meant, and PostgreSQL shows that by the schema.
+                // PostgreSQL schema-qualifies overloaded names.
                 let schema =
                     if ctx.functions.functions(name).len() > 1 { "pg_catalog." } else { "" };
                 return Ok(Some(format!("{schema}{name}")));
@@ -86,9 +86,9 @@ pub(super) fn reg_name(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResul
     }
 }
 
-/// The name of a type that users made, if it is such: of a table's rows too, and of arrays.
+/// Returns the name of a user-defined type, a table row type, or an array of either.
 fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
-    // The type of its arrays has the next oid.
+    // A type's array type has the next oid.
     for (id, is_array) in [(oid, false), (oid.wrapping_sub(1), true)] {
         if let Some(found) = ctx.catalog.table_by_id(TableId(id))?
             && let Some(ty) = found.user_type()
@@ -108,7 +108,7 @@ fn row_type_name(ctx: &EvalContext<'_>, oid: u32) -> SqlResult<Option<String>> {
     Ok(Some(if is_array { name + "[]" } else { name }))
 }
 
-/// The relation that a text names; 42P01 if there is none.
+/// Resolves a relation name. Fails with 42P01 if it does not exist.
 pub(super) fn table_of_text(ctx: &EvalContext<'_>, text: &str) -> SqlResult<Arc<TableDescriptor>> {
     let (schema, name) = split_name(ctx, text)?;
     let found = ctx.catalog.table(schema.as_deref(), &name)?;
@@ -120,13 +120,13 @@ pub(super) fn qualified_in_full(table: &TableDescriptor) -> String {
     format!("{}.{}", quoted_identifier(&table.schema), quoted_identifier(&table.name))
 }
 
-/// True iff the text of a `reg` type is an oid in figures, or `-` for none.
+/// True if `reg` input is a numeric oid, or `-` for oid 0.
 pub(super) fn is_number(text: &str) -> bool {
     let bare = text.trim();
     bare == "-" || (!bare.is_empty() && bare.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// Why a text of a `reg` type names nothing.
+/// Returns the error for a `reg` name that does not resolve.
 pub(super) fn reg_missing(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlError {
     let bare = text.trim();
     let are_words = [SqlType::RegProc, SqlType::RegClass, SqlType::RegType, SqlType::RegNamespace];
@@ -158,7 +158,7 @@ pub(super) fn reg_missing(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> Sql
     SqlError::new(state, format!("{what} \"{shown}\" does not exist"))
 }
 
-/// The oid that a text of a `reg` type names; None if it is for the type's own input.
+/// Resolves a `reg` name. Returns `None` if the text is numeric or the object is missing.
 pub(super) fn reg_oid(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> SqlResult<Option<u32>> {
     if is_number(text) {
         return Ok(None);
@@ -248,7 +248,7 @@ fn current_schema(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Ok(first.map_or(Datum::Null, |schema| Datum::text(schema.as_str())))
 }
 
-/// It is looked into without being asked for.
+/// True if the schema is searched implicitly.
 fn is_implicit(ctx: &EvalContext<'_>, schema: &str) -> bool {
     let is_named = |path: String| {
         sql_values::identifier::schemas_in_path(&path).iter().any(|name| name == schema)
@@ -317,7 +317,8 @@ fn terminate_backend(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> 
     ctx.session.signal(int4(args, 0)?, true).map(Datum::Bool)
 }
 
-/// PostgreSQL's own tests of isolation ask this of a session that is slow to answer.
+/// Tests whether a session is blocked by any of the given ones. PostgreSQL's isolation tester calls
+/// this.
 fn is_blocked_by(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let blockers = ctx.session.blockers(int4(args, 0)?);
     let Datum::Array(others) = &args[1] else { return Ok(Datum::Null) };
@@ -345,12 +346,12 @@ fn type_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if SqlType::from_oid(oid).is_some() {
         return Ok(Datum::Bool(true));
     }
-    // What is not visible is shown with its schema.
+    // A type is printed with its schema only if it is not visible.
     let name = row_type_name(ctx, oid)?;
     Ok(name.map_or(Datum::Null, |name| Datum::Bool(!name.contains('.'))))
 }
 
-/// One that a user wrote is, unless its schema is not searched or an earlier one has another of its name and arguments.
+/// A user-defined function is visible if it is the first with its signature on the search path.
 fn function_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let oid = oid(args, 0)?;
     let Some((group, _)) = written_function(ctx, oid)? else {
@@ -383,12 +384,12 @@ fn collation_is_visible(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datu
     Ok(Datum::Bool(first.is_some_and(|(first, _)| first.def == def)))
 }
 
-/// Of classes and families of operators, of which nobody can make more: all of them are in `pg_catalog`.
+/// Operator classes and families are always visible, since they exist only in `pg_catalog`.
 fn class_is_visible(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(if oid(args, 0)? == 0 { Datum::Null } else { Datum::Bool(true) })
 }
 
-/// What a publication could have: a user's table whose rows last.
+/// Tests whether a relation is a permanent user table, which a publication could include.
 fn is_publishable(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(relation(ctx, oid(args, 0)?)?.map_or(Datum::Null, |(table, index)| {
         let is_table = index.is_none() && table.kind == TableKind::Stored && table.view.is_none();
@@ -411,7 +412,7 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         Some(Datum::Null) | None => return Ok(Datum::text(ty.name())),
         Some(_) => int4(args, 1)?,
     };
-    // Without a length it is not SQL's character, which has one character.
+    // `character` without a length would mean `character(1)`.
     if ty == SqlType::Char(None) && typmod < 0 {
         return Ok(Datum::text("bpchar"));
     }
@@ -419,7 +420,7 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
         SqlType::Array(element) => (element.scalar(), "[]"),
         _ => (ty, ""),
     };
-    // A type that takes no modifier is shown with the number as it is, unless the standard has a word for the type.
+    // A type without modifiers prints the raw number, unless it has an SQL-standard name.
     let words = ["boolean", "smallint", "integer", "bigint", "real", "double precision"];
     if typmod >= 0 && scalar.def().modifier.is_none() && !words.contains(&&*scalar.name()) {
         return Ok(Datum::text(format!("{}({typmod}){brackets}", scalar.name())));
@@ -430,7 +431,7 @@ fn format_type(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Prints bound SQL with the names and settings of the session.
 fn get_expr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let text = text(args, 0)?;
-    // What a partition holds is no expression.
+    // A partition bound is not an expression.
     if text == "DEFAULT" || text.starts_with("FOR VALUES ") {
         return Ok(Datum::text(text));
     }
@@ -454,7 +455,7 @@ pub(super) fn column_name(table: &TableDescriptor, id: ColumnId) -> String {
     found.map_or(String::new(), |column| quoted_identifier(&column.name))
 }
 
-/// What makes of an expression as it is kept the text that is wanted.
+/// Converts a stored expression to its display text.
 type Show<'a> = &'a dyn Fn(&str) -> SqlResult<String>;
 
 /// A part of an index's key: a column, or an expression.

@@ -1,4 +1,4 @@
-//! `format`: a text with places for values.
+//! The `format` function.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::identifier::quoted_identifier;
@@ -8,10 +8,10 @@ use super::signature::*;
 use super::text::quoted;
 use super::{EvalContext, Function};
 
-/// What stands between `%` and the letter behind it.
+/// The position, flag and width of a format specifier.
 #[derive(Default)]
 struct Place {
-    /// Which argument, from 1; otherwise the next one.
+    /// The 1-based argument position, or `None` for the next argument.
     argument: Option<usize>,
     to_left: bool,
     width: i64,
@@ -60,7 +60,7 @@ impl<'a> Template<'a> {
         let mut place = Place::default();
         if let Some(number) = self.number()? {
             if self.rest.next_if_eq(&'$').is_none() {
-                // It was the width.
+                // Without `$`, the number is the width.
                 place.width = number.into();
                 return Ok(place);
             }
@@ -148,7 +148,7 @@ fn format(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(out))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3539, "format", &[TEXT, ANY], TEXT, format).stable().lenient().variadic(),
     scalar(3540, "format", &[TEXT], TEXT, format).stable().lenient(),

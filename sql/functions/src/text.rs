@@ -30,12 +30,12 @@ fn concat_two(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(out))
 }
 
-/// Any value as text; a value's own type is what it looks like.
+/// Formats a value as text, inferring the type from the datum.
 fn shown(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
     ctx.output(value.natural_type(), value)
 }
 
-/// As the cast to text shows it: booleans in words.
+/// Formats a value like a cast to `text`, which spells out booleans.
 fn as_text(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
     match value {
         Datum::Bool(value) => Ok(value.to_string()),
@@ -99,7 +99,8 @@ fn octets(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     } as i32))
 }
 
-/// The one character that a change of case gives, or the same if it gives several: PostgreSQL changes character by character.
+/// Returns the case-mapped character, or `c` if it maps to several. PostgreSQL maps characters one
+/// to one.
 fn cased(c: char, mut changed: impl Iterator<Item = char>) -> char {
     match (changed.next(), changed.next()) {
         (Some(single), None) => single,
@@ -120,7 +121,7 @@ fn lowered(text: &str) -> String {
 }
 
 fn lower(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // A letter may have a longer counterpart.
+    // Case mapping can increase the UTF-8 length.
     ctx.reserve(text(args, 0)?.len().saturating_mul(2))?;
     Ok(Datum::text(lowered(text(args, 0)?)))
 }
@@ -141,7 +142,8 @@ fn initcap(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(changed.collect::<String>()))
 }
 
-/// The characters from `start` (from 1) of `len`, as SQL counts: what lies before the first is part of the length.
+/// Converts a 1-based start and a length to an offset and a count. Positions before 1 count towards
+/// the length.
 fn span(start: i64, len: Option<i64>) -> SqlResult<(usize, usize)> {
     let from = (start - 1).max(0) as usize;
     let Some(len) = len else { return Ok((from, usize::MAX)) };
@@ -179,8 +181,8 @@ pub(super) fn substring_regex(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResul
     Ok(part.map_or(Datum::Null, |part| Datum::text(&source[part])))
 }
 
-/// How many characters or bytes of a value stay before what is laid over it, and how many go or stay in all. Without a
-/// length it is that of what is laid over it.
+/// Returns the start and end offsets that `overlay` replaces. The length defaults to that of the
+/// replacement.
 fn overlaid(args: &[Datum], length: usize) -> SqlResult<(usize, usize)> {
     let from = int(args, 2)?;
     if from <= 0 {
@@ -248,7 +250,7 @@ fn translate(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.reserve(source.len().saturating_mul(char::MAX.len_utf8()))?;
     ctx.reserve_elements(text(args, 1)?.len())?;
     let mut to = text(args, 2)?.chars();
-    // The first of a character that is listed twice counts.
+    // For a duplicate character, the first mapping wins.
     let mut changes = BTreeMap::new();
     for c in text(args, 1)?.chars() {
         let into = to.next();
@@ -258,7 +260,7 @@ fn translate(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(source.chars().filter_map(change).collect::<String>()))
 }
 
-/// What is trimmed.
+/// Returns the characters to trim.
 fn trim_set(args: &[Datum]) -> SqlResult<BTreeSet<char>> {
     Ok(if args.len() > 1 { text(args, 1)?.chars().collect() } else { BTreeSet::from([' ']) })
 }
@@ -295,7 +297,7 @@ fn right(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let count = int(args, 1)?;
     let len = text.chars().count() as i64;
     let skip = match count {
-        // PostgreSQL's smallest integer has no opposite there, and so takes nothing away.
+        // In PostgreSQL, negating the minimum integer overflows, so nothing is removed.
         count if count == i64::from(i32::MIN) => 0,
         count if count < 0 => -count,
         count => (len - count).max(0),
@@ -303,7 +305,7 @@ fn right(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(text.chars().skip(skip as usize).collect::<String>()))
 }
 
-/// What is missing to a length, and the text cut to it.
+/// Returns the padding and the string truncated to the target length.
 fn padding(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<(String, String)> {
     let source = text(args, 0)?;
     let fill = if args.len() > 2 { text(args, 2)? } else { " " };
@@ -312,12 +314,12 @@ fn padding(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<(String, String)>
         // Nothing to pad with.
         len = len.min(source.chars().count());
     }
-    // As PostgreSQL does, for the longest characters that there are. What is there is shorter.
+    // Like PostgreSQL, check the limit assuming maximum-width characters.
     if len > VALUE_LEN_MAX / char::MAX.len_utf8() {
         return ctx.reserve(usize::MAX).map(|()| Default::default());
     }
     let widest = if fill.is_ascii() && source.is_ascii() { 1 } else { char::MAX.len_utf8() };
-    // The padding, the text, and both together.
+    // Reserve for the padding and the text, and again for their concatenation.
     ctx.reserve(len * widest * 2)?;
     let kept: String = source.chars().take(len).collect();
     let missing = if fill.is_empty() { 0 } else { len.saturating_sub(source.chars().count()) };
@@ -417,7 +419,7 @@ fn quote_ident(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(quoted_identifier(text(args, 0)?)))
 }
 
-/// As a literal.
+/// Quotes a string as an SQL literal.
 pub(super) fn quoted(text: &str) -> String {
     let escape = if text.contains('\\') { "E" } else { "" };
     format!("{escape}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
@@ -482,7 +484,7 @@ fn bytea_not_like(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 
 fn bytea_escape(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ctx.reserve(bytes(args, 0)?.len().saturating_mul(4))?;
-    // A byte for a character.
+    // Map each byte to one character.
     let text = |bytes: &[u8]| bytes.iter().map(|byte| char::from(*byte)).collect::<String>();
     let pattern = like_escape(&text(bytes(args, 0)?), &text(bytes(args, 1)?))?;
     Ok(Datum::Bytea(pattern.chars().map(|c| c as u8).collect()))
@@ -506,7 +508,7 @@ fn regex_differ<const IGNORE_CASE: bool>(
 
 fn encode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let name = text(args, 1)?;
-    // A byte as an escape is four.
+    // An escaped byte takes four characters.
     let width = if name.eq_ignore_ascii_case("escape") { 4 } else { 2 };
     ctx.reserve(bytes(args, 0)?.len().saturating_mul(width))?;
     match name.to_ascii_lowercase().as_str() {
@@ -531,7 +533,7 @@ fn encode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
             Ok(Datum::text(out))
         }
         "base64" => {
-            // A full line is of 57 bytes and has an end, the last one, too.
+            // Every full line of 57 bytes ends with a newline, including the last.
             let lines = bytes(args, 0)?
                 .chunks(57)
                 .map(|line| BASE64.encode(line) + if line.len() == 57 { "\n" } else { "" });
@@ -541,7 +543,7 @@ fn encode(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// Base64, in which blanks count for nothing.
+/// Decodes Base64, ignoring whitespace.
 fn from_base64(source: &str) -> SqlResult<Datum> {
     let bare: String = source.chars().filter(|c| !matches!(c, ' ' | '\t' | '\n' | '\r')).collect();
     let invalid = |text: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text);

@@ -15,7 +15,7 @@ fn time(args: &[Datum], at: usize) -> SqlResult<TimeTz> {
     found.ok_or_else(|| SqlError::internal("an argument that is no time with a zone"))
 }
 
-/// Moved around the clock.
+/// Adds microseconds, wrapping around at midnight.
 fn moved(time: TimeTz, by: i64) -> SqlResult<Datum> {
     Ok(TimeTz { micros: (time.micros + by % DAY).rem_euclid(DAY), ..time }.into())
 }
@@ -32,7 +32,7 @@ fn subtract(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     moved(time(args, 0)?, -(interval(args, 1)?.micros % DAY))
 }
 
-/// The same instant of a day, in another zone.
+/// Converts a time to another UTC offset.
 fn in_zone(time: TimeTz, east: i32) -> SqlResult<Datum> {
     let micros = time.micros + i64::from(east - time.east) * SECOND;
     Ok(TimeTz { micros: micros.rem_euclid(DAY), east }.into())
@@ -49,7 +49,7 @@ fn to_offset(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 fn of_time(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let micros = micros(args, 0)?;
     let zone = ctx.zone();
-    // As the zone is today at that time.
+    // Use the zone's offset at that time today.
     let today = zone.to_local(ctx.transaction_time)?.div_euclid(DAY) * DAY;
     Ok(TimeTz { micros, east: zone.offset_for_local(today + micros) }.into())
 }
@@ -111,7 +111,7 @@ fn now(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     of_instant(ctx, &[Datum::TimestampTz(ctx.transaction_time)])
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1273, "date_part", &[TEXT, TIMETZ], FLOAT8, date_part),
@@ -132,7 +132,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     scalar(90004, "current_time", &[], TIMETZ, now).stable(),
 ];
 
-/// By oid. Comparisons are of the type's definition.
+/// Operators other than comparisons, which come from the type definition.
 #[rustfmt::skip]
 pub(super) static OPERATORS: &[Operator] = &[
     operators::infix(1361, "+", (DATE, TIMETZ), TIMESTAMPTZ, 1297, (1366, 0)),

@@ -1,7 +1,7 @@
-//! `to_char` of timestamps and intervals: PostgreSQL's patterns.
+//! `to_char` for timestamps and intervals, with PostgreSQL's patterns.
 //!
-//! `FM` before a field takes its padding away, `TH` and `th` after it make an ordinal of its number; text in double
-//! quotes, and all that is no pattern, stands for itself.
+//! An `FM` prefix removes a field's padding, and a `TH` or `th` suffix makes it an ordinal.
+//! Double-quoted text and unrecognized characters are copied literally.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Interval;
@@ -31,7 +31,7 @@ pub(super) const ROMAN: [&str; 12] =
 /// The Julian day of 2000-01-01.
 pub(super) const JULIAN_EPOCH: i64 = 2_451_545;
 
-/// Fields, those first that others begin like. All are known in lower case as well.
+/// Field names, each listed before its own prefixes. Lower-case forms are also accepted.
 #[rustfmt::skip]
 pub(super) const FIELDS: [&str; 57] = [
     "Y,YYY", "IYYY", "YYYY", "IYY", "YYY", "IDDD", "IY", "YY", "IW", "ID", "I", "Y",
@@ -42,7 +42,7 @@ pub(super) const FIELDS: [&str; 57] = [
     "SSSSS", "SSSS", "SS", "TZH", "TZM", "TZ", "US", "WW", "W",
 ];
 
-/// A moment as people see it.
+/// A local date and time to format.
 pub(super) struct Shown<'a> {
     pub(super) civil: Civil,
     /// The zone's abbreviation, and seconds east of UTC.
@@ -50,17 +50,17 @@ pub(super) struct Shown<'a> {
     pub(super) offset: i32,
 }
 
-/// A moment by a pattern.
+/// Formats a timestamp.
 pub(super) fn to_char(shown: &Shown<'_>, pattern: &str) -> String {
     let write = |out: &mut String, field: &str, form: Form<'_>| {
         write_field(out, shown, field, form);
         Ok(())
     };
-    // Of a moment every field can be told.
+    // Every field is valid for a timestamp, so this cannot fail.
     along(pattern, write).unwrap_or_default()
 }
 
-/// Goes along a pattern: fields are written by `write`, all else stands for itself.
+/// Walks a pattern, calling `write` for fields and copying everything else.
 fn along(
     pattern: &str,
     mut write: impl FnMut(&mut String, &str, Form<'_>) -> SqlResult<()>,
@@ -113,7 +113,7 @@ fn along(
     Ok(out)
 }
 
-/// An interval by a pattern. What only dates have it has not.
+/// Formats an interval. Fields that need a calendar date are an error.
 pub(super) fn interval_to_char(interval: Interval, pattern: &str) -> SqlResult<String> {
     let micros = interval.micros;
     let seconds = micros / SECOND;
@@ -130,7 +130,7 @@ pub(super) fn interval_to_char(interval: Interval, pattern: &str) -> SqlResult<S
     along(pattern, |out, field, form| parts.write(out, field, form))
 }
 
-/// An interval as people see it: all parts of one that goes back are negative.
+/// The fields of an interval. They are negative for a negative interval.
 struct Parts {
     year: i64,
     month: i64,
@@ -143,7 +143,7 @@ struct Parts {
 
 impl Parts {
     fn write(&self, out: &mut String, field: &str, form: Form<'_>) -> SqlResult<()> {
-        // As many days as in years of 360.
+        // Assume 360-day years.
         let days = (self.year * 12 + self.month) * 30 + self.day;
         let julian = julian_day(self.year, self.month, self.day);
         let week = IsoWeek::of_interval(self.year, julian);
@@ -175,7 +175,7 @@ impl Parts {
             "Q" if self.month == 0 => return Ok(()),
             "Q" => ((self.month - 1) / 3 + 1, 0),
             "MM" => (self.month, 2),
-            // An interval may be too long for it, and then it is as wrong as PostgreSQL's.
+            // Long intervals overflow here, as in PostgreSQL.
             "J" => (i64::from(julian as i32), 0),
             "HH24" => (self.hour, 2),
             "HH12" | "HH" => (if self.hour % 12 == 0 { 12 } else { self.hour % 12 }, 2),
@@ -215,7 +215,7 @@ impl Parts {
                 let at = match self.month {
                     0 if self.year >= 0 => 11,
                     0 => 0,
-                    // A month back is December.
+                    // Month -1 is December.
                     month @ ..0 => 12 + month,
                     month => month - 1,
                 };
@@ -230,7 +230,7 @@ impl Parts {
                     .hint("Intervals are not tied to specific calendar dates."));
             }
         };
-        // A sign is a place more, but not of these.
+        // The sign adds to the width, except in day and week fields.
         let signed = match field {
             "IYYY" | "IYY" | "IY" => self.year < 0,
             "IDDD" | "DDD" | "DD" | "WW" | "IW" => false,
@@ -242,7 +242,7 @@ impl Parts {
     }
 }
 
-/// The Julian day of a date whose parts may be anything, by PostgreSQL's formula.
+/// Computes the Julian day with PostgreSQL's formula. The parts may be out of range.
 pub(super) fn julian_day(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) =
         if month > 2 { (year + 4_800, month + 1) } else { (year + 4_799, month + 13) };
@@ -250,7 +250,7 @@ pub(super) fn julian_day(year: i64, month: i64, day: i64) -> i64 {
     365 * year - 32_167 + year / 4 - century + century / 4 + 7_834 * month / 256 + day
 }
 
-/// Copies text up to its closing quote, and gives what follows it.
+/// Copies text up to the closing quote and returns the remainder.
 fn copy_quoted<'a>(quoted: &'a str, out: &mut String) -> &'a str {
     let mut chars = quoted.char_indices();
     while let Some((at, c)) = chars.next() {
@@ -339,7 +339,7 @@ fn push_number(out: &mut String, text: String, form: Form<'_>) {
     if ordinal == "TH" { out.push_str(&ending.to_uppercase()) } else { out.push_str(ending) }
 }
 
-/// What is no number; weekdays from Monday.
+/// Formats a non-numeric field. `weekday` counts from Monday.
 fn write_word(shown: &Shown<'_>, field: &str, weekday: i64, form: Form<'_>) -> String {
     let padded = |name: &str, width: usize| {
         if form.fill { format!("{name:<width$}") } else { name.to_owned() }
@@ -380,14 +380,14 @@ fn write_word(shown: &Shown<'_>, field: &str, weekday: i64, form: Form<'_>) -> S
 struct IsoWeek {
     year: i64,
     number: i64,
-    /// From 0, Monday.
+    /// 0 is Monday.
     weekday: i64,
     day_of_year: i64,
 }
 
 impl IsoWeek {
-    /// Of a Julian day that an interval's parts make, which may lie years from its year: PostgreSQL looks at the years
-    /// beside it alone.
+    /// Computes the week for an interval. Its Julian day may be years away from `year`, but
+    /// PostgreSQL considers only the adjacent years.
     fn of_interval(year: i64, julian: i64) -> IsoWeek {
         // The Monday of a year's first week.
         let first = |year: i64| {
@@ -404,7 +404,7 @@ impl IsoWeek {
         IsoWeek { year, number: since / 7 + 1, weekday: 0, day_of_year: since + 1 }
     }
 
-    /// Of a day since 2000-01-01, which was a Saturday.
+    /// Computes the week from days since 2000-01-01, which was a Saturday.
     fn of(day: i64) -> IsoWeek {
         let weekday = (day + 5).rem_euclid(7);
         let thursday = day - weekday + 3;

@@ -1,4 +1,4 @@
-//! What PostgreSQL's aggregates are made of, for those that users make of it: the next state of one and a value.
+//! PostgreSQL's aggregate transition functions, for use in user-defined aggregates.
 
 use std::cmp::Ordering;
 
@@ -12,7 +12,8 @@ use super::{EvalContext, Function, ParamType};
 const INT8_ARRAY: ParamType = ParamType::Exact(TypeId::Int8.array());
 const FLOAT8_ARRAY: ParamType = ParamType::Exact(TypeId::Float8.array());
 
-/// The first one if it is further on. Of two that are equal and look different, as 0 and -0 or 1 and 1.0, it is the second.
+/// Returns the first argument if it compares as `wanted`, otherwise the second. The second wins
+/// ties, such as 0 and -0.
 fn further(args: &[Datum], wanted: Ordering) -> SqlResult<Datum> {
     let is_first = args[0].compare(&args[1]) == wanted;
     Ok(args[usize::from(!is_first)].clone())
@@ -39,7 +40,7 @@ fn either(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(boolean(args, 0)? || boolean(args, 1)?))
 }
 
-/// The numbers of a state, which has so many.
+/// Reads a state array that must have `count` elements.
 fn numbers(args: &[Datum], at: usize, count: usize, name: &str) -> SqlResult<Vec<f64>> {
     let numbers: Vec<f64> = array(args, at)?
         .iter()
@@ -64,7 +65,7 @@ fn state(numbers: impl IntoIterator<Item = f64>) -> SqlResult<Datum> {
     }
 }
 
-/// How many, and their sum.
+/// Updates a state of count and sum.
 fn count_and_sum(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let [Datum::Int8(count), Datum::Int8(sum)] = &**array(args, 0)? else {
         return Err(SqlError::new(SqlState::INTERNAL_ERROR, "expected 2-element int8 array"));
@@ -83,7 +84,7 @@ fn average(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Numeric::from(*sum).div(&Numeric::from(*count), ctx.interrupt).map(Datum::Numeric)
 }
 
-/// Count, sum, and sum of the squares of the distances to the mean, as Youngs and Cramer go on with them.
+/// Updates the Youngs-Cramer state: count, sum and sum of squared deviations.
 fn float_accum(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let before = numbers(args, 0, 3, "float8_accum")?;
     let value = float(args, 1)?;
@@ -102,7 +103,8 @@ fn float_combine(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     state([count, a[1] + b[1], a[2] + b[2] + a[0] * b[0] * off * off / count])
 }
 
-/// The same of pairs: count; sum and squares of the second ones, then of the first ones; products.
+/// Updates the regression state: count, sum and squared deviations of x, the same for y, and cross
+/// products.
 fn regr_accum(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let before = numbers(args, 0, 6, "float8_regr_accum")?;
     let (y, x) = (float(args, 1)?, float(args, 2)?);
@@ -138,7 +140,7 @@ fn regr_combine(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     ])
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(209, "float4larger", &[FLOAT4, FLOAT4], FLOAT4, larger),

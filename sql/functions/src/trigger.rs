@@ -1,4 +1,4 @@
-//! What the catalog says of triggers, and the only function for them that is built in.
+//! Prints trigger definitions and declares the only built-in trigger function.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::TableId;
@@ -13,7 +13,7 @@ use super::signature::*;
 use super::system::{column_name, qualified, qualified_in_full};
 use super::{EvalContext, Function};
 
-/// `f('a', 'b')`, of what a trigger calls.
+/// Formats a trigger's function call, such as `f('a', 'b')`.
 fn call(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<String> {
     let function = trigger.function;
     let name = match ctx.catalog.table_by_id(TableId(function.group))? {
@@ -34,7 +34,7 @@ fn call(ctx: &EvalContext<'_>, trigger: &TriggerDescriptor) -> SqlResult<String>
     Ok(format!("{name}({})", arguments.join(", ")))
 }
 
-/// The condition of a trigger as people read it.
+/// Formats a trigger's WHEN condition.
 fn condition(
     ctx: &EvalContext<'_>,
     table: &TableDescriptor,
@@ -45,7 +45,7 @@ fn condition(
     shown.transpose()
 }
 
-/// A trigger's definition; `is_short`: with names as short as the search path allows.
+/// Formats a trigger's definition. `is_short` omits the schema where the search path allows.
 fn definition(
     ctx: &EvalContext<'_>,
     table: &TableDescriptor,
@@ -99,7 +99,7 @@ fn definition(
     Ok(text)
 }
 
-/// What a trigger does, and on what condition, as the standard's view has them.
+/// Returns a trigger's action and condition for `information_schema.triggers`.
 pub fn trigger_parts(
     ctx: &EvalContext<'_>,
     table: &TableDescriptor,
@@ -129,7 +129,7 @@ fn refused(_: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
     Err(SqlError::new(SqlState("39P01"), text))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1291, "suppress_redundant_updates_trigger", &[], TRIGGER, refused).volatile(),

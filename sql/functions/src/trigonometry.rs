@@ -1,7 +1,8 @@
-//! Hyperbolic functions, and angles in degrees, which are exact where people expect it: the sine of 30 degrees is 0.5.
+//! Hyperbolic functions, and degree-based functions that are exact at common angles (`sind(30)` is
+//! 0.5).
 //!
-//! What a function gives in radians is divided by what it gives at an angle with a known result, so the errors of both
-//! cancel there (PostgreSQL's way, and its results).
+//! Each radian result is divided by the result at a reference angle, so that rounding errors cancel
+//! there. PostgreSQL uses the same method and gets the same results.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -27,20 +28,21 @@ fn cosh(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Float8(float(args, 0)?.cosh()))
 }
 
-/// What is smaller is its own hyperbolic sine.
+/// Below this magnitude, `asinh(x)` and `atanh(x)` round to `x`.
 const TINY: f64 = 1.0 / (1u64 << 28) as f64;
 
-/// Its square may be too large, and the one beside it says nothing.
+/// True if the square may overflow and adding 1 to it would have no effect.
 fn is_huge(value: f64) -> bool {
     value.is_finite() && value.abs() > (1u64 << 28) as f64
 }
 
-/// The inverse hyperbolic sine, or cosine, of such a number.
+/// Computes `asinh` or `acosh` of a huge value.
 fn of_huge(value: f64) -> f64 {
     (value.abs().ln() + std::f64::consts::LN_2).copysign(value)
 }
 
-/// The inverse hyperbolic functions are put together from logarithms as the mathematics of C are (FreeBSD's msun), to the last digit.
+/// The inverse hyperbolic functions use the same logarithm formulas as FreeBSD's msun, to match C
+/// results to the last digit.
 fn asinh(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let value = float(args, 0)?;
     if is_huge(value) {
@@ -108,7 +110,7 @@ fn cosine_to_90(degrees: f64) -> f64 {
     if degrees <= 60.0 { cosine_to_60(degrees) } else { sine_to_30(90.0 - degrees) }
 }
 
-/// An angle within the first quarter that has the same sine and cosine but for their signs: those.
+/// Reduces an angle to the first quadrant. Returns it with the signs of sine and cosine.
 fn quarter(degrees: f64) -> (f64, f64, f64) {
     let (mut angle, mut sine, mut cosine) = (degrees % 360.0, 1.0, 1.0);
     if angle < 0.0 {
@@ -133,7 +135,7 @@ fn cosd(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Float8(sign * cosine_to_90(angle)))
 }
 
-/// No zero has a sign here.
+/// Normalizes -0 to 0.
 fn plain(value: f64) -> Datum {
     Datum::Float8(if value == 0.0 { 0.0 } else { value })
 }
@@ -150,7 +152,7 @@ fn cotd(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(plain(sine * cosine * (cosine_to_90(angle) / sine_to_90(angle) / at_45)))
 }
 
-/// The angle of a sine from 0 to 1.
+/// Returns the arcsine in degrees of a value from 0 to 1.
 fn angle_of_sine(value: f64) -> f64 {
     match value <= 0.5 {
         true => value.asin() / 0.5f64.asin() * 30.0,
@@ -185,7 +187,7 @@ fn atan2d(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Float8(float(args, 0)?.atan2(float(args, 1)?) / 1f64.atan() * 45.0))
 }
 
-/// What `exp` and its like give under their older names is checked as theirs.
+/// `dexp`, a legacy name of `exp` with the same range checks.
 fn exp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let value = float(args, 0)?;
     let result = value.exp();
@@ -196,7 +198,7 @@ fn exp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(233, "dexp", &[FLOAT8], FLOAT8, exp),

@@ -1,4 +1,4 @@
-//! Normal forms of Unicode, and escapes for its characters.
+//! Unicode normalization and escapes.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::Datum;
@@ -7,7 +7,7 @@ use unicode_normalization::{UnicodeNormalization, is_nfc, is_nfd, is_nfkc, is_nf
 use super::signature::*;
 use super::{EvalContext, Function};
 
-/// A form by its name.
+/// Parses the name of a normalization form.
 fn form(args: &[Datum]) -> SqlResult<[char; 2]> {
     let name = if args.len() > 1 { text(args, 1)? } else { "NFC" };
     Ok(match name.to_ascii_uppercase().as_str() {
@@ -28,7 +28,7 @@ fn normalize(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if source.is_ascii() {
         return Ok(Datum::text(source));
     }
-    // A character may become eighteen.
+    // One character can expand to eighteen.
     ctx.reserve(source.len().saturating_mul(18))?;
     Ok(Datum::text(match form {
         ['C', ' '] => source.nfc().collect::<String>(),
@@ -106,7 +106,7 @@ fn unistr(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(out))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(4350, "normalize", &[TEXT, TEXT], TEXT, normalize),
     scalar(4351, "is_normalized", &[TEXT, TEXT], BOOL, is_normalized),

@@ -1,4 +1,4 @@
-//! Window functions, and `in_range`, by which frames with distances (`RANGE BETWEEN 10 PRECEDING …`) are found.
+//! Window functions, and `in_range` for frames with offsets (`RANGE BETWEEN 10 PRECEDING …`).
 
 use sql_catalog::function::WindowRows;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -9,7 +9,7 @@ use super::datetime::date_to_local;
 use super::signature::*;
 use super::{EvalContext, Function, WindowFn};
 
-/// A function that keeps nothing from row to row.
+/// Wraps a stateless window function.
 fn plain(value: fn(&dyn WindowRows) -> Datum) -> WindowFn {
     Box::new(move |rows| Ok(value(rows)))
 }
@@ -37,8 +37,8 @@ fn cume_dist() -> WindowFn {
     plain(|rows| Datum::Float8(rows.peers().end as f64 / rows.count() as f64))
 }
 
-/// The first row that says into how many parts decides it for the partition. Of parts that cannot all have the same size,
-/// the first ones have a row more.
+/// The first non-NULL argument fixes the partition's bucket count. If rows do not divide evenly,
+/// the first buckets get one extra.
 fn ntile() -> WindowFn {
     let mut decided: Option<(usize, usize)> = None;
     Box::new(move |rows| {
@@ -65,7 +65,8 @@ fn ntile() -> WindowFn {
     })
 }
 
-/// The value so many rows further on, or back if `sign` is -1; the default beyond the partition.
+/// Returns the value at the offset (backwards if `sign` is -1), or the default outside the
+/// partition.
 fn neighbour(rows: &dyn WindowRows, sign: i64, has_offset: bool) -> Datum {
     let at = rows.current();
     let offset = match has_offset {
@@ -121,8 +122,8 @@ fn nth_value() -> WindowFn {
     })
 }
 
-/// `in_range(value, base, distance, back, below)`: whether the value lies at or below (otherwise at or above) the base
-/// plus the distance, or minus it if `back`.
+/// The flags of `in_range(value, base, offset, back, below)`, which tests `value <= base + offset`.
+/// It subtracts if `back` is set and tests `>=` if `below` is not.
 struct Question {
     back: bool,
     below: bool,
@@ -143,7 +144,7 @@ fn negative() -> SqlError {
     SqlError::new(SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE, text)
 }
 
-/// Of integers: a sum beyond their type is compared all the same.
+/// `in_range` for integers. The bound may exceed the type's range.
 fn in_range_int(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let question = Question::of(args)?;
     let (value, base, distance) = (int(args, 0)?, int(args, 1)?, int(args, 2)?);
@@ -154,7 +155,8 @@ fn in_range_int(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     question.answer(i128::from(value).cmp(&(i128::from(base) + distance)))
 }
 
-/// Of floats: NaN is greater than all others, whatever the distance, and an infinity that goes back by one is in the range.
+/// `in_range` for floats. NaN sorts last regardless of the offset. If the bound is infinity minus
+/// infinity, every value is in range.
 fn in_range_float(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let question = Question::of(args)?;
     let (value, base, distance) = (float(args, 0)?, float(args, 1)?, float(args, 2)?);
@@ -184,7 +186,7 @@ fn in_range_numeric(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if end.is_nan() { Ok(Datum::Bool(true)) } else { question.answer(value.compare(&end)) }
 }
 
-/// An interval as a distance, in the direction asked for.
+/// Returns the interval offset, negated if `back` is set.
 fn distance(args: &[Datum], question: &Question) -> SqlResult<Interval> {
     let distance = interval(args, 2)?;
     if distance.span() < 0 {
@@ -215,7 +217,7 @@ fn in_range_date(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     question.answer(date_to_local(date(args, 0)?)?.cmp(&end))
 }
 
-/// Of times of day only the interval's time counts, and midnight is no border.
+/// `in_range` for times. Uses only the interval's time part and does not wrap at midnight.
 fn in_range_time(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let question = Question::of(args)?;
     let distance = i128::from(interval(args, 2)?.micros);
@@ -233,7 +235,7 @@ fn in_range_interval(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     question.answer(interval(args, 0)?.span().cmp(&end.span()))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     window(3100, "row_number", &[], INT8, row_number),

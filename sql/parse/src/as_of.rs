@@ -1,8 +1,9 @@
-//! AS OF SYSTEM TIME: a statement, or a transaction, that reads the past. The clause is CockroachDB's.
+//! AS OF SYSTEM TIME, CockroachDB's clause for historical reads.
 //!
-//! PostgreSQL has nothing like it, and sqlparser does not know it. So it is taken away, wherever it may stand: behind the tables of a
-//! statement, and among the modes of BEGIN and SET TRANSACTION. The places remember what it said. It is about the whole statement:
-//! within a subquery it is refused, which would look as if it were about that alone.
+//! Neither PostgreSQL nor sqlparser supports it, so it is removed from the tokens and recorded in
+//! `Places`. It may follow a statement's tables or appear among the modes of BEGIN and SET
+//! TRANSACTION. It applies to the whole statement, so it is rejected in a subquery, where it would
+//! look local.
 
 use std::sync::Arc;
 
@@ -46,10 +47,11 @@ fn is_one_of(token: &TokenWithSpan, words: &[&str]) -> bool {
     words.iter().any(|word| is(Some(token), word))
 }
 
-/// Takes the clause of a statement away.
+/// Removes the clause from a statement's tokens.
 ///
 /// # Errors
-/// 42601 where it is within a subquery.
+///
+/// 42601 if the clause is in a subquery.
 pub(super) fn patch(
     text: &str,
     tokens: &mut Vec<TokenWithSpan>,
@@ -60,7 +62,7 @@ pub(super) fn patch(
         words.iter().enumerate().all(|(ahead, word)| is(tokens.get(at + ahead), word))
     };
     let Some(at) = (0..tokens.len()).find(|at| begins(*at)) else { return Ok(()) };
-    // How many parentheses are open there, and at the beginning of the outermost query.
+    // Parenthesis depth at the clause and at the start of the outermost query.
     let (mut depth, mut outermost) = (0, None);
     for token in &tokens[..at] {
         match token.token {
@@ -89,13 +91,13 @@ pub(super) fn patch(
     }
     let (Some(first), Some(last)) = (tokens.get(from), tokens.get(end - 1)) else { return Ok(()) };
     if end == from {
-        // The parser says what is wrong.
+        // Let the parser report the missing expression.
         return Ok(());
     }
     let byte = |location| places.byte_at(text, location);
     let expression = text.get(byte(first.span.start)..byte(last.span.end)).unwrap_or_default();
     places.note_as_of(Arc::new(AsOf { text: expression.to_owned(), position }));
-    // Modes are separated by commas, or by nothing.
+    // Commas between transaction modes are optional.
     let is_mode = tokens.first().is_some_and(|first| is_one_of(first, &TRANSACTIONS));
     if is_mode && tokens.get(end).is_some_and(|next| next.token == Token::Comma) {
         end += 1;

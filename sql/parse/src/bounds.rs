@@ -1,10 +1,10 @@
-//! How deep a statement's trees may become, told from its tokens: whatever parses, binds, optimizes or runs it recurses
-//! into them, and whoever drops them does.
+//! Bounds a statement's tree depth from its tokens, because parsing, binding, optimizing, executing
+//! and dropping all recurse.
 //!
-//! A parenthesis, a bracket, CASE and a prefix operator are a level of nesting. Operators without parentheses between
-//! them make a tree that leans to one side, as deep as the chain is long; a weaker operator starts its operands anew,
-//! so `a = 1 AND b = 2 OR …` is as deep as there are ORs, and one AND and one comparison more. The count is never less
-//! than the depth, and no more than a few times as much.
+//! Each parenthesis, bracket, CASE and prefix operator adds a nesting level. A chain of operators
+//! forms a tree as deep as the chain is long, and a lower-precedence operator restarts the count
+//! for its operands. So `a = 1 AND b = 2 OR …` counts all ORs, one AND and one comparison. The
+//! estimate is at least the true depth and at most a small multiple of it.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::keywords::Keyword;
@@ -15,30 +15,30 @@ use super::place::Places;
 /// How deeply parentheses, brackets and CASE may be nested.
 pub const MAX_NESTING: usize = 1_000;
 
-/// How deep the parser may recurse: a level of nesting is some of its own.
+/// The parser's recursion limit. One nesting level takes several recursive calls.
 pub(crate) const MAX_RECURSION: usize = 4 * MAX_NESTING;
 
-/// How deep a chain of operators may be, with all that its operands hold.
+/// Maximum depth of an operator chain, including its operands.
 pub(crate) const MAX_CHAIN: usize = 21_000;
 
-/// How large the nested parts of a statement may be, each level counted anew: whatever looks at a part from every level
-/// around it takes time in proportion.
+/// Maximum sum of all tokens' nesting depths. Bounds the time of passes that revisit a subtree from
+/// every enclosing level.
 const MAX_NESTED: usize = 30_000_000;
 
-/// How many SELECTs and VALUES a statement may have: each is thousands of bytes of tree, and more of plan.
+/// Maximum number of SELECTs and VALUES. Each takes kilobytes of syntax tree and more of plan.
 const MAX_SELECTS: usize = 20_000;
 
-/// What a UNION counts for: a level of it is many levels of a plan.
+/// Depth charged per UNION, which expands to several plan levels.
 const UNION: usize = 4;
-/// What INTERSECT and EXCEPT count for: each of their rows passes all levels, one after the other.
+/// Depth charged per INTERSECT or EXCEPT, whose rows pass through every level in turn.
 const DIFFERENCE: usize = 18;
 
-/// How many parts a name may have. The binder takes three.
+/// Maximum number of parts in a qualified name. The binder accepts three.
 const MAX_PARTS: usize = 100;
 
-/// How many items a list may have of which the binder takes fewer: the clauses of a query, the columns of a table or a key,
-/// the arguments of a function. Thousands of bytes of tree each, so that it is better refused before there is one.
-/// What has no such bound are the values of VALUES, IN and ARRAY.
+/// Maximum length of lists that the binder limits further: query clauses, column lists and function
+/// arguments. Each item takes kilobytes of syntax tree, so long lists are rejected before parsing.
+/// VALUES, IN and ARRAY are exempt.
 const MAX_ITEMS: usize = 10_000;
 
 /// The depth of the expressions between two parentheses.
@@ -46,18 +46,18 @@ const MAX_ITEMS: usize = 10_000;
 struct Level {
     /// Opened by CASE, and not by a parenthesis.
     is_case: bool,
-    /// UNION, INTERSECT and EXCEPT.
+    /// Depth contributed by UNION, INTERSECT and EXCEPT.
     sets: usize,
-    /// Commas of a list that counts ([`MAX_ITEMS`]).
+    /// Commas so far, if the list is subject to [`MAX_ITEMS`].
     items: usize,
     counts: bool,
     /// The deepest of the expressions that have ended.
     deepest: usize,
-    /// The expression under way.
+    /// The current expression.
     expr: Chain,
 }
 
-/// Operators of an expression, by how they bind. The present operand's, and the most that an operand had.
+/// An expression's operator counts by precedence: for the current operand, and the maximum so far.
 #[derive(Default)]
 struct Chain {
     ors: usize,
@@ -65,7 +65,7 @@ struct Chain {
     ands_most: usize,
     others: usize,
     others_most: usize,
-    /// The deepest of its parentheses.
+    /// The greatest depth of a parenthesized operand.
     inner: usize,
 }
 
@@ -102,7 +102,7 @@ impl Level {
         self.sets += levels;
     }
 
-    /// The next expression has nothing to do with the one before.
+    /// Ends the current expression and starts a sibling.
     fn next(&mut self) {
         self.deepest = self.deepest.max(self.expr.depth());
         self.expr = Chain::default();
@@ -113,13 +113,13 @@ impl Level {
 pub(crate) fn check(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<()> {
     let mut outer: Vec<Level> = Vec::new();
     let mut level = Level::default();
-    // Prefix operators one after the other: each is a level, without a parenthesis.
+    // Consecutive prefix operators, each of which adds a level.
     let mut prefixes = 0;
     let mut nested = 0;
     let mut selects = 0;
-    // Of the name under way, and whether its next part has to come.
+    // Dots in the current name, and whether the previous token was a dot.
     let (mut parts, mut is_open) = (0, false);
-    // A name stands before.
+    // Whether the previous token was a name.
     let mut is_named = false;
     for token in tokens {
         nested += outer.len();
@@ -144,7 +144,7 @@ pub(crate) fn check(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<()> 
                 ));
             }
             Token::LBracket => {
-                // Of `int[][]` each pair is a level of the type.
+                // In `int[][]`, each pair of brackets nests the type.
                 level.expr.other();
                 outer.push(std::mem::take(&mut level));
             }
@@ -199,7 +199,7 @@ fn too_long() -> SqlError {
     SqlError::new(SqlState::TOO_MANY_COLUMNS, text)
 }
 
-/// Goes back to the level further out; true iff the one that ended was CASE's, and no parenthesis.
+/// Returns to the enclosing level. True if the closed level was opened by CASE.
 fn close(outer: &mut Vec<Level>, level: &mut Level) -> bool {
     let Some(mut before) = outer.pop() else { return false };
     before.expr.inner = before.expr.inner.max(level.depth() + 1);
@@ -214,8 +214,8 @@ fn is_prefix(token: &Token) -> bool {
     }
 }
 
-/// What has a list in parentheses behind it, of columns or of arguments: a name, and words like KEY. But for what begins a
-/// list of values.
+/// True if a parenthesis after this token opens a column or argument list rather than a value list,
+/// as after a name or KEY.
 fn names(token: &Token) -> bool {
     let Token::Word(word) = token else { return false };
     if word.quote_style.is_some() {
@@ -227,7 +227,7 @@ fn names(token: &Token) -> bool {
     !any && !is_operator(keyword) && !begins_expression(keyword)
 }
 
-/// Words after which an expression begins that is no operand of what stands before them.
+/// True for keywords that start an independent expression.
 fn begins_expression(keyword: Keyword) -> bool {
     matches!(
         keyword,
@@ -248,7 +248,7 @@ fn begins_expression(keyword: Keyword) -> bool {
     )
 }
 
-/// Words that bind operands.
+/// True for keyword operators.
 fn is_operator(keyword: Keyword) -> bool {
     matches!(
         keyword,
@@ -273,7 +273,7 @@ fn is_operator(keyword: Keyword) -> bool {
     )
 }
 
-/// The error of a statement that is nested more deeply than a bound.
+/// Returns the error for a statement that is nested too deeply.
 pub fn too_complex() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
         .hint("The statement is nested too deeply.")

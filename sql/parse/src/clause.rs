@@ -1,9 +1,9 @@
-//! Clauses that sqlparser does not know, as [`super::place::Places`] remembers them beside its tree.
+//! Clauses that sqlparser does not support, stored beside its tree in [`super::place::Places`].
 
 use sqlparser::ast::Value;
 use sqlparser::tokenizer::Location;
 
-/// What a window's frame leaves out.
+/// A window frame's EXCLUDE option.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Excluded {
     /// NO OTHERS.
@@ -16,12 +16,12 @@ pub enum Excluded {
     Ties,
 }
 
-/// The target of an ON CONFLICT that is more than columns: what the key of a unique index is.
+/// An ON CONFLICT target with expressions or a predicate, used to infer a unique index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConflictKey {
-    /// Columns and expressions, as texts that parse again.
+    /// Columns and expressions, as SQL text.
     pub parts: Vec<String>,
-    /// WHERE: what follows from it may be the condition of a partial index.
+    /// The WHERE condition. A partial index qualifies if this implies its predicate.
     pub condition: Option<String>,
 }
 
@@ -30,11 +30,11 @@ pub struct ConflictKey {
 pub struct Positioned {
     /// The cursor.
     pub cursor: String,
-    /// How many parameters the client gives: behind them comes the key of the cursor's row.
+    /// The number of client parameters. The key of the cursor's row is passed after them.
     pub parameters: usize,
 }
 
-/// What is said of a recursive query.
+/// The SEARCH and CYCLE clauses of a recursive query.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recursion {
     /// SEARCH.
@@ -50,7 +50,7 @@ pub struct Search {
     pub place: Location,
     /// DEPTH.
     pub depth_first: bool,
-    /// By which columns.
+    /// The BY columns.
     pub columns: Vec<String>,
     /// The column that rows can be sorted by.
     pub sequence: String,
@@ -61,21 +61,21 @@ pub struct Search {
 pub struct Cycle {
     /// Where the clause begins.
     pub place: Location,
-    /// Columns that tell where one has been.
+    /// The columns used to detect cycles.
     pub columns: Vec<String>,
     /// The column that says whether a row closes a cycle.
     pub mark: String,
-    /// What it has if one does, and otherwise; true and false if nothing is said.
+    /// The mark's TO and DEFAULT values. `None` means true and false.
     pub values: Option<(Value, Value)>,
-    /// The column that has the way.
+    /// The column that records the path.
     pub path: String,
 }
 
-/// The time that a statement reads (AS OF SYSTEM TIME).
+/// An AS OF SYSTEM TIME clause.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AsOf {
     /// The expression, which names no column.
     pub text: String,
-    /// Where the clause stands, in characters from 1.
+    /// The clause's one-based character position.
     pub position: Option<u32>,
 }

@@ -1,6 +1,7 @@
-//! ON CONFLICT with expressions, or with a condition: sqlparser knows only columns.
+//! ON CONFLICT targets with expressions or a predicate. sqlparser supports only columns.
 //!
-//! Such a target becomes the name of a constraint that nobody can write, and the places remember what it stands for.
+//! Such a target is replaced by a marker constraint name that users cannot write, and is recorded
+//! in `Places`.
 
 use sqlparser::ast::ObjectName;
 use sqlparser::keywords::Keyword;
@@ -9,11 +10,11 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use super::clause::ConflictKey;
 use super::place::Places;
 
-/// What the name of a target begins with that is no constraint. Its number follows.
+/// The prefix of a marker constraint name. The target's index follows.
 const TARGET: &str = "conflict target ";
 
 impl Places {
-    /// The target that a constraint's name stands for.
+    /// Returns the conflict target for a marker constraint name.
     pub fn conflict_key(&self, constraint: &ObjectName) -> Option<&ConflictKey> {
         let marker = constraint.0.first()?.as_ident().filter(|word| word.quote_style.is_none())?;
         let number: usize = marker.value.strip_prefix(TARGET)?.parse().ok()?;
@@ -26,7 +27,7 @@ fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
         Some(Token::Word(Word { keyword: k, quote_style: None, .. })) if *k == keyword)
 }
 
-/// Gives targets that sqlparser does not know a name.
+/// Replaces unsupported targets with marker constraint names.
 pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     let mut from = 0;
     while let Some(at) = (from..tokens.len()).find(|at| {
@@ -55,7 +56,7 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Pl
             condition = Some(slice(close + 2, action));
             end = action;
         }
-        // An operator class says nothing of which index is meant: all that a type has find the same values equal.
+        // Ignore operator classes for inference: all classes of a type agree on equality.
         let has_class = |start: usize, end: usize| match &tokens[start..end] {
             [.., before, TokenWithSpan { token: Token::Word(last), .. }] => {
                 last.value.ends_with("_ops")
@@ -76,7 +77,8 @@ pub(super) fn patch(text: &str, tokens: &mut Vec<TokenWithSpan>, places: &mut Pl
     }
 }
 
-/// The parts of a list in parentheses, from their first token to behind their last, and where it closes. None if one is empty.
+/// Returns the token ranges of a list's items and the index of its closing parenthesis. Returns
+/// `None` if an item is empty.
 fn list(tokens: &[TokenWithSpan], from: usize) -> Option<(Vec<(usize, usize)>, usize)> {
     let (mut parts, mut start, mut depth) = (Vec::new(), from, 0usize);
     for (at, token) in tokens.iter().enumerate().skip(from) {
@@ -99,7 +101,7 @@ fn list(tokens: &[TokenWithSpan], from: usize) -> Option<(Vec<(usize, usize)>, u
     None
 }
 
-/// Where DO stands, behind a condition.
+/// Finds the DO that ends the predicate.
 fn action(tokens: &[TokenWithSpan], from: usize) -> Option<usize> {
     let is_action = |at: &usize| {
         let next = tokens.get(at + 1);

@@ -134,7 +134,7 @@ fn text(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     cursor.string().ok_or(error)
 }
 
-/// Columns in parentheses, or a star where an option may be about all.
+/// Parses a parenthesized column list, or `*` for FORCE_QUOTE.
 fn columns(cursor: &mut Cursor<'_>, option: &str, position: Option<u32>) -> SqlResult<CopyColumns> {
     if option == "force_quote" && cursor.eat_token(&Token::Mul) {
         return Ok(CopyColumns::All);
@@ -202,7 +202,7 @@ fn option(
     Ok(())
 }
 
-/// A value that says yes or no; none if it says neither.
+/// Parses a boolean option value. Returns `None` if it is invalid.
 fn boolean(cursor: &mut Cursor<'_>) -> SqlResult<Option<bool>> {
     if matches!(cursor.peek(), Some(Token::Comma | Token::RParen)) {
         return Ok(Some(true));

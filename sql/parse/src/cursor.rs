@@ -1,4 +1,4 @@
-//! A cursor over the tokens of a statement that we parse ourselves.
+//! A token cursor for statements that are parsed without sqlparser.
 
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -7,7 +7,7 @@ use super::name::fold_text;
 use super::source::Source;
 use super::statement::Name;
 
-/// Where we are in a statement.
+/// A position in a statement's tokens.
 pub(crate) struct Cursor<'a> {
     pub(crate) source: &'a Source<'a>,
     pub(crate) tokens: &'a [TokenWithSpan],
@@ -17,7 +17,7 @@ pub(crate) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// What is left.
+    /// Returns the remaining tokens.
     pub(crate) fn rest(&self) -> &'a [TokenWithSpan] {
         self.tokens.get(self.index..).unwrap_or(&[])
     }
@@ -40,7 +40,7 @@ impl<'a> Cursor<'a> {
         self.tokens.get(self.index).map(|token| &token.token)
     }
 
-    /// Where the next token is.
+    /// Returns the next token's character position.
     pub(crate) fn position(&self) -> Option<u32> {
         self.tokens.get(self.index).and_then(|token| self.source.places.of_span(token.span))
     }
@@ -103,12 +103,12 @@ impl<'a> Cursor<'a> {
         self.index >= self.tokens.len()
     }
 
-    /// Nothing may be left.
+    /// Fails if any tokens remain.
     pub(crate) fn finish(&self) -> SqlResult<()> {
         if self.at_end() { Ok(()) } else { Err(self.error()) }
     }
 
-    /// An identifier.
+    /// Parses an identifier.
     pub(crate) fn ident(&mut self) -> SqlResult<String> {
         match self.peek() {
             Some(Token::Word(word)) => {
@@ -119,7 +119,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// A possibly qualified name.
+    /// Parses a possibly qualified name.
     pub(crate) fn name(&mut self) -> SqlResult<Name> {
         let position = self.position();
         let first = self.ident()?;
@@ -134,8 +134,8 @@ impl<'a> Cursor<'a> {
         Ok(Name { database: None, schema: None, name: first, position })
     }
 
-    /// A list of tables, as TRUNCATE and LOCK TABLE name them: each may have ONLY before it, which is
-    /// told, or a star behind it.
+    /// Parses the table list of TRUNCATE or LOCK TABLE. Returns each name with its ONLY flag and
+    /// skips a trailing `*`.
     pub(crate) fn tables(&mut self) -> SqlResult<Vec<(Name, bool)>> {
         self.list(|cursor| {
             let only = cursor.eat("only");
@@ -145,7 +145,7 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// Things separated by commas.
+    /// Parses a comma-separated list.
     pub(crate) fn list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> SqlResult<T>,

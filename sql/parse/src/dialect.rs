@@ -1,4 +1,4 @@
-//! sqlparser's PostgreSQL dialect with PostgreSQL's operators: everything else is asked of sqlparser's own.
+//! Wraps sqlparser's PostgreSQL dialect, replacing its operator parsing with PostgreSQL's rules.
 
 pub(crate) mod operators;
 pub(crate) mod subquery;
@@ -17,13 +17,13 @@ use operators::Kind;
 #[derive(Debug, Default)]
 pub(crate) struct Postgres {
     own: PostgreSqlDialect,
-    /// How deep operators are nested now: bounded by [`operators`].
+    /// The current operator nesting depth, limited by [`operators`].
     pub(crate) depth: Cell<usize>,
-    /// sqlparser is to read the operand that comes next by itself.
+    /// Makes the next `parse_prefix` call defer to sqlparser.
     is_asked: Cell<bool>,
 }
 
-/// Without the room that vectors of a few large things have left.
+/// Frees the spare capacity of vectors whose elements are large.
 fn tight(mut expr: Expr) -> Expr {
     match &mut expr {
         Expr::Function(function) => {
@@ -56,7 +56,7 @@ impl Dialect for Postgres {
             return None;
         }
         operators::prefix(self, parser, Kind::Any).or_else(|| {
-            // Everything else is sqlparser's, which asks here first.
+            // Delegate to sqlparser, which calls back into this method first.
             self.is_asked.set(true);
             let result = parser.parse_prefix();
             self.is_asked.set(false);
@@ -70,7 +70,8 @@ impl Dialect for Postgres {
         left: &Expr,
         _precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
-        // All that follows at once: the caller's loop would come with another copy for every operator.
+        // Parse the whole operator chain now. The caller's loop would cost a clone of `left` per
+        // operator.
         Some(operators::rest(self, parser, left.clone()))
     }
 
@@ -88,7 +89,7 @@ impl Dialect for Postgres {
     }
 
     fn is_custom_operator_part(&self, _: char) -> bool {
-        // Operators are put together by `lexical`, which knows where they end.
+        // `lexical` assembles operators by PostgreSQL's rules.
         false
     }
 

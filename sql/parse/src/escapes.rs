@@ -1,26 +1,27 @@
-//! Literals with escapes: `E'…'`, `U&'…'` and `U&"…"`, as PostgreSQL's lexer reads them. sqlparser takes one character for an
-//! escape; here escapes may be bytes (`E'\303\244'`), or halves of a pair of UTF-16.
+//! Lexes `E'…'`, `U&'…'` and `U&"…"` as PostgreSQL does. sqlparser treats each escape as a
+//! character, but an escape may be a single byte (`E'\303\244'`) or half of a UTF-16 surrogate
+//! pair.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::checked_text;
 use sqlparser::tokenizer::Token;
 
-/// True iff such a literal begins here, where a token begins.
+/// True if such a literal starts `text`, which must be at a token boundary.
 pub(crate) fn begins(text: &[u8]) -> bool {
     matches!(text, [b'e' | b'E', b'\'', ..] | [b'u' | b'U', b'&', b'\'' | b'"', ..])
 }
 
-/// Where a literal of a text is wrong.
+/// An error in a literal.
 struct Wrong {
     message: String,
     state: SqlState,
     hint: Option<&'static str>,
-    /// The byte.
+    /// The byte offset.
     at: Option<usize>,
 }
 
 impl Wrong {
-    /// An error that shows what stands there.
+    /// Builds an "at or near" error that quotes the input.
     fn near(text: &str, what: &str, at: usize, len: usize) -> Wrong {
         let shown = text.get(at..at + len).unwrap_or_else(|| &text[at..]);
         Wrong::at(format!("{what} at or near \"{shown}\""), at)
@@ -35,10 +36,11 @@ impl Wrong {
 const NO_PAIR: &str = "invalid Unicode surrogate pair";
 const NO_VALUE: &str = "invalid Unicode escape value";
 
-/// Reads the literal that begins at a byte: the token, and the byte after it.
+/// Lexes the literal at byte `from`. Returns the token and its end offset.
 ///
 /// # Errors
-/// What PostgreSQL says of it. `place` gives the place of a byte.
+///
+/// PostgreSQL's error for a malformed literal. `place` maps a byte offset to a character position.
 pub(crate) fn read(
     text: &str,
     from: usize,
@@ -57,7 +59,8 @@ pub(crate) fn read(
     })
 }
 
-/// The bytes between two parts of one literal: blanks and comments with a newline in them.
+/// Returns the length of the gap before a literal's continuation: whitespace and comments that
+/// include a newline.
 fn gap(text: &[u8]) -> Option<usize> {
     let (mut at, mut has_newline) = (0, false);
     loop {
@@ -75,7 +78,7 @@ fn gap(text: &[u8]) -> Option<usize> {
     }
 }
 
-/// So many hexadecimal digits as a number.
+/// Parses `count` hexadecimal digits.
 fn hexadecimal(text: &[u8], count: usize) -> Option<u32> {
     let digits = text.get(..count)?.iter();
     digits
@@ -83,12 +86,13 @@ fn hexadecimal(text: &[u8], count: usize) -> Option<u32> {
         .try_fold(0u32, |sum, digit| Some(sum << 4 | digit?))
 }
 
-/// A character that is written as a number of Unicode's, or the first half of one.
+/// Holds a pending high surrogate.
 #[derive(Default)]
 struct Pair(Option<u32>);
 
 impl Pair {
-    /// Takes a number: the character that is complete with it, if it is. None inside if halves do not fit.
+    /// Adds a code point or surrogate and returns the completed character. Returns `Some(None)`
+    /// after a high surrogate, and `None` for an invalid pair.
     fn take(&mut self, unit: u32) -> Option<Option<char>> {
         match (self.0.take(), unit) {
             (None, 0xd800..0xdc00) => {
@@ -104,7 +108,7 @@ impl Pair {
     }
 }
 
-/// `E'…'`, with all that goes on with it on other lines.
+/// Lexes `E'…'`, including continuations on later lines.
 fn escaped(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
     let bytes = text.as_bytes();
     let (mut read, mut at, mut pair) = (Vec::new(), from + 2, Pair::default());
@@ -188,7 +192,7 @@ fn escaped(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
     Ok((Token::EscapedStringLiteral(read.to_owned()), at))
 }
 
-/// `U&'…'` and `U&"…"`, with UESCAPE behind it.
+/// Lexes `U&'…'` or `U&"…"` and an optional UESCAPE.
 fn unicode(text: &str, from: usize) -> Result<(Token, usize), Wrong> {
     let bytes = text.as_bytes();
     let quote = bytes.get(from + 2).copied().unwrap_or(b'\'');
@@ -249,7 +253,7 @@ fn escape_character(text: &str, from: usize) -> Result<(char, usize), Wrong> {
     }
 }
 
-/// A text whose escapes are numbers of Unicode's. Its first byte stands at `from`.
+/// Decodes Unicode escapes. `from` is the byte offset of `written` in the source.
 fn decoded(written: &str, escape: char, from: usize) -> Result<String, Wrong> {
     let (mut read, mut pair, mut at) = (String::new(), Pair::default(), 0);
     while let Some(first) = written[at..].chars().next() {

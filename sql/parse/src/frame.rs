@@ -1,7 +1,7 @@
-//! Frames of windows: EXCLUDE, which sqlparser does not know.
+//! The EXCLUDE clause of window frames, which sqlparser does not support.
 //!
-//! The clause is taken away, and the places remember it by the name that the window's definition begins with. Where there is
-//! no name one is put in.
+//! The clause is removed and recorded in `Places`, keyed by the base window name that starts the
+//! definition. If there is no such name, a placeholder is inserted.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -9,14 +9,14 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::clause::Excluded;
 use super::place::Places;
 
-/// Takes the clauses of a statement.
+/// Extracts a statement's EXCLUDE clauses.
 pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     enclose_bounds(tokens);
     if !(0..tokens.len()).any(|at| read(&tokens[at..]).is_some()) {
         return;
     }
     let mut patched: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    // Where parentheses have opened, and behind which of them a name is missing.
+    // The open parentheses, and those that need a placeholder name.
     let (mut open, mut unnamed) = (Vec::new(), Vec::new());
     let mut at = 0;
     while let Some(token) = tokens.get(at) {
@@ -47,7 +47,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     }
 }
 
-/// The clause that begins here and is the last of a definition, and how many tokens it has.
+/// Matches an EXCLUDE clause that ends a window definition. Returns it with its token count.
 fn read(tokens: &[TokenWithSpan]) -> Option<(Excluded, usize)> {
     let is = |at: usize, word: &str| {
         matches!(tokens.get(at).map(|token| &token.token),
@@ -65,8 +65,8 @@ fn read(tokens: &[TokenWithSpan]) -> Option<(Excluded, usize)> {
     is_last.then_some((excluded, length))
 }
 
-/// Puts parentheses around a string that a frame's bound begins with and that is cast: sqlparser takes it for an interval by
-/// itself.
+/// Parenthesizes a cast string literal at the start of a frame bound, which sqlparser would
+/// otherwise parse as an interval.
 fn enclose_bounds(tokens: &mut Vec<TokenWithSpan>) {
     let is_word = |token: Option<&TokenWithSpan>, words: &[Keyword]| {
         matches!(token.map(|token| &token.token),

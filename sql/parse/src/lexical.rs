@@ -1,4 +1,4 @@
-//! Tokens as PostgreSQL cuts them, from sqlparser's: operators and literals that are written in pieces.
+//! Adjusts sqlparser's tokens to PostgreSQL's lexical rules for operators and continued literals.
 
 use std::str::CharIndices;
 
@@ -11,21 +11,21 @@ use super::place::Places;
 /// The tokens of a statement, without blanks and comments, and the semicolon after it.
 pub(crate) type Piece = (Vec<TokenWithSpan>, Option<TokenWithSpan>);
 
-/// Finds the bytes of places that come in order.
+/// Maps ascending character positions to byte offsets.
 struct Bytes<'a> {
     rest: CharIndices<'a>,
-    /// The place of the character that comes next.
+    /// The position of the next character.
     next: u32,
     len: usize,
 }
 
 impl<'a> Bytes<'a> {
-    /// The bytes of a text whose first character has this place.
+    /// Starts on a text whose first character has position `first`.
     fn of(text: &'a str, first: u32) -> Self {
         Bytes { rest: text.char_indices(), next: first, len: text.len() }
     }
 
-    /// The byte of a character that is not before the last one asked for.
+    /// Returns the byte offset of `position`, which must not precede the previous one.
     fn at(&mut self, position: u32) -> usize {
         while self.next < position && self.rest.next().is_some() {
             self.next += 1;
@@ -34,23 +34,23 @@ impl<'a> Bytes<'a> {
     }
 }
 
-/// The tokens of a text without blanks and comments, cut into statements, as they come.
+/// Splits a token stream into statements, dropping whitespace and comments.
 pub(crate) struct Pieces<'a> {
     text: &'a str,
     places: &'a Places,
     bytes: Bytes<'a>,
     /// The statements that have ended.
     done: Vec<Piece>,
-    /// The one under way.
+    /// The current statement.
     current: Vec<TokenWithSpan>,
     /// A newline has come since the last token that was kept.
     newline: bool,
-    /// Blocks that are open in it, of a function whose statements are not in a string: they have semicolons of their own.
+    /// Block depth in a BEGIN ATOMIC body, where semicolons do not end the statement.
     blocks: usize,
 }
 
 impl<'a> Pieces<'a> {
-    /// Of a text, whose tokens are to come in order.
+    /// Creates a splitter. The tokens of `text` must be added in order.
     pub(crate) fn of(text: &'a str, places: &'a Places) -> Self {
         let bytes = Bytes::of(text, places.first());
         Pieces {
@@ -64,7 +64,7 @@ impl<'a> Pieces<'a> {
         }
     }
 
-    /// Takes some tokens. The last of them is not the beginning of an operator that goes on.
+    /// Adds a chunk of tokens, which must not end in the middle of an operator.
     pub(crate) fn take(&mut self, tokens: impl Iterator<Item = TokenWithSpan>) -> SqlResult<()> {
         let mut tokens = tokens.peekable();
         while let Some(token) = tokens.next() {
@@ -105,12 +105,12 @@ impl<'a> Pieces<'a> {
         self.done
     }
 
-    /// 42601 for a number that goes on as a word.
+    /// Builds the "trailing junk" syntax error (42601).
     fn trailing(&mut self, what: &str, number: Span, end: Location) -> SqlError {
         let from = self.places.of_span(number).unwrap_or(self.places.first());
         let to = self.places.at(end).unwrap_or(from);
         let (first, mut last) = (self.bytes.at(from), self.bytes.at(to));
-        // An exponent's sign belongs to it.
+        // Include an exponent's sign in the quoted text.
         let has_exponent = self.text[first..last].ends_with(['e', 'E']);
         last += usize::from(has_exponent && self.text[last..].starts_with(['+', '-']));
         let shown = &self.text[first..last];
@@ -118,7 +118,7 @@ impl<'a> Pieces<'a> {
         SqlError::new(SqlState::SYNTAX_ERROR, text).at(from)
     }
 
-    /// BEGIN ATOMIC … END, of CREATE FUNCTION.
+    /// Tracks block nesting in BEGIN ATOMIC … END.
     fn note_block(&mut self, token: &TokenWithSpan) {
         let word = |token: Option<&TokenWithSpan>| match token.map(|token| &token.token) {
             Some(Token::Word(word)) if word.quote_style.is_none() => word.keyword,
@@ -142,15 +142,15 @@ impl<'a> Pieces<'a> {
     }
 }
 
-/// What a token is that goes on as a word without a blank, and where that ends: `123abc`, `$1a`, and `0x1F`, which is no number before
-/// PostgreSQL 16.
+/// Detects trailing junk, as in `123abc`, `$1a` and `0x1F` (not a number before PostgreSQL 16).
+/// Returns the kind of token and the end of the junk.
 fn junk(token: &TokenWithSpan, next: Option<&TokenWithSpan>) -> Option<(&'static str, Location)> {
     let is_word = |next: &&TokenWithSpan| matches!(&next.token, Token::Word(word) if word.quote_style.is_none());
     let word = next.filter(|next| next.span.start == token.span.end).filter(is_word);
     let end = word.map(|word| word.span.end);
     match &token.token {
         Token::Number(..) => Some(("numeric literal", end?)),
-        // `X'1F'` is one longer.
+        // The length distinguishes `0x1F` from `X'1F'`, which is one character longer.
         Token::HexStringLiteral(digits)
             if token.span.end.column - token.span.start.column == digits.len() as u64 + 2 =>
         {
@@ -168,12 +168,12 @@ fn is_digit(c: char) -> bool {
     c.is_ascii_digit()
 }
 
-/// Cuts a run of operator characters into operators, as PostgreSQL's lexer does: the longest, but without `+` and `-`
-/// at its end unless it has a character that the SQL standard's operators do not have.
+/// Splits a run of operator characters as PostgreSQL's lexer does. It takes the longest operator,
+/// which may end in `+` or `-` only if it has a character that no SQL standard operator uses.
 fn cut_operators(run: &str, span: Span, result: &mut Vec<TokenWithSpan>) {
     let special = run.contains(['~', '!', '@', '#', '^', '&', '|', '`', '?', '%']);
     let first = if special { run } else { run.trim_end_matches(['+', '-']) };
-    // What was taken off its end is one character each.
+    // Each trimmed `+` or `-` is a separate operator.
     let singles = (first.len()..run.len()).map(|at| &run[at..=at]);
     let mut start = span.start;
     for op in [first].into_iter().filter(|op| !op.is_empty()).chain(singles) {
@@ -217,8 +217,8 @@ fn is_operator_like(token: &Token) -> bool {
         && !matches!(token, Token::EOF)
 }
 
-/// A string after a string is the same literal if a newline is between them, and an error otherwise. True iff it was
-/// put behind what is before it.
+/// Joins adjacent string literals that are separated by a newline, and rejects those that are not.
+/// Returns true if `token` was appended to `before`.
 fn continued(
     before: Option<&mut TokenWithSpan>,
     token: &TokenWithSpan,

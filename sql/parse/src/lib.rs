@@ -1,7 +1,7 @@
-//! From text to statements: sqlparser's PostgreSQL dialect where it fits, our own small parser for the statements that
-//! only a session understands, and token-level patches for what sqlparser does not know.
+//! The SQL parser. It combines sqlparser's PostgreSQL dialect, a small custom parser for utility
+//! statements, and token-level rewrites for syntax that sqlparser lacks.
 //!
-//! The modules stand in reading order.
+//! The modules are listed in reading order.
 
 mod clause;
 pub mod place;
@@ -82,19 +82,19 @@ pub use shown::{
 use source::Source;
 pub use statement::*;
 
-/// Parses a text of any number of statements; empty ones are left out. Either all of them parse or none: nothing of a
-/// batch runs before its last syntax error is known. Positions count from the text's beginning.
+/// Parses any number of statements, skipping empty ones. A syntax error in any statement fails the
+/// whole text, so none of it runs. Positions are relative to the start of the text.
 pub fn parse(text: &str) -> SqlResult<Vec<Parsed>> {
     Script::read_with(text, &Pool::new(usize::MAX), |_, _| Ok(()))?.collect()
 }
 
-/// Parses an expression that a descriptor holds (a default, a check). Its errors have no place.
+/// Parses a stored expression, such as a default or CHECK, without source positions.
 pub fn parse_expression(text: &str) -> SqlResult<Expression> {
     let ast = Source::parse_all(text, "an expression", |parser| parser.parse_expr())?;
     Ok(Expression { ast, places: Arc::new(place::Places::none()) })
 }
 
-/// Parses a query that a descriptor holds (a view). Its errors have no place that helps.
+/// Parses a view's stored query. Error positions refer to that text, not to the client's.
 pub fn parse_query(text: &str) -> SqlResult<Query> {
     let mut tokens = Vec::new();
     let mut read = source::Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
@@ -106,13 +106,13 @@ pub fn parse_query(text: &str) -> SqlResult<Query> {
     query::parse(&source, tokens, None)
 }
 
-/// The type that a name means (`numeric(10,2)`, `int[]`).
+/// Parses a built-in type name, such as `numeric(10,2)` or `int[]`.
 pub fn parse_type(text: &str) -> SqlResult<SqlType> {
     let ty = Source::parse_all(text, "a type", |parser| parser.parse_data_type())?;
     types::resolve(&ty)
 }
 
-/// The same, or the name of a type that only the catalog knows.
+/// Like `parse_type`, but returns other type names for the catalog to resolve.
 pub fn parse_type_or_name(text: &str) -> SqlResult<(SqlType, Option<types::NamedType>)> {
     let ty = Source::parse_all(text, "a type", |parser| parser.parse_data_type())?;
     types::resolve_or_name(&ty, &place::Places::none())

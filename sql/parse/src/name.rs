@@ -9,7 +9,8 @@ use super::statement::Name;
 /// The longest identifier, in bytes.
 const MAX_IDENTIFIER: usize = 63;
 
-/// An identifier as PostgreSQL means it: in lower case unless quoted, cut at 63 bytes.
+/// Folds an identifier as PostgreSQL does: lowercases it unless quoted and truncates it to 63
+/// bytes.
 pub fn fold(ident: &ast::Ident) -> String {
     fold_text(&ident.value, ident.quote_style.is_some())
 }
@@ -25,7 +26,7 @@ pub fn is_marked(name: &ast::ObjectName, marker: &str) -> bool {
     matches!(name.0.as_slice(), [ast::ObjectNamePart::Identifier(only)] if is_marker(only, marker))
 }
 
-/// The same of a token's text.
+/// Like `fold`, for a token's text.
 pub(crate) fn fold_text(value: &str, quoted: bool) -> String {
     let mut name = if quoted { value.to_owned() } else { value.to_ascii_lowercase() };
     if name.len() > MAX_IDENTIFIER {
@@ -38,7 +39,8 @@ pub(crate) fn fold_text(value: &str, quoted: bool) -> String {
     name
 }
 
-/// A column's or table's alias. sqlparser takes strings too, without their places.
+/// Folds a column or table alias. Rejects string literals, which sqlparser accepts without
+/// recording a position.
 pub fn alias(ident: &ast::Ident) -> SqlResult<String> {
     if ident.quote_style == Some('\'') {
         let text = ident.value.replace('\'', "''");
@@ -83,7 +85,7 @@ pub fn object(name: &ast::ObjectName, places: &Places) -> SqlResult<Name> {
 }
 
 impl Name {
-    /// A name with a database is one of that database alone: 0A000 if it is not the present one.
+    /// Fails with 0A000 if the name is qualified with a database other than `database`.
     pub fn within(&self, database: &str) -> SqlResult<()> {
         let Some(other) = self.database.as_ref().filter(|other| *other != database) else {
             return Ok(());
@@ -94,7 +96,7 @@ impl Name {
     }
 }
 
-/// 0A000 for a name of another database.
+/// Returns the error for a cross-database reference (0A000).
 pub fn cross_database(parts: &[&str]) -> SqlError {
     SqlError::new(
         SqlState::FEATURE_NOT_SUPPORTED,

@@ -1,4 +1,4 @@
-//! Clauses that sqlparser does not read: they are taken away, and noted by where they stood.
+//! Removes clauses that sqlparser cannot parse and records them by source location.
 
 use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
@@ -8,7 +8,7 @@ use super::dialect::subquery::is_word;
 use super::parts::is;
 use super::place::{Overriding, Places};
 
-/// Takes the names of merged columns away, `JOIN … USING (a, b) AS x`, and hands them on with the place of the first column.
+/// Extracts the alias in `JOIN … USING (a, b) AS x`, keyed by the first column's location.
 pub(super) fn join_names(tokens: &mut Vec<TokenWithSpan>, mut note: impl FnMut(Location, Ident)) {
     let mut at = 0;
     while at + 4 < tokens.len() {
@@ -29,15 +29,15 @@ pub(super) fn join_names(tokens: &mut Vec<TokenWithSpan>, mut note: impl FnMut(L
         {
             let span = name.map_or(first.span, |name| name.span);
             note(first.span.start, word.clone().into_ident(span));
-            // A text that ends here ends with the name: that of a view's query.
+            // Extend the span, so that a view's query text that ends here includes the alias.
             tokens[close].span.end = span.end;
             tokens.drain(close + 1..close + 3);
         }
     }
 }
 
-/// Takes away the columns of `REFERENCES t ON DELETE SET NULL (a, b)`, which sqlparser does not read: noted by where the
-/// table's name begins.
+/// Extracts the columns in `REFERENCES t ON DELETE SET NULL (a, b)`, keyed by the table name's
+/// location.
 pub(super) fn set_columns(
     tokens: &mut Vec<TokenWithSpan>,
     mut note: impl FnMut(Location, Vec<Ident>),
@@ -74,7 +74,7 @@ pub(super) fn set_columns(
     }
 }
 
-/// Takes OVERRIDING { SYSTEM | USER } VALUE away, and the places remember it.
+/// Moves OVERRIDING { SYSTEM | USER } VALUE from the tokens to `places`.
 pub(super) fn overriding(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     let writes = [Keyword::INSERT, Keyword::WITH, Keyword::MERGE];
     if !writes.iter().any(|word| is(tokens.first(), *word)) {

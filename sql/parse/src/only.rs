@@ -1,4 +1,4 @@
-//! `ONLY t` and `t *`, which sqlparser does not know: a table without those that inherit from it, and with them.
+//! `ONLY t` and `t *`, which exclude and include descendant tables. sqlparser supports neither.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -12,9 +12,9 @@ fn word(token: Option<&TokenWithSpan>) -> Option<Keyword> {
     }
 }
 
-/// Takes ONLY and the star away; the places remember the names behind ONLY.
+/// Removes ONLY and `*`, and records the names marked ONLY in `places`.
 pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
-    // Changes of the schema, and what is said of whole tables, are read by cursors that know both.
+    // The custom parsers of other statements handle both forms themselves.
     let reads = [
         Keyword::SELECT,
         Keyword::WITH,
@@ -36,7 +36,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
         matches!(token.map(|token| &token.token), Some(Token::Word(_)))
     };
     let mut gone = vec![false; tokens.len()];
-    // Of each parenthesis that is open, whether a FROM in it is followed by a value.
+    // For each open parenthesis: whether FROM introduces a value there, as in EXTRACT.
     let mut of_values = Vec::new();
     for at in 1..tokens.len() {
         let before = tokens.get(at - 1);
@@ -80,7 +80,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     tokens.retain(|_| gone.next() != Some(true));
 }
 
-/// What stands before the name of a table.
+/// Keywords that precede a table name.
 const BEFORE_TABLES: [Keyword; 6] =
     [Keyword::FROM, Keyword::JOIN, Keyword::UPDATE, Keyword::INTO, Keyword::USING, Keyword::TABLE];
 
@@ -88,7 +88,7 @@ const BEFORE_TABLES: [Keyword; 6] =
 const TAKERS: [Keyword; 4] =
     [Keyword::EXTRACT, Keyword::SUBSTRING, Keyword::TRIM, Keyword::OVERLAY];
 
-/// The place behind a name that may be qualified.
+/// Returns the token index after a possibly qualified name.
 fn name_end(tokens: &[TokenWithSpan], name: usize) -> usize {
     let mut end = name + 1;
     while tokens.get(end).is_some_and(|token| token.token == Token::Period) {

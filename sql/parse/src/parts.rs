@@ -1,8 +1,9 @@
-//! What sqlparser does not read of parts of values: assignments to them, `(row).*`, and VARIADIC.
+//! Token rewrites for assignments to elements and fields, `(row).*` and VARIADIC, which sqlparser
+//! cannot parse.
 //!
-//! `UPDATE t SET a[1].f = …` and `INSERT INTO t (a[1])` name a part of a column. The tree gets the column alone, and the places
-//! remember the part by where the column's name stands. `(row).*` gets a name for its star ([`ALL_FIELDS`]), and
-//! `f(VARIADIC array)` is written as a named argument ([`VARIADIC`]).
+//! In `UPDATE t SET a[1].f = …` and `INSERT INTO t (a[1])`, the tree keeps only the column, and
+//! `Places` records the access path under the column's location. The star in `(row).*` becomes a
+//! marker field ([`ALL_FIELDS`]), and `f(VARIADIC array)` becomes a named argument ([`VARIADIC`]).
 
 use sql_values::error::SqlResult;
 use sqlparser::keywords::Keyword;
@@ -10,17 +11,17 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::dialect::subquery::is_word;
 
-/// The name of the field that `.*` behind an expression is written as.
+/// The marker field name that replaces the star in `(row).*`.
 pub const ALL_FIELDS: &str = "*";
 
-/// The name that an array of variadic arguments is given under.
+/// The marker argument name for a VARIADIC array.
 pub const VARIADIC: &str = "VARIADIC ";
 
 pub(super) fn is(token: Option<&TokenWithSpan>, keyword: Keyword) -> bool {
     token.is_some_and(|token| is_word(&token.token, keyword))
 }
 
-/// Rewrites stars behind expressions, and VARIADIC.
+/// Replaces the star in `(row).*` and the VARIADIC keyword with markers.
 pub(super) fn patch(tokens: &mut [TokenWithSpan]) {
     for at in 1..tokens.len() {
         let (before, rest) = tokens.split_at_mut(at);
@@ -40,7 +41,7 @@ pub(super) fn patch(tokens: &mut [TokenWithSpan]) {
                         None | Some(Token::Comma | Token::RParen)
                     ) =>
             {
-                // An operator is put in between below.
+                // `arrows` inserts the `=>` afterwards.
                 token.token = Token::make_word(VARIADIC, None);
             }
             _ => {}
@@ -48,7 +49,7 @@ pub(super) fn patch(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// Puts the arrows behind the names that [`patch`] has given.
+/// Inserts `=>` after each VARIADIC marker from [`patch`].
 pub(super) fn arrows(tokens: &mut Vec<TokenWithSpan>) {
     let is_variadic = |token: &TokenWithSpan| matches!(&token.token, Token::Word(word) if word.value == VARIADIC && word.quote_style.is_none());
     if !tokens.iter().any(is_variadic) {
@@ -67,7 +68,7 @@ pub(super) fn arrows(tokens: &mut Vec<TokenWithSpan>) {
     *tokens = patched;
 }
 
-/// Puts parentheses around `t.*` before a cast: sqlparser takes it for a whole item of a list.
+/// Parenthesizes `t.*` before a cast, which sqlparser would otherwise take as a complete list item.
 pub(super) fn cast_stars(tokens: &mut Vec<TokenWithSpan>) {
     let is_cast = |four: &[TokenWithSpan]| {
         let four = [0, 1, 2, 3].map(|at| &four[at].token);
@@ -91,7 +92,7 @@ pub(super) fn cast_stars(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Where the name of a column's part ends that begins at a token, and whether it is more than names: `a[1].f`.
+/// Returns the end of an access path such as `a[1].f`, and whether it contains subscripts.
 fn part_end(tokens: &[TokenWithSpan], from: usize) -> Option<(usize, bool)> {
     let token = |at: usize| tokens.get(at).map(|token| &token.token);
     let Some(Token::Word(_)) = token(from) else { return None };
@@ -119,7 +120,7 @@ fn part_end(tokens: &[TokenWithSpan], from: usize) -> Option<(usize, bool)> {
     }
 }
 
-/// Takes the parts of columns out of what is assigned to. Each is handed on with its tokens.
+/// Strips subscripted access paths from assignment targets and passes their tokens to `note`.
 pub(super) fn assigned(
     tokens: &mut Vec<TokenWithSpan>,
     mut note: impl FnMut(Vec<TokenWithSpan>) -> SqlResult<()>,
@@ -127,7 +128,7 @@ pub(super) fn assigned(
     if !tokens.iter().any(|token| token.token == Token::LBracket) {
         return Ok(());
     }
-    // Parentheses around, and those within which targets stand: of SET by their depth, of INSERT's list likewise.
+    // The current parenthesis depth, and the depths of the SET list and of INSERT's column list.
     let (mut depth, mut set, mut list) = (0usize, None, None);
     let mut index = 0;
     while index < tokens.len() {

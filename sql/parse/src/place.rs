@@ -1,7 +1,8 @@
-//! Where tokens stand in the text.
+//! Source positions, and side tables for clauses that sqlparser's tree cannot hold.
 //!
-//! What a statement says beyond sqlparser's tree is found by the place of a name or of one token. Never by where an expression begins
-//! or ends: some, such as `ARRAY[]`, have no place, which may cost an error its position and must not cost more.
+//! The side tables are keyed by the location of a name or a single token, never by an expression's
+//! span. Some expressions, such as `ARRAY[]`, have no span. That may leave an error without a
+//! position, but must not change a statement's meaning.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,64 +13,65 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan};
 
 use super::clause::{AsOf, ConflictKey, Excluded, Positioned, Recursion};
 
-/// Characters between two whose bytes are known.
+/// The number of characters between cached byte offsets.
 const STRIDE: usize = 256;
 
-/// Turns sqlparser's lines and columns into PostgreSQL's characters from 1.
+/// A source map from sqlparser's lines and columns to PostgreSQL's one-based character positions.
 #[derive(Clone, Debug, Default)]
 pub struct Places {
-    /// Those of the text, which its statements share.
+    /// Line and byte offsets, shared by all statements of the text.
     marks: Arc<Marks>,
-    /// Operators in order: sqlparser's tree does not hold where they are.
+    /// Sorted operator locations, which sqlparser's tree does not record.
     operators: Vec<Location>,
-    /// What an INSERT overrides.
+    /// An INSERT's OVERRIDING clause.
     overriding: Option<Overriding>,
-    /// Which time the statement reads.
+    /// The AS OF SYSTEM TIME clause.
     as_of: Option<Arc<AsOf>>,
-    /// Names after OF of row locks of the weaker kind, and whether the name stands for all tables.
+    /// FOR NO KEY UPDATE and FOR KEY SHARE: the name after OF, and whether it is a placeholder for
+    /// all tables.
     weaker_locks: Vec<(Location, bool)>,
-    /// Names that windows' definitions begin with, what their frames exclude, and whether the name is none.
+    /// Frame exclusions by base window name, and whether that name is a placeholder.
     excluded: BTreeMap<Location, (Excluded, bool)>,
-    /// Targets of ON CONFLICT that are more than columns.
+    /// ON CONFLICT targets with expressions or a predicate.
     conflict_keys: Vec<ConflictKey>,
-    /// A condition that stands for the row of a cursor.
+    /// WHERE CURRENT OF, with the location of its placeholder condition.
     positioned: Option<(Location, Positioned)>,
-    /// Parentheses that close recursive queries, with what is said behind them.
+    /// SEARCH and CYCLE clauses, by the WITH query's closing parenthesis.
     recursions: BTreeMap<Location, Recursion>,
-    /// Names behind ONLY.
+    /// Table names marked ONLY.
     only: Vec<Location>,
-    /// First columns of USING, with the name that all of them have together.
+    /// Aliases of JOIN … USING, by the first column.
     join_names: BTreeMap<Location, ast::Ident>,
-    /// What is said of the columns of a function's rows in ROWS FROM, by where its call begins.
+    /// Column definition lists in ROWS FROM, by the start of the call.
     row_columns: BTreeMap<Location, Vec<ast::TableAliasColumnDef>>,
-    /// Names of tables that are referred to, with the columns that ON DELETE SET is about.
+    /// Column lists of ON DELETE SET, by the referenced table's name.
     set_columns: BTreeMap<Location, Vec<ast::Ident>>,
-    /// Names of columns of which a part is assigned to, with the part: `a[1]`.
+    /// Assignment targets such as `a[1]`, by the column name.
     parts: BTreeMap<Location, Tree<ast::Expr>>,
 }
 
-/// What OVERRIDING says of the values of identity columns.
+/// The OVERRIDING clause, for identity columns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overriding {
-    /// SYSTEM VALUE: those that are given count.
+    /// SYSTEM VALUE: use the supplied values.
     System,
-    /// USER VALUE: those of the sequence count.
+    /// USER VALUE: use the sequence's values.
     User,
 }
 
-/// What is known of a text.
+/// An index of a text's line and byte offsets.
 #[derive(Debug, Default)]
 struct Marks {
-    /// Characters before the text, in what the client wrote.
+    /// The number of characters before this text in the client's query string.
     before: u32,
-    /// Characters of the text before each line. Empty for text that no client wrote: then nothing has a place.
+    /// The character offset of each line. Empty for generated text, which has no positions.
     lines: Vec<u32>,
-    /// The byte at which every so many characters begin ([`STRIDE`]).
+    /// The byte offset of one character in every [`STRIDE`].
     bytes: Vec<usize>,
 }
 
 impl Places {
-    /// The places of a text, before whose first character so many others stand in what the client wrote.
+    /// Indexes a text that starts `before` characters into the client's query string.
     pub(crate) fn of(text: &str, before: u32) -> Self {
         let (mut lines, mut bytes) = (vec![0], Vec::new());
         let mut count = 0;
@@ -85,12 +87,12 @@ impl Places {
         Places { marks: Arc::new(Marks { before, lines, bytes }), ..Places::default() }
     }
 
-    /// Nothing has a place.
+    /// Returns a map without positions.
     pub fn none() -> Self {
         Places::default()
     }
 
-    /// The place of the text's first character.
+    /// Returns the position of the text's first character.
     pub(crate) fn first(&self) -> u32 {
         self.marks.before + 1
     }
@@ -142,12 +144,12 @@ impl Places {
         self.as_of = Some(as_of);
     }
 
-    /// What the statement says with AS OF SYSTEM TIME.
+    /// Returns the AS OF SYSTEM TIME clause.
     pub(crate) fn as_of(&self) -> Option<Arc<AsOf>> {
         self.as_of.clone()
     }
 
-    /// What the statement says with OVERRIDING, which sqlparser does not know.
+    /// Returns the OVERRIDING clause.
     pub fn overriding(&self) -> Option<Overriding> {
         self.overriding
     }
@@ -166,12 +168,12 @@ impl Places {
         self.positioned = Some((location, positioned));
     }
 
-    /// What WHERE CURRENT OF says, if the statement has it.
+    /// Returns the WHERE CURRENT OF clause.
     pub fn positioned(&self) -> Option<&Positioned> {
         self.positioned.as_ref().map(|(_, positioned)| positioned)
     }
 
-    /// The same if this is the condition.
+    /// Returns the WHERE CURRENT OF clause, if `condition` is its placeholder.
     pub fn positioned_at(&self, condition: &ast::Expr) -> Option<&Positioned> {
         let (location, positioned) = self.positioned.as_ref()?;
         (start(condition) == *location).then_some(positioned)
@@ -182,7 +184,8 @@ impl Places {
         self.weaker_locks.push((name, all));
     }
 
-    /// If a row lock with this name after OF is of the weaker kind: whether the name stands for all tables.
+    /// Returns `Some` if the lock on `name` is FOR NO KEY UPDATE or FOR KEY SHARE. The value is
+    /// true if `name` is a placeholder for all tables.
     pub fn weaker_lock(&self, name: &ast::ObjectName) -> Option<bool> {
         let start = name.span().start;
         let found = self.weaker_locks.iter().find(|(location, _)| *location == start);
@@ -194,7 +197,7 @@ impl Places {
         self.recursions.insert(closing, recursion);
     }
 
-    /// What SEARCH and CYCLE say of a WITH query.
+    /// Returns a WITH query's SEARCH and CYCLE clauses.
     pub fn recursion(&self, cte: &ast::Cte) -> Recursion {
         let closing = cte.closing_paren_token.0.span.start;
         self.recursions.get(&closing).cloned().unwrap_or_default()
@@ -205,7 +208,7 @@ impl Places {
         self.parts.insert(column, part);
     }
 
-    /// What lies between a column that is assigned to and the part that is meant: places, and names of fields.
+    /// Returns the subscripts and field names of an assignment target.
     pub fn part(&self, column: &ast::ObjectName) -> Vec<ast::AccessExpr> {
         match self.parts.get(&column.span().start).map(|part| &**part) {
             Some(ast::Expr::CompoundFieldAccess { access_chain, .. }) => access_chain.clone(),
@@ -213,22 +216,22 @@ impl Places {
         }
     }
 
-    /// Remembers ONLY, by the name behind it.
+    /// Records that a table name is marked ONLY.
     pub(crate) fn note_only(&mut self, name: Location) {
         self.only.push(name);
     }
 
-    /// ONLY stands before the name of a table.
+    /// True if the table name is marked ONLY.
     pub fn is_only(&self, name: &ast::ObjectName) -> bool {
         !self.only.is_empty() && self.only.contains(&name.span().start)
     }
 
-    /// Remembers the name behind a join's USING, by its first column.
+    /// Records the alias of a JOIN … USING, keyed by its first column.
     pub(crate) fn note_join_name(&mut self, column: Location, name: ast::Ident) {
         self.join_names.insert(column, name);
     }
 
-    /// Remembers what is said of the columns of a call's rows in ROWS FROM.
+    /// Records a call's column definition list in ROWS FROM.
     pub(crate) fn note_row_columns(
         &mut self,
         call: Location,
@@ -237,22 +240,22 @@ impl Places {
         self.row_columns.insert(call, columns);
     }
 
-    /// What is said of the columns of a call's rows in ROWS FROM.
+    /// Returns a call's column definition list in ROWS FROM.
     pub fn row_columns(&self, call: &ast::ObjectName) -> &[ast::TableAliasColumnDef] {
         self.row_columns.get(&call.span().start).map_or(&[], Vec::as_slice)
     }
 
-    /// Remembers the columns behind ON DELETE SET NULL, by the name of the table that is referred to.
+    /// Records the columns of ON DELETE SET, keyed by the referenced table's name.
     pub(crate) fn note_set_columns(&mut self, target: Location, columns: Vec<ast::Ident>) {
         self.set_columns.insert(target, columns);
     }
 
-    /// The columns that ON DELETE SET is about; none if it is all of them.
+    /// Returns the columns of ON DELETE SET. Empty means all.
     pub(crate) fn set_columns(&self, target: &ast::ObjectName) -> &[ast::Ident] {
         self.set_columns.get(&target.span().start).map_or(&[], Vec::as_slice)
     }
 
-    /// The name of the columns that a join merges, by which only they are known.
+    /// Returns the alias of a JOIN … USING, which exposes only the merged columns.
     pub fn join_name(&self, columns: &[ast::ObjectName]) -> Option<&ast::Ident> {
         self.join_names.get(&columns.first()?.span().start)
     }
@@ -262,12 +265,13 @@ impl Places {
         self.excluded.insert(name, (excluded, is_none));
     }
 
-    /// What the frame of a definition that begins with this name leaves out, and whether the name is none.
+    /// Returns the frame exclusion recorded for a base window name, and whether the name is a
+    /// placeholder.
     pub fn excluded(&self, name: &ast::Ident) -> Option<(Excluded, bool)> {
         self.excluded.get(&name.span.start).copied()
     }
 
-    /// The byte of the places' text at which a character (from 1, of what the client wrote) begins.
+    /// Converts a one-based position in the client's query string to a byte offset in `text`.
     pub(crate) fn byte_of(&self, text: &str, position: u32) -> usize {
         let index = position.saturating_sub(self.marks.before + 1) as usize;
         let Some(before) = self.marks.bytes.get(index / STRIDE) else { return text.len() };
@@ -275,26 +279,26 @@ impl Places {
         rest.char_indices().nth(index % STRIDE).map_or(text.len(), |(byte, _)| before + byte)
     }
 
-    /// The byte of the places' text at a location.
+    /// Converts a location to a byte offset in `text`.
     pub(crate) fn byte_at(&self, text: &str, location: Location) -> usize {
         self.at(location).map_or(text.len(), |position| self.byte_of(text, position))
     }
 
-    /// The operator after an expression.
+    /// Returns the position of the operator after an expression.
     pub fn operator_after(&self, left: &ast::Expr) -> Option<u32> {
         let from = end(left);
         let index = self.operators.partition_point(|location| *location < from);
         self.operators.get(index).and_then(|location| self.at(*location))
     }
 
-    /// The operator before an expression.
+    /// Returns the position of the operator before an expression.
     pub fn operator_before(&self, right: &ast::Expr) -> Option<u32> {
         let to = start(right);
         let index = self.operators.partition_point(|location| *location < to);
         self.operators.get(index.checked_sub(1)?).and_then(|location| self.at(*location))
     }
 
-    /// The character at a location.
+    /// Converts a location to a character position.
     pub fn at(&self, location: Location) -> Option<u32> {
         let line = usize::try_from(location.line).ok()?.checked_sub(1)?;
         let before = self.marks.before + *self.marks.lines.get(line)?;
@@ -311,7 +315,7 @@ impl Places {
         self.at(span.start)
     }
 
-    /// The character behind a span.
+    /// Returns the position just after a span.
     pub fn end_of(&self, span: Span) -> Option<u32> {
         self.at(span.end)
     }
@@ -332,8 +336,8 @@ impl Places {
     }
 }
 
-/// Where an expression begins. Its span says the same, but looks at all of the expression for it: asked for every part,
-/// that would be quadratic. Here only the way down its left side is walked.
+/// Returns an expression's start by walking its left edge. `span()` traverses the whole expression,
+/// so calling it on every subexpression would be quadratic.
 fn start(expr: &ast::Expr) -> Location {
     use ast::Expr as E;
     let mut expr = expr;
@@ -405,7 +409,7 @@ fn end(expr: &ast::Expr) -> Location {
     }
 }
 
-/// The last argument of a call of arguments alone.
+/// Returns a call's last argument, if the call has no further clauses.
 fn last_argument(function: &ast::Function) -> Option<&ast::Expr> {
     if function.filter.is_some() || !function.within_group.is_empty() {
         return None;
@@ -421,7 +425,7 @@ fn last_argument(function: &ast::Function) -> Option<&ast::Expr> {
     }
 }
 
-/// The part whose span is the expression's.
+/// Returns the sole operand, if it has the same span as the expression.
 fn only_part(expr: &ast::Expr) -> Option<&ast::Expr> {
     use ast::Expr as E;
     match expr {

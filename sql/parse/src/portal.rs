@@ -43,7 +43,7 @@ pub(crate) fn declare(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
     Ok(Statement::DeclareCursor(declare))
 }
 
-/// Takes one of two words that contradict each other.
+/// Sets one of two mutually exclusive options.
 fn decide(choice: &mut Option<bool>, value: bool, both: &str) -> SqlResult<()> {
     if choice.replace(value).is_some_and(|old| old != value) {
         let text = format!("cannot specify both {both}");
@@ -81,7 +81,7 @@ pub(crate) fn fetch(cursor: &mut Cursor<'_>, only_move: bool) -> SqlResult<State
     Ok(Statement::Fetch { name: cursor.ident()?, direction, only_move })
 }
 
-/// As in PostgreSQL, a number beyond 32 bits is no count.
+/// Parses a signed count, which must fit in 32 bits as in PostgreSQL.
 fn count(cursor: &mut Cursor<'_>) -> SqlResult<i64> {
     if matches!(cursor.peek(), Some(Token::Minus | Token::Plus)) {
         let is_negative = cursor.peek() == Some(&Token::Minus);

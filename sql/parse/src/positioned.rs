@@ -1,7 +1,7 @@
-//! WHERE CURRENT OF: the row on which a cursor is. sqlparser does not know it.
+//! WHERE CURRENT OF, which sqlparser does not support.
 //!
-//! The condition becomes TRUE, and the places remember where it stands and what it means: the row's key, in parameters behind
-//! those of the client.
+//! The condition is replaced with TRUE and recorded in `Places`. The key of the cursor's row is
+//! passed in parameters after the client's.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};

@@ -1,7 +1,7 @@
-//! PL/pgSQL: variables, conditions and loops around SQL.
+//! The PL/pgSQL parser.
 //!
-//! What is SQL in it stays text, in which variables have their names: it is parsed and bound when it is its turn. So this
-//! grammar knows only where a piece of SQL ends.
+//! Embedded SQL stays as text, including variable names, and is parsed and bound when it runs. This
+//! grammar therefore only finds where each SQL fragment ends.
 
 mod block;
 mod scan;
@@ -12,14 +12,14 @@ use sql_values::error::SqlResult;
 use crate::FetchDirection;
 use scan::Reader;
 
-/// `BEGIN … END`, with what stands around it.
+/// A `BEGIN … END` block.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Block {
     /// `<<label>>`.
     pub label: Option<String>,
     /// DECLARE.
     pub declared: Vec<Declared>,
-    /// What it does.
+    /// The block's statements.
     pub steps: Vec<Step>,
     /// EXCEPTION.
     pub handlers: Vec<Handler>,
@@ -101,45 +101,45 @@ pub fn call_arguments(text: &str) -> SqlResult<Vec<Argument>> {
 /// A variable that a block declares.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Declared {
-    /// Its name.
+    /// The variable name.
     pub name: String,
-    /// What it is.
+    /// The variable's type or kind.
     pub kind: DeclaredKind,
     /// CONSTANT.
     pub is_constant: bool,
     /// NOT NULL.
     pub not_null: bool,
-    /// The expression of its first value.
+    /// The initializer expression.
     pub default: Option<String>,
     /// COLLATE, as written.
     pub collation: Option<String>,
-    /// Where it stands.
+    /// The line number.
     pub line: u32,
 }
 
-/// What a variable is.
+/// The kind of a declaration.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DeclaredKind {
-    /// Of a type, as it is written.
+    /// A type name, as source text.
     Of(String),
-    /// `name%TYPE`: as a variable, or a column.
+    /// `name%TYPE`: the type of a variable or column.
     Like(Vec<String>),
     /// `table%ROWTYPE`.
     RowOf(Vec<String>),
-    /// RECORD: a row of whatever is put there.
+    /// RECORD, which takes the type of the assigned row.
     Record,
-    /// ALIAS FOR another.
+    /// ALIAS FOR another variable.
     Alias(String),
     /// CURSOR FOR a query, with its arguments.
     Cursor(BoundCursor),
 }
 
-/// WHEN … THEN, of EXCEPTION.
+/// An exception handler.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Handler {
     /// Names of conditions, or SQLSTATEs.
     pub conditions: Vec<String>,
-    /// What is done.
+    /// The handler's statements.
     pub steps: Vec<Step>,
 }
 
@@ -148,31 +148,31 @@ pub struct Handler {
 pub struct Step {
     /// The line, from 1.
     pub line: u32,
-    /// What it does.
+    /// The statement.
     pub action: Action,
 }
 
-/// Where the rows of a loop, or of a cursor, come from.
+/// The row source of a loop or cursor.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Rows {
     /// A query.
     Query(String),
     /// EXECUTE a text, with values for its parameters.
     Execute(String, Vec<String>),
-    /// A cursor that is declared, with its arguments.
+    /// A bound cursor and its arguments.
     Cursor(String, Vec<Argument>),
 }
 
-/// Where a statement's rows go.
+/// An INTO clause.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Destination {
     /// The variables.
     pub targets: Vec<String>,
-    /// STRICT: there must be one row.
+    /// STRICT: requires exactly one row.
     pub is_strict: bool,
 }
 
-/// What a statement does.
+/// A PL/pgSQL statement.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     /// A block.
@@ -189,17 +189,17 @@ pub enum Action {
     While(Option<String>, String, Vec<Step>),
     /// FOR … IN from .. to.
     Count {
-        /// Its label.
+        /// The loop label.
         label: Option<String>,
         /// The variable, which the loop declares.
         variable: String,
         /// REVERSE.
         is_reverse: bool,
-        /// From, to, and BY.
+        /// The start and end expressions.
         bounds: [String; 2],
         /// BY.
         step: Option<String>,
-        /// What is done each time.
+        /// The loop body.
         steps: Vec<Step>,
     },
     /// FOR … IN rows.
@@ -208,7 +208,7 @@ pub enum Action {
     Elements(Option<String>, Vec<String>, (String, usize), Vec<Step>),
     /// EXIT, with its label and WHEN.
     Exit(Option<String>, Option<String>),
-    /// CONTINUE, likewise.
+    /// CONTINUE, with its label and WHEN.
     Continue(Option<String>, Option<String>),
     /// RETURN.
     Return(Option<String>),
@@ -220,13 +220,13 @@ pub enum Action {
     Raise(Raise),
     /// ASSERT, with its message.
     Assert(String, Option<String>),
-    /// PERFORM: a query whose rows nobody wants.
+    /// PERFORM: runs a query and discards its rows.
     Perform(String),
     /// A statement of SQL.
     Sql(String, Option<Destination>),
     /// EXECUTE, with USING.
     Execute(String, Vec<String>, Option<Destination>),
-    /// GET DIAGNOSTICS: variables and what they get; STACKED ones are an error's.
+    /// GET DIAGNOSTICS: the STACKED flag, and pairs of variable and item.
     Diagnostics(bool, Vec<(String, String)>),
     /// OPEN: the cursor, its rows, and false with NO SCROLL.
     Open(String, Rows, bool),
@@ -241,15 +241,16 @@ pub enum Action {
 /// RAISE.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Raise {
-    /// In lower case; none raises the present error again, if nothing else is said.
+    /// The lowercase level. A RAISE without a level or any other clause re-raises the current
+    /// error.
     pub level: Option<String>,
-    /// What is said, with `%` for each argument.
+    /// The message format, with `%` for each argument.
     pub format: Option<String>,
     /// The arguments.
     pub args: Vec<String>,
     /// The name of a condition, or SQLSTATE.
     pub condition: Option<String>,
-    /// USING: what is said of what.
+    /// The USING options: names and expressions.
     pub options: Vec<(String, String)>,
 }
 

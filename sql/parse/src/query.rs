@@ -1,4 +1,4 @@
-//! Queries: sqlparser's.
+//! Parses queries with sqlparser.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::stack::Tree;
@@ -10,7 +10,7 @@ use super::cursor::Cursor;
 use super::source::Source;
 use super::statement::{Expression, Parsed, Query, QueryKind, Statement};
 
-/// Parses EXECUTE, behind its first word.
+/// Parses EXECUTE, after its keyword.
 pub(crate) fn execute(cursor: &mut Cursor<'_>) -> SqlResult<Statement> {
     let name = cursor.ident()?;
     let rest = cursor.rest();
@@ -58,7 +58,7 @@ pub(crate) fn parse(
     Ok(Query { kind, ast, places: source.places.clone() })
 }
 
-/// CALL: the rows of a procedure, which are one or none.
+/// Parses CALL as a SELECT from the procedure, which yields at most one row.
 pub(crate) fn call(cursor: &mut Cursor<'_>) -> SqlResult<Query> {
     let Some(first) = cursor.rest().first() else { return Err(cursor.error()) };
     if cursor.rest().last().is_none_or(|last| last.token != Token::RParen) {
@@ -83,12 +83,12 @@ fn kind_of(body: &SetExpr) -> QueryKind {
     }
 }
 
-/// The rest is a query with its own text.
+/// Parses the remaining tokens as a nested query and keeps its source text.
 pub(crate) fn inner(cursor: &mut Cursor<'_>) -> SqlResult<Box<Parsed>> {
     let rest = cursor.rest();
     let (Some(first), Some(last)) = (rest.first(), rest.last()) else { return Err(cursor.error()) };
     let text = cursor.source.slice(first, last);
-    // TABLE t: read again, its columns are to be found.
+    // Expand `TABLE t`, so that the saved text has a select list when it is parsed again.
     let text = match text.split_at_checked("table".len()) {
         Some((word, table)) if word.eq_ignore_ascii_case("table") => {
             format!("SELECT * FROM{table}")

@@ -1,5 +1,5 @@
-//! SEARCH and CYCLE behind a WITH query, which sqlparser does not know: they are taken away, and the places remember them by
-//! the parenthesis that closes the query.
+//! The SEARCH and CYCLE clauses of WITH queries, which sqlparser does not support. They are removed
+//! and recorded in `Places`, keyed by the query's closing parenthesis.
 
 use sqlparser::ast::Value;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
@@ -8,7 +8,7 @@ use super::clause::{Cycle, Recursion, Search};
 use super::name::fold_text;
 use super::place::Places;
 
-/// Takes the clauses of a statement.
+/// Extracts a statement's SEARCH and CYCLE clauses.
 pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     let clause = |at: usize| {
         let closes = tokens[at].token == Token::RParen;
@@ -29,7 +29,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     });
 }
 
-/// The clauses that begin here, and how many tokens they have.
+/// Parses the clauses at the start of `tokens` and returns them with their token count.
 fn read(tokens: &[TokenWithSpan]) -> Option<(Recursion, usize)> {
     let mut reader = Reader { tokens, at: 0 };
     let mut recursion = Recursion::default();
@@ -65,7 +65,7 @@ impl Reader<'_> {
         found
     }
 
-    /// A clause begins with this word here.
+    /// Consumes a clause's keyword, if it is next, and returns its location.
     fn begin(&mut self, word: &str) -> Option<Location> {
         let place = self.tokens.get(self.at)?.span.start;
         self.eat(word).then_some(place)

@@ -1,4 +1,5 @@
-//! What PostgreSQL's grammar has and ours has not: it is refused by its name (0A000), and not as a mistake of whoever wrote it.
+//! Reports valid PostgreSQL syntax that Meridian lacks as an unsupported feature (0A000) instead of
+//! a syntax error.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -6,12 +7,12 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use super::cursor::Cursor;
 use super::statement::Statement;
 
-/// What PostgreSQL makes, changes and drops, by the first word of its kind.
+/// The first keywords of object kinds in PostgreSQL's CREATE, ALTER and DROP.
 const OBJECTS: &str = "access aggregate cast constraint conversion default event extension foreign function group language large \
     materialized operator or owned policy procedural procedure publication role routine rule server statistics subscription system \
     tablespace text transform trusted user";
 
-/// A statement that is not here, by its first two words.
+/// Returns an unsupported statement, named by its first two words.
 pub(super) fn object(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Statement> {
     let error = cursor.error();
     let what = cursor.ident()?;
@@ -21,8 +22,8 @@ pub(super) fn object(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Statement
     Ok(Statement::Unsupported(format!("{word} {what}").to_ascii_uppercase()))
 }
 
-/// Features by what tells them. Words follow each other; `_` is any token, `…` any number of them, and `|` stands between choices.
-/// All begin with the statement.
+/// Token patterns of unsupported features, anchored at the start of the statement. `_` matches any
+/// token, `…` matches any number of tokens, and `|` separates alternatives.
 const FEATURES: [(&str, &str); 7] = [
     ("… xmlelement|xmlexists|xmlforest|xmlparse|xmlpi|xmlroot|xmlserialize|xmltable (", "XML"),
     ("create … table … of", "a table of a type"),
@@ -48,7 +49,7 @@ fn fits(token: &Token, choice: &str) -> bool {
     }
 }
 
-/// Each run of words is taken where it stands first.
+/// True if the tokens match `pattern`. Each run of words matches at its first occurrence.
 fn tells(pattern: &str, mut tokens: &[TokenWithSpan]) -> bool {
     for (number, run) in pattern.split('…').enumerate() {
         let run: Vec<&str> = run.split_whitespace().collect();
@@ -66,7 +67,7 @@ fn tells(pattern: &str, mut tokens: &[TokenWithSpan]) -> bool {
     true
 }
 
-/// What is said of a statement that did not parse: its error, unless that is of its syntax and it has one of these features.
+/// Replaces a syntax error with an unsupported-feature error if the statement matches `FEATURES`.
 pub(super) fn explained(error: SqlError, tokens: impl FnOnce() -> Vec<TokenWithSpan>) -> SqlError {
     if error.state != SqlState::SYNTAX_ERROR || !error.message.starts_with("syntax error") {
         return error;

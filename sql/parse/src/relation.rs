@@ -52,7 +52,7 @@ pub fn mentions_column(text: &str, name: &str) -> bool {
     column_spans(text, name).is_ok_and(|spans| !spans.is_empty())
 }
 
-/// An expression over a table's columns, after one of them was renamed.
+/// Renames a column in an expression's text.
 pub fn with_column_renamed(text: &str, from: &str, to: &str) -> SqlResult<String> {
     let places = Places::of(text, 0);
     let edit = |span| Some((places.of_span(span)?, (places.end_of(span)?, quoted_identifier(to))));
@@ -65,7 +65,7 @@ pub fn normalized_expression(text: &str) -> SqlResult<String> {
     Ok(plainly(&crate::parse_expression(text)?.ast))
 }
 
-/// An expression as it is kept: names in lower case, and quoted only where they must be.
+/// Formats an expression for storage, with folded names that are quoted only where necessary.
 pub(crate) fn plainly(expr: &Expr) -> String {
     let mut expr = expr.clone();
     let plain = |ident: &mut ast::Ident| {
@@ -85,7 +85,7 @@ pub(crate) fn plainly(expr: &Expr) -> String {
                     }
                 }
             }
-            // An ordinary call, for which sqlparser has an expression of its own.
+            // sqlparser has a special node for this ordinary function call.
             Expr::Substring { expr, substring_from, substring_for, special: true, shorthand } => {
                 let name = if *shorthand { "substr" } else { "substring" };
                 let args = [Some(&*expr), substring_from.as_ref(), substring_for.as_ref()];

@@ -1,4 +1,4 @@
-//! What sqlparser does not read, written as something that it does and that means the same.
+//! Rewrites syntax that sqlparser lacks into equivalent syntax that it accepts.
 
 use sqlparser::ast::Expr;
 use sqlparser::keywords::Keyword;
@@ -8,10 +8,10 @@ use super::dialect::subquery::is_word;
 use super::name::is_marker;
 use super::parts::is;
 
-/// The name of the key that DISTINCT behind GROUP BY is written as.
+/// The marker key that represents GROUP BY DISTINCT.
 const DISTINCT_SETS: &str = "distinct sets";
 
-/// Whether a GROUP BY says DISTINCT, and what it groups by.
+/// Returns whether a GROUP BY has DISTINCT, and its real keys.
 pub fn distinct_sets(keys: &[Expr]) -> (bool, &[Expr]) {
     match keys {
         [Expr::Identifier(first), rest @ ..] if is_marker(first, DISTINCT_SETS) => (true, rest),
@@ -19,10 +19,10 @@ pub fn distinct_sets(keys: &[Expr]) -> (bool, &[Expr]) {
     }
 }
 
-/// Grouping sets within grouping sets are as good as their parts, ALL says what is so anyway, and DISTINCT becomes a first key
-/// ([`distinct_sets`]).
+/// Flattens nested GROUPING SETS, drops the redundant ALL, and turns DISTINCT into a leading marker
+/// key ([`distinct_sets`]).
 pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
-    // Parentheses that are open: whether they are those of grouping sets, and whether they are left out.
+    // For each open parenthesis: whether it belongs to GROUPING SETS, and whether it is dropped.
     let mut open: Vec<(bool, bool)> = Vec::new();
     let mut kept: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     let mut rest = std::mem::take(tokens).into_iter().peekable();
@@ -64,7 +64,8 @@ pub(super) fn grouping(tokens: &mut Vec<TokenWithSpan>) {
     *tokens = kept;
 }
 
-/// Writes `FETCH FIRST (a + 1) ROWS` as `LIMIT (a + 1) FETCH FIRST ROWS`: sqlparser takes only a constant there.
+/// Rewrites `FETCH FIRST (a + 1) ROWS` as `LIMIT (a + 1) FETCH FIRST ROWS`, because sqlparser
+/// accepts only a constant count.
 pub(super) fn fetched(tokens: &mut Vec<TokenWithSpan>) {
     let begins = |three: &[TokenWithSpan]| {
         is(three.first(), Keyword::FETCH)
@@ -75,7 +76,7 @@ pub(super) fn fetched(tokens: &mut Vec<TokenWithSpan>) {
         return;
     }
     let written = std::mem::take(tokens);
-    // For each parenthesis that is open, the words that are to follow it.
+    // For each open parenthesis, the tokens to emit after it closes.
     let mut open: Vec<&[TokenWithSpan]> = Vec::new();
     let mut rest = &written[..];
     while let Some(token) = rest.first() {
@@ -119,7 +120,7 @@ pub(super) fn similar(tokens: &mut [TokenWithSpan]) {
     }
 }
 
-/// Writes `COLLATION FOR (x)` as the call that it is.
+/// Rewrites `COLLATION FOR (x)` as `pg_collation_for(x)`.
 pub(super) fn collation_for(tokens: &mut Vec<TokenWithSpan>) {
     let is_it = |three: &[TokenWithSpan]| {
         is(three.first(), Keyword::COLLATION)
@@ -141,12 +142,13 @@ pub(super) fn collation_for(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Gives a SELECT of no columns a row to read, if it names none: sqlparser takes an empty list only before FROM.
+/// Adds a one-row FROM clause to a SELECT with neither columns nor FROM. sqlparser accepts an empty
+/// select list only before FROM.
 pub(super) fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
     use Keyword::*;
     const BEHIND: [Keyword; 10] =
         [UNION, INTERSECT, EXCEPT, WHERE, GROUP, HAVING, ORDER, LIMIT, OFFSET, FETCH];
-    // Behind AS it is a column's name, but for the first one: that of CREATE VIEW, say.
+    // SELECT after AS is a column alias, unless it is the first SELECT, as in CREATE VIEW.
     let first = tokens.iter().position(|token| is(Some(token), SELECT));
     let is_empty = |tokens: &[TokenWithSpan], at: usize| {
         let is_name = |before: &TokenWithSpan| {
@@ -181,7 +183,7 @@ pub(super) fn empty_lists(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Names functions' rows that have columns but no name, `f(…) AS (a int)`, as their functions.
+/// Inserts the function's name as the missing table alias in `f(…) AS (a int)`.
 pub(super) fn unnamed(tokens: &mut Vec<TokenWithSpan>) {
     const QUERIES: [Keyword; 9] = [
         Keyword::SELECT,
@@ -273,7 +275,7 @@ pub(super) fn constants(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// Joined tables that a MERGE reads stand in parentheses: its own condition is the last.
+/// Parenthesizes a join in MERGE's USING clause. The last ON is MERGE's own condition.
 pub(super) fn merged(tokens: &mut Vec<TokenWithSpan>) {
     if !tokens.first().is_some_and(|first| is_word(&first.token, Keyword::MERGE)) {
         return;
@@ -300,7 +302,8 @@ pub(super) fn merged(tokens: &mut Vec<TokenWithSpan>) {
     }
 }
 
-/// `INSERT DEFAULT VALUES`, of a MERGE, as a row that says a default: the other columns have theirs anyway.
+/// Rewrites MERGE's `INSERT DEFAULT VALUES` as `INSERT VALUES (DEFAULT)`. The omitted columns take
+/// their defaults too.
 pub(super) fn defaults(tokens: &mut Vec<TokenWithSpan>) {
     if !tokens.first().is_some_and(|first| is_word(&first.token, Keyword::MERGE)) {
         return;

@@ -1,19 +1,19 @@
-//! Row locks: PostgreSQL's clauses, brought into the form that sqlparser knows.
+//! Rewrites PostgreSQL's row locking clauses into forms that sqlparser accepts.
 //!
-//! sqlparser has FOR UPDATE and FOR SHARE, with one name after OF. So `FOR UPDATE OF a, b NOWAIT` becomes a clause for each
-//! name, `FOR NO KEY UPDATE` and `FOR KEY SHARE` become the stronger clause of their kind, and the places remember by the
-//! location of the name after OF that the weaker one was meant. Where there is no OF a name that stands for all tables is
-//! put in.
+//! sqlparser supports only FOR UPDATE and FOR SHARE, with one name after OF.
+//! `FOR UPDATE OF a, b NOWAIT` therefore becomes one clause per name. `FOR NO KEY UPDATE` and
+//! `FOR KEY SHARE` become their stronger counterparts, and `Places` records the weaker mode under
+//! the name after OF. Without OF, a placeholder name for all tables is inserted.
 
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use super::place::Places;
 
-/// A clause as it is written.
+/// A locking clause before rewriting.
 struct Clause {
-    /// The tokens that it has.
+    /// The total number of tokens.
     length: usize,
-    /// Those before OF.
+    /// The number of tokens before OF.
     words: usize,
     update: bool,
     weaker: bool,
@@ -39,7 +39,7 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
         let word = |word: &str| TokenWithSpan::new(Token::make_keyword(word), span);
         let all = clause.names.is_empty();
         let names = match all {
-            // At the last word: the statement's text ends where its last token does.
+            // Use the last word's span, because a statement's text ends at its last token.
             true => {
                 let span = tokens[index + clause.words - 1].span;
                 vec![vec![TokenWithSpan::new(Token::make_word("all", Some('"')), span)]]
@@ -64,7 +64,8 @@ pub(super) fn patch(tokens: &mut Vec<TokenWithSpan>, places: &mut Places) {
     }
 }
 
-/// The clause that begins here, if one does. What is wrong in it is left for the parser to tell.
+/// Matches a locking clause at the start of `tokens`. Leaves malformed ones for the parser to
+/// report.
 fn read(tokens: &[TokenWithSpan]) -> Option<Clause> {
     let is = |at: usize, word: &str| match tokens.get(at).map(|token| &token.token) {
         Some(Token::Word(found)) => {

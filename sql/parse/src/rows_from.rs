@@ -1,5 +1,5 @@
-//! ROWS FROM: functions side by side. It becomes a function of their calls, and what is said of the columns of one's rows, which
-//! sqlparser does not read there, goes to the places.
+//! ROWS FROM, which is rewritten as a call of a marker function. Its column definition lists, which
+//! sqlparser cannot parse there, move to `Places`.
 
 use sql_values::error::SqlResult;
 use sqlparser::keywords::Keyword;
@@ -7,7 +7,7 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Word};
 
 use super::parts::is;
 
-/// The name of the function that `ROWS FROM (f(…), g(…))` is written as, with the calls as its arguments.
+/// The marker function for `ROWS FROM (f(…), g(…))`. The calls become its arguments.
 pub const ROWS_FROM: &str = "rows from";
 
 fn is_rows_from(token: &TokenWithSpan) -> bool {
@@ -15,7 +15,8 @@ fn is_rows_from(token: &TokenWithSpan) -> bool {
         Token::Word(Word { value, quote_style: None, .. }) if value == ROWS_FROM)
 }
 
-/// Takes away `AS (a int, b text)` behind each of the calls, and hands it on as that of a table, with where the call begins.
+/// Extracts each call's `AS (a int, b text)` and passes it to `note` as an aliased table, with the
+/// call's location.
 pub(super) fn columns(
     tokens: &mut Vec<TokenWithSpan>,
     mut note: impl FnMut(Location, Vec<TokenWithSpan>) -> SqlResult<()>,
@@ -51,7 +52,7 @@ pub(super) fn columns(
     Ok(())
 }
 
-/// Takes the columns away that begin there.
+/// Removes the column definition list at `at` and returns it as the tokens of an aliased table.
 fn said(tokens: &mut Vec<TokenWithSpan>, at: usize) -> Vec<TokenWithSpan> {
     let mut depth = 0usize;
     let ends = |token: &TokenWithSpan| {

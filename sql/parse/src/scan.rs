@@ -1,29 +1,29 @@
-//! Where a long text can be cut without cutting a token, so that it is read in pieces.
+//! Splits long texts at token boundaries, so that they can be tokenized in chunks.
 //!
-//! sqlparser reads a text into one vector with a token for every blank, and a token is a hundred times as large as that.
-//! Read in pieces, only what counts is kept. A cut is behind a blank, a parenthesis, a comma or a semicolon that is not
-//! quoted and in no comment: none of them is a part of another token. Literals with escapes are parts by themselves, which others read
-//! ([`super::escapes`]).
+//! sqlparser emits a token for every space, about a hundred times its size. Chunking lets the
+//! caller drop those tokens early. A split follows whitespace, a parenthesis, a comma or a
+//! semicolon outside quotes and comments, none of which can be part of a longer token. Literals
+//! with escapes are lexed separately by [`super::escapes`].
 
 use super::escapes;
 
-/// Bytes of text that are read at a time, if they can be cut there.
+/// Target chunk size in bytes.
 pub(super) const PIECE: usize = 64 << 10;
 
-/// A part of a text.
+/// A chunk of text.
 pub(crate) struct Part {
-    /// The byte after its last.
+    /// The exclusive end offset.
     pub(crate) end: usize,
-    /// How many tokens it has at most.
+    /// An upper bound on the token count.
     pub(crate) tokens: usize,
 }
 
-/// The part of a text that begins at a byte, which is its first or one after a cut.
+/// Returns the chunk that starts at `from`, which must be zero or a split point.
 pub(crate) fn part(text: &str, from: usize) -> Part {
     let bytes = text.as_bytes();
     let mut at = from;
     let mut tokens = 0;
-    // Whether the character before is a part of a word, which `$` and E then go on with.
+    // Inside a word, `$` and `E` do not start a literal.
     let mut in_word = false;
     while let Some(&byte) = bytes.get(at) {
         tokens += 1;
@@ -55,7 +55,8 @@ pub(crate) fn part(text: &str, from: usize) -> Part {
     Part { end: text.len(), tokens }
 }
 
-/// The length of what begins with a quote, to its other one; two are one within. All of the text if there is none.
+/// Returns the length of a quoted token, where a doubled quote is an escape. An unterminated token
+/// extends to the end.
 fn quoted(text: &[u8], quote: u8) -> usize {
     let mut at = 1;
     while let Some(&byte) = text.get(at) {
@@ -70,7 +71,7 @@ fn quoted(text: &[u8], quote: u8) -> usize {
     text.len()
 }
 
-/// The length of a comment, which may hold others.
+/// Returns the length of a possibly nested block comment.
 fn comment(text: &[u8]) -> usize {
     let mut depth = 0usize;
     let mut at = 0;
@@ -108,7 +109,7 @@ fn dollar_quoted(text: &[u8]) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// All cuts of a text, as if every piece were short.
+    /// Splits a text at its first split point, by prepending a full chunk.
     fn cuts(text: &str) -> Vec<&str> {
         let long = format!("{}{text}", "x".repeat(PIECE));
         let Part { end, .. } = part(&long, 0);
@@ -119,13 +120,13 @@ mod tests {
     #[test]
     fn nothing_is_cut_within_a_token() {
         assert_eq!(cuts("'a, b' c"), ["'a, b' ", "c"]);
-        // Before what has escapes.
+        // A chunk ends before a literal with escapes.
         assert_eq!(cuts("+E'\\', b' c"), ["+", "E'\\', b' c"]);
         assert_eq!(cuts("+U&'a', b' c"), ["+", "U&'a', b' c"]);
-        // A word that ends with e is no mark of escapes.
+        // An `e` at the end of a word does not start an escape string.
         assert_eq!(cuts("e'\\', b'"), ["e'\\',", " b'"]);
         assert_eq!(cuts("+$a$ $$, $a$, c"), ["+$a$ $$, $a$,", " c"]);
-        // Within a word a dollar begins nothing.
+        // A `$` inside a word does not start a dollar quote.
         assert_eq!(cuts("$a, b$a, c"), ["$a,", " b$a, c"]);
         assert_eq!(cuts("+$1, c"), ["+$1,", " c"]);
         assert_eq!(cuts("+--, b\n, c"), ["+--, b\n", ", c"]);

@@ -1,11 +1,11 @@
-//! A text of statements, each parsed when its turn comes.
+//! Multi-statement query strings, parsed with bounded memory.
 //!
-//! All of a text is parsed before any of it runs, because a syntax error in its last statement keeps the first from
-//! running. But a tree is a thousand times as large as its text at worst, and a text may have a million statements. So
-//! only the trees of a text's beginning are kept from that; all others are dropped, and made again one by one.
+//! The whole text is parsed first, because a syntax error in any statement must prevent all of them
+//! from running. A tree can be a thousand times the size of its text, and a text may have a million
+//! statements. Only the first trees are therefore kept, and the rest are parsed again on demand.
 //!
-//! What tokens and trees hold is counted before they are there, against the node's memory and not the statement's: nobody
-//! chooses their size by `work_mem`. A tree's count stays as long as the tree does.
+//! Memory for tokens and trees is reserved before allocation and held for the tree's lifetime. It
+//! is charged to the node rather than the statement, because `work_mem` does not govern its size.
 
 use std::collections::VecDeque;
 
@@ -20,36 +20,36 @@ use super::place::Places;
 use super::source::Text;
 use super::statement::{Held, Parsed};
 
-/// Bytes of text whose trees are kept. The first statement's always is.
+/// Trees are kept for this many bytes of text, and always for the first statement.
 const KEPT_TEXT: usize = 16 << 10;
 
-/// Bytes that the tree and the plan take for a token of a statement, at most: of `VALUES (1), (1)` and the like.
+/// Worst-case bytes of tree and plan per token, as in `VALUES (1), (1)`.
 const TREE_BYTES: usize = 512;
 
-/// Bytes that they take for a SELECT or VALUES beside.
+/// Additional bytes per SELECT or VALUES.
 const SELECT_BYTES: usize = 16 << 10;
 
-/// The statements of a text that are still to come.
+/// The remaining statements of a query string.
 pub struct Script {
     text: String,
     pool: Pool,
-    /// The next ones.
+    /// The next statements, already parsed.
     parsed: VecDeque<Parsed>,
-    /// Those after them.
+    /// The following statements, to be parsed again.
     later: VecDeque<Later>,
 }
 
-/// Where a statement stands.
+/// The location of a statement in the text.
 struct Later {
-    /// Its first byte, and the one after its semicolon, or its last.
+    /// The byte range, including any semicolon.
     from: usize,
     to: usize,
-    /// Characters before it.
+    /// The number of characters before the statement.
     before: u32,
 }
 
 impl Script {
-    /// Nothing to run.
+    /// Returns a script without statements.
     pub fn empty() -> Script {
         Script {
             text: String::new(),
@@ -59,11 +59,13 @@ impl Script {
         }
     }
 
-    /// Reads a text of any number of statements; empty ones are left out. Either all of them parse or none. What the
-    /// trees take comes from the pool.
+    /// Parses any number of statements, skipping empty ones, and charges their trees to `pool`. An
+    /// error in any statement fails the whole text.
     ///
     /// # Errors
-    /// The first syntax error; 54000 or 54001 of what is too large; 53200 where the memory does not suffice.
+    ///
+    /// The first syntax error, 54000 or 54001 for an oversized statement, or 53200 if memory runs
+    /// out.
     pub fn read(text: &str, pool: &Pool) -> SqlResult<Script> {
         Script::read_with(text, pool, no_empty_identifier)
     }
@@ -109,7 +111,8 @@ impl Script {
             (Some(first), Some(last)) => source.slice(first, last).to_owned(),
             _ => String::new(),
         };
-        // The parser uses the tokens up: only a statement that fails is cut into them again.
+        // Parsing consumes the tokens, so a failed statement is tokenized again to classify its
+        // error.
         let again = || {
             let read = Text::read(&text, 0, &mut self.pool.reserve());
             read.ok()
@@ -154,7 +157,7 @@ fn no_empty_identifier(tokens: &[TokenWithSpan], places: &Places) -> SqlResult<(
     Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(places.of_span(empty.span)))
 }
 
-/// About the bytes of a statement's tree and plan, told from its tokens.
+/// Estimates the size of a statement's tree and plan from its tokens.
 fn bytes_of(tokens: &[TokenWithSpan]) -> usize {
     let is_select = |token: &&TokenWithSpan| {
         is_word(&token.token, Keyword::SELECT) || is_word(&token.token, Keyword::VALUES)

@@ -1,8 +1,8 @@
-//! Texts that descriptors keep, as people read them now: expressions, and the queries of views.
+//! Formats stored expressions and view queries for display.
 //!
-//! A text is changed in places, and stays as it was written otherwise. What a view's query says in short (`*`, columns without
-//! their table) is written out when the view is made; tables are called what they are called when it is shown. Its
-//! clauses stand where PostgreSQL puts them.
+//! The original text is preserved except for targeted edits. Stars and unqualified columns are
+//! expanded when a view is created. On display, tables get their current names and clauses get
+//! PostgreSQL's layout.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -17,22 +17,21 @@ use crate::name::object;
 use crate::place::Places;
 use crate::source::{Source, Text};
 
-/// What is to stand in a text instead of what stands there: by the character (from 1) at which it begins, up to behind its last
-/// one.
+/// Text replacements: maps a one-based start character to the exclusive end and the new text.
 pub type Edits = BTreeMap<u32, (u32, String)>;
 
-/// What a table is called now.
+/// The current names of a table and its columns.
 #[derive(Clone, Debug, Default)]
 pub struct Called {
-    /// Its name, as SQL writes it.
+    /// The table name as SQL text.
     pub name: String,
-    /// The name that the query goes by, if that is another.
+    /// The name that the query uses, if it differs.
     pub alias: Option<String>,
-    /// Its columns by the names that the query has for them, if one has another now.
+    /// The column names that the query uses, if any column has been renamed.
     pub columns: Vec<String>,
 }
 
-/// A text with its edits.
+/// Applies edits to a text.
 pub fn edited(text: &str, edits: &Edits) -> String {
     let bytes: Vec<usize> = text.char_indices().map(|(byte, _)| byte).collect();
     let byte_of = |character: u32| {
@@ -42,7 +41,7 @@ pub fn edited(text: &str, edits: &Edits) -> String {
     let (mut result, mut copied) = (String::with_capacity(text.len()), 0);
     for (from, (to, new)) in edits {
         let (start, end) = (byte_of(*from), byte_of(*to));
-        // An edit within another has nothing to say.
+        // Skip an edit that starts inside an earlier one.
         if start >= copied {
             result.push_str(&text[copied..start]);
             result.push_str(new);
@@ -53,11 +52,11 @@ pub fn edited(text: &str, edits: &Edits) -> String {
     result
 }
 
-/// Finds names in a tree.
+/// Collects edits for the table names in a tree.
 struct Names<'a> {
     places: &'a Places,
     edits: Edits,
-    /// WITH queries, which are no tables.
+    /// Names of WITH queries, which must not be treated as tables.
     queries: Vec<String>,
     table: &'a mut dyn FnMut(&Name) -> Option<Called>,
 }
@@ -113,7 +112,7 @@ impl Visitor for Names<'_> {
     }
 }
 
-/// A statement with literals where it has parameters, counted from one.
+/// Replaces a statement's parameters, numbered from one, with literals.
 pub fn with_literals(
     text: &str,
     literal: &mut dyn FnMut(usize) -> Option<String>,
@@ -134,7 +133,7 @@ pub fn with_literals(
     Ok(edited(text, &edits))
 }
 
-/// A view's query with the names that its tables have now, laid out.
+/// Formats a view's query, using current table names.
 pub fn shown_query(
     text: &str,
     table: &mut dyn FnMut(&Name) -> Option<Called>,
@@ -154,7 +153,7 @@ fn names_in(
     names.edits
 }
 
-/// Clauses with what PostgreSQL writes before them.
+/// Clause keywords and PostgreSQL's formatting of each.
 const CLAUSES: [(&str, &str); 13] = [
     ("from", "\n   FROM "),
     ("where", "\n  WHERE "),
@@ -171,10 +170,10 @@ const CLAUSES: [(&str, &str); 13] = [
     ("for key share", "\n FOR KEY SHARE "),
 ];
 
-/// Words that put several queries together: such a text stays as it is.
+/// Queries that contain these keywords are not reformatted.
 const COMBINED: [&str; 4] = ["union", "intersect", "except", "with"];
 
-/// A SELECT with its clauses on lines of their own.
+/// Formats a SELECT with one clause per line.
 fn laid_out(text: &str) -> SqlResult<String> {
     let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
     let plain = || format!(" {};", text.trim());
@@ -211,7 +210,7 @@ fn laid_out(text: &str) -> SqlResult<String> {
                 start = at + 1;
             }
             _ if depth == 0 => {
-                // IS DISTINCT FROM is no clause.
+                // The FROM in IS DISTINCT FROM does not start a clause.
                 let found = CLAUSES.iter().find(|(words, _)| is(at, words));
                 let found = found.filter(|_| !is_word(tokens.get(at - 1), "distinct"));
                 if let Some((words, before)) = found {
@@ -232,7 +231,7 @@ fn laid_out(text: &str) -> SqlResult<String> {
     Ok(result)
 }
 
-/// Conditions stand in parentheses.
+/// Parenthesizes WHERE and HAVING conditions.
 fn in_clause(clause: &str, text: &str) -> String {
     let is_condition = matches!(clause, "where" | "having");
     let is_bare = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte));
@@ -242,7 +241,7 @@ fn in_clause(clause: &str, text: &str) -> String {
     }
 }
 
-/// An expression with its types called what PostgreSQL calls them, where it casts.
+/// Rewrites the types in casts to PostgreSQL's canonical names.
 pub fn with_type_names(text: &str) -> SqlResult<String> {
     if !text.contains("::") {
         return Ok(text.to_owned());
@@ -275,10 +274,10 @@ pub fn with_type_names(text: &str) -> SqlResult<String> {
     Ok(edited(text, &edits))
 }
 
-/// Tokens of `timestamp(3) with time zone[]`.
+/// The token count of the longest type name, `timestamp(3) with time zone[]`.
 const LONGEST_TYPE: usize = 9;
 
-/// An expression without parentheses around all of it.
+/// Strips an expression's outer parentheses.
 pub fn without_parentheses(text: &str) -> &str {
     let mut text = text.trim();
     while is_enclosed(text) {
@@ -287,7 +286,7 @@ pub fn without_parentheses(text: &str) -> &str {
     text
 }
 
-/// One pair of parentheses is around all of it, for sure.
+/// True if one pair of parentheses certainly encloses the whole text.
 fn is_enclosed(text: &str) -> bool {
     let (mut depth, mut quote) = (0, None);
     let closes = text.char_indices().find_map(|(at, c)| {
@@ -300,7 +299,7 @@ fn is_enclosed(text: &str) -> bool {
         }
         (depth == 0).then_some(at)
     });
-    // Of strings that escape quotes in ways of their own nothing is known.
+    // The scan does not understand backslash escapes or dollar quotes, so be conservative.
     text.starts_with('(') && !text.contains(['\\', '$']) && closes == Some(text.len() - 1)
 }
 

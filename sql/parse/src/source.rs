@@ -1,4 +1,4 @@
-//! A text as tokens: cut into statements, bounded, patched, and asked where its errors are.
+//! Tokenizes a text, splits it into statements, applies limits and rewrites, and locates errors.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ use super::{foreign, storage};
 /// The longest text that is parsed, in bytes.
 pub(crate) const MAX_TEXT: usize = 16 << 20;
 
-/// Makes sqlparser keep to the bounds of our own recursions: it grows the stack by itself, with less to spare.
+/// Gives sqlparser Meridian's stack growth settings. Its defaults leave less headroom.
 fn instruct_parser() {
     recursive::set_minimum_stack_size(RED);
     recursive::set_stack_allocation_size(PIECE);
@@ -42,13 +42,13 @@ fn instruct_parser() {
 pub(crate) struct Text<'a> {
     pub(crate) text: &'a str,
     pub(crate) places: Places,
-    /// Those of each statement; of the last one there is no semicolon.
+    /// Each statement's tokens. The last statement has no semicolon.
     pub(crate) pieces: Vec<Piece>,
 }
 
 impl<'a> Text<'a> {
-    /// Reads a text, before whose first character so many others stand in what the client wrote. The memory of the
-    /// tokens is counted.
+    /// Tokenizes a text that starts `before` characters into the client's query string. Charges the
+    /// tokens to `held`.
     pub(crate) fn read(text: &'a str, before: u32, held: &mut Reservation) -> SqlResult<Self> {
         if text.len() > MAX_TEXT {
             return Err(SqlError::new(
@@ -91,7 +91,7 @@ impl<'a> Text<'a> {
         Ok(Text { text, places, pieces })
     }
 
-    /// One of its statements, whose tokens are bounded and patched.
+    /// Checks the limits for one statement's tokens and applies all rewrites.
     pub(crate) fn source(&self, tokens: &mut Vec<TokenWithSpan>) -> SqlResult<Source<'a>> {
         let mut places = self.places.clone();
         bounds::check(tokens, &places)?;
@@ -146,7 +146,7 @@ impl<'a> Text<'a> {
     }
 }
 
-/// Where a statement's tokens come from.
+/// A statement's source text and positions.
 pub(crate) struct Source<'a> {
     text: &'a str,
     pub(crate) places: Arc<Places>,
@@ -155,7 +155,7 @@ pub(crate) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Reads a text that is one piece of grammar, which parses to the end.
+    /// Parses an entire text as one grammar element.
     pub(crate) fn parse_all<T>(
         text: &'a str,
         what: &str,
@@ -216,7 +216,7 @@ impl<'a> Source<'a> {
         Ok(tree)
     }
 
-    /// `syntax error at or near` a token.
+    /// Builds a `syntax error at or near` error for a token.
     pub(crate) fn near(&self, token: &TokenWithSpan, end: Option<&TokenWithSpan>) -> SqlError {
         let token = match (&token.token, end) {
             (Token::EOF, Some(end)) => end,
@@ -236,7 +236,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// sqlparser says where it stopped only in words.
+    /// Converts a sqlparser error, which carries its location only in the message text.
     fn error(
         &self,
         error: ParserError,
@@ -252,7 +252,7 @@ impl<'a> Source<'a> {
             let mut tokens = tokens.take_while(|token| token.token != Token::EOF);
             let is_made = is(Some(parser.token_at(0)), Keyword::CREATE);
             match tokens.find(|token| token.span.start == location) {
-                // Of a column's definition NOT is the beginning of NOT NULL: what is wrong stands behind it.
+                // In a column definition, NOT starts NOT NULL, so the error is at the next token.
                 Some(token) if is_made && is(Some(token), Keyword::NOT) => {
                     return self.near(tokens.next().unwrap_or(token), end);
                 }
@@ -267,7 +267,7 @@ impl<'a> Source<'a> {
     }
 }
 
-/// A location in a piece of text as one in the whole text.
+/// Converts a location in a chunk to a location in the whole text.
 fn shifted(start: Location, within: Location) -> Location {
     match within.line {
         1 => Location::new(start.line, start.column + within.column - 1),
@@ -275,21 +275,21 @@ fn shifted(start: Location, within: Location) -> Location {
     }
 }
 
-/// The location behind a text.
+/// Returns the location just after a text.
 fn end_of(text: &str) -> Location {
     let lines = text.bytes().filter(|byte| *byte == b'\n').count() as u64;
     let last = text.rsplit('\n').next().unwrap_or(text);
     Location::new(1 + lines, 1 + last.chars().count() as u64)
 }
 
-/// `… at Line: 1, Column: 8`.
+/// Extracts the location from a message that ends like `at Line: 1, Column: 8`.
 fn location_in(message: &str) -> Option<Location> {
     let (_, tail) = message.rsplit_once(" at Line: ")?;
     let (line, column) = tail.split_once(", Column: ")?;
     Some(Location::new(line.trim().parse().ok()?, column.trim().parse().ok()?))
 }
 
-/// What the tokenizer does not like is an open quotation, nearly always.
+/// Converts a tokenizer error, which is almost always an unterminated quote.
 fn unterminated(text: &str, places: &Places, message: &str, location: Location) -> SqlError {
     let position = places.at(location).unwrap_or(places.first());
     let rest = &text[places.byte_of(text, position)..];
@@ -303,8 +303,8 @@ fn unterminated(text: &str, places: &Places, message: &str, location: Location) 
     SqlError::new(SqlState::SYNTAX_ERROR, format!("{what} at or near \"{rest}\"")).at(position)
 }
 
-/// Rewrites what PostgreSQL knows and sqlparser does not:
-/// `TABLE t` becomes `SELECT * FROM t`, and ROWS FROM a function.
+/// Rewrites two forms that sqlparser lacks: `TABLE t` as `SELECT * FROM t`, and ROWS FROM as a
+/// call.
 fn patch(tokens: &mut Vec<TokenWithSpan>) {
     let words = [Keyword::TABLE, Keyword::ROWS];
     if !tokens.iter().any(|token| words.iter().any(|word| is(Some(token), *word))) {

@@ -1,5 +1,5 @@
-//! Statements as the session sees them: queries as syntax trees for the binder, all others with typed fields whose
-//! names are still text. Unquoted identifiers are folded to lower case and cut at 63 bytes.
+//! Parsed statements. Queries are syntax trees for the binder. Other statements have typed fields
+//! with unresolved names. Unquoted identifiers are lowercased and truncated to 63 bytes.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use sqlparser::ast;
 use super::place::Places;
 use crate::{AsOf, Change, Control};
 
-/// A statement with its own text.
+/// A statement and its source text.
 #[derive(Clone, Debug)]
 pub struct Parsed {
     /// The statement's text, without surrounding blanks and the semicolon: the plan cache's key.
     pub text: String,
-    /// What it says.
+    /// The parsed statement.
     pub statement: Statement,
-    /// Which time it reads, if not the present.
+    /// The AS OF SYSTEM TIME clause.
     pub as_of: Option<Arc<AsOf>>,
-    /// The memory of its tree. None where another holds it.
+    /// Memory reserved for the tree. `None` if an enclosing statement holds the reservation.
     pub(crate) _held: Option<Held>,
 }
 
-/// The memory of a tree, given back with the last copy of it.
+/// A tree's memory reservation, released when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Held {
     _bytes: Arc<Reservation>,
@@ -51,21 +51,21 @@ pub struct Name {
     pub schema: Option<String>,
     /// The name.
     pub name: String,
-    /// Where it stands, in characters from 1.
+    /// The one-based character position in the query text.
     pub position: Option<u32>,
 }
 
-/// What a statement says. Each kind is run by one match over all of its statements: one that nobody runs does not
-/// compile.
+/// A parsed statement. Execution matches exhaustively on each kind, so an unhandled statement is a
+/// compile error.
 #[derive(Clone, Debug)]
 pub enum Statement {
     /// SELECT, VALUES, TABLE, INSERT, UPDATE, DELETE: goes to the binder.
     Query(Box<Query>),
     /// EXPLAIN of a query.
     Explain {
-        /// Run it too.
+        /// ANALYZE.
         analyze: bool,
-        /// More detail.
+        /// VERBOSE.
         verbose: bool,
         /// The query.
         query: Box<Query>,
@@ -85,16 +85,16 @@ pub enum Statement {
     Fetch {
         /// The cursor.
         name: String,
-        /// Which rows.
+        /// The rows to fetch.
         direction: FetchDirection,
-        /// Only moves.
+        /// True for MOVE.
         only_move: bool,
     },
-    /// DO nothing but check: a statement that exists in PostgreSQL and not here, by name.
+    /// The name of a PostgreSQL statement that Meridian does not support.
     Unsupported(String),
-    /// Changes the schema, or what depends on it.
+    /// A DDL statement.
     Change(Change),
-    /// Concerns the session alone.
+    /// A session control statement.
     Control(Control),
 }
 
@@ -115,54 +115,54 @@ pub enum QueryKind {
     Call,
 }
 
-/// A query's syntax tree with the places of its tokens.
+/// A query's syntax tree and source positions.
 #[derive(Clone, Debug)]
 pub struct Query {
-    /// What it is on the outside.
+    /// The kind of the outermost statement.
     pub kind: QueryKind,
     /// The tree.
     pub ast: Tree<ast::Statement>,
-    /// Where its tokens are in the text.
+    /// The source map.
     pub places: Arc<Places>,
 }
 
-/// An expression's syntax tree with the places of its tokens.
+/// An expression's syntax tree and source positions.
 #[derive(Clone, Debug)]
 pub struct Expression {
     /// The tree.
     pub ast: Tree<ast::Expr>,
-    /// Where its tokens are in the text.
+    /// The source map.
     pub places: Arc<Places>,
 }
 
 /// COPY.
 #[derive(Clone, Debug)]
 pub struct Copy {
-    /// What is copied.
+    /// The table or query.
     pub source: CopySource,
     /// FROM STDIN instead of TO STDOUT.
     pub from: bool,
-    /// Its options.
+    /// The options.
     pub options: CopyOptions,
-    /// What rows satisfy that are taken, as text that parses again.
+    /// The WHERE condition as SQL text.
     pub condition: Option<String>,
 }
 
-/// What COPY copies.
+/// The table or query of a COPY.
 #[derive(Clone, Debug)]
 pub enum CopySource {
-    /// A table's columns; none means all.
+    /// A table.
     Table {
         /// The table.
         name: Name,
-        /// Its columns.
+        /// The columns. Empty means all.
         columns: Vec<String>,
     },
     /// A query's rows.
     Query {
         /// The query.
         query: Box<Query>,
-        /// Its key in the plan cache.
+        /// The plan cache key.
         text: String,
     },
 }
@@ -170,7 +170,7 @@ pub enum CopySource {
 /// COPY's options, as written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CopyOptions {
-    /// `text`, `csv` or `binary`; none is text.
+    /// `text`, `csv` or `binary`. `None` means text.
     pub format: Option<String>,
     /// DELIMITER.
     pub delimiter: Option<String>,
@@ -190,54 +190,54 @@ pub struct CopyOptions {
     pub escape: Option<String>,
     /// ENCODING.
     pub encoding: Option<String>,
-    /// FREEZE: accepted, and means nothing here.
+    /// FREEZE, which is accepted and ignored.
     pub freeze: bool,
 }
 
-/// Whether COPY's first line has the columns' names.
+/// COPY's HEADER option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CopyHeader {
-    /// It is data.
+    /// No header line.
     #[default]
     None,
-    /// It has.
+    /// The first line holds column names.
     Names,
-    /// It has, and they must be the columns'.
+    /// The first line must match the column names.
     Match,
 }
 
-/// Columns that an option of COPY is about.
+/// The columns that a COPY option applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CopyColumns {
-    /// All of them.
+    /// All columns.
     All,
-    /// Those of these names.
+    /// The named columns.
     These(Vec<String>),
 }
 
 /// DECLARE CURSOR.
 #[derive(Clone, Debug)]
 pub struct DeclareCursor {
-    /// Its name.
+    /// The cursor name.
     pub name: String,
     /// WITH HOLD: outlives the transaction.
     pub hold: bool,
-    /// May go backward: SCROLL (true), NO SCROLL (false), or not said.
+    /// SCROLL (true), NO SCROLL (false) or unspecified.
     pub scroll: Option<bool>,
     /// BINARY.
     pub binary: bool,
-    /// INSENSITIVE, which every cursor is.
+    /// INSENSITIVE was specified. All cursors are insensitive regardless.
     pub insensitive: bool,
     /// The query, with its own text.
     pub query: Box<Parsed>,
-    /// All of the statement.
+    /// The source text of the whole statement.
     pub text: String,
 }
 
-/// Which rows FETCH gives.
+/// The direction of FETCH or MOVE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchDirection {
-    /// So many forward; negative is backward, zero is the present row.
+    /// This many rows forward, or backward if negative. Zero fetches the current row.
     Relative(i64),
     /// All forward.
     All,
@@ -245,6 +245,6 @@ pub enum FetchDirection {
     BackwardAll,
     /// The row with this number; negative counts from the end (FIRST is 1, LAST is -1).
     Absolute(i64),
-    /// The row so far from here.
+    /// The single row at this offset from the current row.
     RelativeRow(i64),
 }

@@ -41,7 +41,7 @@ fn nesting_is_bounded_before_parsing() {
     assert_eq!(error(&chain).2, "54001");
     let list = format!("select 1 in (1{})", ", 1".repeat(50_000));
     assert!(parse(&list).is_ok());
-    // Each way to hide a chain from the count: a deep operand on the left of another chain, again and again.
+    // Shapes that could evade the depth estimate, starting with chains nested as left operands.
     let leaning =
         (0..90).fold("1".to_owned(), |inner, _| format!("({inner}){}", " + 1".repeat(500)));
     assert_eq!(error(&format!("select {leaning}")).2, "54001");
@@ -78,8 +78,8 @@ fn nesting_is_bounded_before_parsing() {
     assert_eq!(error(&subqueries).2, "54001");
 }
 
-/// What is linear must stay so: each of these took minutes when a place was counted from the text's beginning, or a
-/// token taken out of the middle.
+/// Guards against quadratic time from counting positions from the start of the text or removing
+/// tokens from the middle.
 #[test]
 fn long_texts_take_no_longer_than_their_length_says() {
     assert_eq!(parse(&"select 1;".repeat(50_000)).map(|all| all.len()), Ok(50_000));
@@ -170,7 +170,7 @@ fn trees_take_from_the_pool_what_is_held_at_a_time() {
 
 #[test]
 fn long_texts_are_read_in_parts_as_if_they_were_one() {
-    // The first part ends everywhere in it once.
+    // Move the first chunk boundary across this statement.
     let unit =
         "select 'a, ''b', e'\\'', \"x, y\", $t$, ; $t$, -- , ;\n 1+-2 /* , */, u, 3<=4, 'on'\n 'e'";
     let short = parse(unit).unwrap();
@@ -197,8 +197,8 @@ fn cramped(run: impl FnOnce() + Send) {
     });
 }
 
-/// S3 of `sql_values::stack`: sqlparser's deepest trees are cloned, compared, shown and dropped with what `grow_stack` gives,
-/// its spans and texts of them too.
+/// The deepest syntax trees can be cloned, compared, printed, spanned and dropped within the stack
+/// that `grow_stack` provides (S3 of `sql_values::stack`).
 #[test]
 fn the_deepest_syntax_trees_have_room() {
     let text = format!("1{}", " + a".repeat(20_900));

@@ -12,7 +12,7 @@ use super::name;
 use super::place::Places;
 use super::statement::Name;
 
-/// The type that a name means. A length or precision that the type cannot have is an error.
+/// Resolves a built-in type name. Fails on an invalid length or precision.
 pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
     Ok(match ty {
         DataType::Double(ExactNumberInfo::None) => SqlType::Float8,
@@ -40,7 +40,7 @@ pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
             ArrayElemTypeDef::SquareBracket(inner, _) | ArrayElemTypeDef::Qualified(inner, _),
         ) => {
             let mut inner = inner;
-            // int[][] is int[] in PostgreSQL; here values have one dimension.
+            // As in PostgreSQL, `int[][]` is the same type as `int[]`.
             while let DataType::Array(ArrayElemTypeDef::SquareBracket(deeper, _)) = &**inner {
                 inner = deeper;
             }
@@ -57,7 +57,7 @@ pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
         DataType::Time(precision, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {
             SqlType::TimeTz(digits(*precision))
         }
-        // What else sqlparser has a word of its own for.
+        // Look up sqlparser's other built-in types by name.
         other => {
             let name = ty_text(other);
             let missing = || absent::type_named(&name).unwrap_or_else(|| undefined(&name));
@@ -66,17 +66,17 @@ pub fn resolve(ty: &DataType) -> SqlResult<SqlType> {
     })
 }
 
-/// The name of a type that users made, or of arrays of it.
+/// A reference to a user-defined type or its array type.
 #[derive(Clone, Debug)]
 pub struct NamedType {
-    /// The type's, or that of the elements.
+    /// The name of the type, or of the element type.
     pub name: Name,
-    /// Arrays of it.
+    /// True for the array type.
     pub is_array: bool,
 }
 
 impl NamedType {
-    /// 42704, or 0A000 if PostgreSQL has it.
+    /// Returns the undefined type error (42704), or 0A000 for an unsupported PostgreSQL type.
     pub fn undefined(&self) -> SqlError {
         let name = match &self.name.schema {
             Some(schema) => format!("{schema}.{}", self.name.name),
@@ -87,7 +87,7 @@ impl NamedType {
     }
 }
 
-/// The last part of a type's name that is none of the grammar's own; of arrays, of that of their elements.
+/// Returns the unqualified name of a type or array element type that is not a grammar keyword.
 pub fn last_name(ty: &DataType) -> Option<String> {
     match ty {
         DataType::Array(ArrayElemTypeDef::SquareBracket(inner, _)) => last_name(inner),
@@ -96,7 +96,7 @@ pub fn last_name(ty: &DataType) -> Option<String> {
     }
 }
 
-/// The type that a name means, or else the name if it is none of PostgreSQL's.
+/// Resolves a built-in type, or returns the name of a user-defined type.
 pub fn resolve_or_name(ty: &DataType, places: &Places) -> SqlResult<(SqlType, Option<NamedType>)> {
     let error = match resolve(ty) {
         Ok(ty) => return Ok((ty, None)),
@@ -125,12 +125,12 @@ fn undefined(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
 }
 
-/// Digits of fractional seconds: more than six are six, as in PostgreSQL, which warns.
+/// Clamps fractional second precision to six. PostgreSQL does the same, with a warning.
 fn digits(precision: Option<u64>) -> Option<u8> {
     precision.map(|digits| digits.min(MAX_TIME_DIGITS.into()) as u8)
 }
 
-/// An interval with some of its fields and a precision.
+/// Builds an interval type from its field restriction and precision.
 pub fn interval(fields: Option<&IntervalFields>, precision: Option<u64>) -> SqlType {
     use sql_values::types::IntervalFields as Own;
     let fields = match fields {
@@ -207,7 +207,7 @@ fn checked_length(length: u64, ty: &str) -> SqlResult<u32> {
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, what))
 }
 
-/// The length of a type of bits.
+/// Validates the length of a bit string type.
 fn bits(length: Option<u64>, ty: &str) -> SqlResult<Option<u32>> {
     let what = match length {
         None => return Ok(None),
@@ -218,7 +218,7 @@ fn bits(length: Option<u64>, ty: &str) -> SqlResult<Option<u32>> {
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, what))
 }
 
-/// The integer type that a serial one stands for, as the type of a column: it is none anywhere else.
+/// Returns the integer type of a serial pseudo-type, which is valid only in column definitions.
 pub fn serial(ty: &DataType) -> SqlResult<Option<SqlType>> {
     let (ty, is_array) = match ty {
         DataType::Array(
@@ -247,11 +247,11 @@ pub fn serial(ty: &DataType) -> SqlResult<Option<SqlType>> {
     }
 }
 
-/// Names that sqlparser does not know as types.
+/// Resolves type names that sqlparser does not recognize.
 fn custom(name: &ast::ObjectName, modifiers: &[String]) -> SqlResult<SqlType> {
     let parts = name::parts(name)?;
     let Some(last) = parts.last() else { return Err(undefined("")) };
-    // The standard's domains are what they are over.
+    // The `information_schema` domains resolve to their base types.
     if parts.len() == 2 && parts[0] == "information_schema" {
         match last.as_str() {
             "sql_identifier" => return Ok(SqlType::Name),

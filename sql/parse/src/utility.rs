@@ -1,4 +1,4 @@
-//! Statements about the session: those of [`super::control`], and EXECUTE and cursors, which run queries.
+//! Dispatches utility statements: [`super::control`] statements, EXECUTE and cursor commands.
 
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
@@ -9,7 +9,7 @@ use super::portal::{declare, fetch};
 use super::query;
 use super::statement::*;
 
-/// Parses the statement if it is one of these, by its first word.
+/// Parses a utility statement by its first keyword. Returns `None` for other statements.
 pub(crate) fn parse(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Option<Statement>> {
     cursor.index += 1;
     let statement = match word {
@@ -29,7 +29,7 @@ pub(crate) fn parse(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Option<Sta
     Ok(Some(statement))
 }
 
-/// EXPLAIN's options: analyze, verbose. A format other than text is refused.
+/// Parses EXPLAIN's options and returns ANALYZE and VERBOSE. Rejects formats other than text.
 pub(crate) fn explain(cursor: &mut Cursor<'_>) -> SqlResult<(bool, bool)> {
     let (mut analyze, mut verbose) = (false, false);
     if matches!(cursor.peek(), Some(Token::LParen)) && !cursor.is_at(1, "select") {

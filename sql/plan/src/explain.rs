@@ -1,5 +1,5 @@
-//! EXPLAIN: a plan as indented text, a line an operator ([`super::node`]). Slots of a node's input row are `#n`, of outer
-//! rows `^level#n`.
+//! EXPLAIN output: one indented line per operator ([`super::node`]). Input slots print as `#n`,
+//! outer slots as `^level#n`.
 
 use sql_catalog::function::Registry;
 use sql_values::stack::grow_stack;
@@ -7,7 +7,7 @@ use sql_values::stack::grow_stack;
 use super::show::Show;
 use super::{Expr, Node, Plan};
 
-/// The plan, a line an operator.
+/// Formats a plan with one line per operator.
 pub fn explain(plan: &Plan, functions: &Registry) -> Vec<String> {
     let mut printer = Printer { show: Show::new(functions), lines: Vec::new() };
     printer.node(&plan.root, 0);

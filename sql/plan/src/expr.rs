@@ -1,4 +1,4 @@
-//! Bound expressions. One meaning for batches and for single rows.
+//! Bound expressions, with the same semantics in batch and single-row execution.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use sql_values::types::{Datum, Names, SqlType};
 
 use crate::{Node, TypeRule};
 
-/// A typed expression without anything left to look up.
+/// A typed expression with all names resolved.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Expr {
     /// A value.
@@ -18,14 +18,14 @@ pub enum Expr {
     Outer {
         /// How many levels out.
         level: usize,
-        /// Which slot there.
+        /// The slot in the outer row.
         slot: usize,
-        /// Its type.
+        /// The slot's type.
         ty: SqlType,
     },
     /// `$n`, from 0.
     Param(usize, SqlType),
-    /// A function, or an operator's.
+    /// A function or operator call.
     Call {
         /// The function.
         function: &'static Function,
@@ -34,13 +34,13 @@ pub enum Expr {
         /// The type of the result.
         ty: SqlType,
     },
-    /// A cast that is not a plain function call: by input and output functions, or of a modifier (length, scale).
+    /// An I/O conversion, or a coercion to a type modifier (length, scale).
     Cast {
-        /// What is cast.
+        /// The operand.
         input: Box<Expr>,
-        /// To which type.
+        /// The target type.
         ty: SqlType,
-        /// Written as a cast: cuts strings, where an assignment refuses.
+        /// An explicit cast truncates overlong strings; an assignment cast fails.
         explicit: bool,
     },
     /// Three-valued AND; evaluated left to right, stops at false.
@@ -58,7 +58,7 @@ pub enum Expr {
         /// Left and right, of the types that it takes.
         sides: Box<(Expr, Expr)>,
     },
-    /// CASE: the first true condition's result. Only what is needed is evaluated.
+    /// CASE: the result of the first true condition. Evaluated lazily.
     Case {
         /// Conditions with results.
         branches: Vec<(Expr, Expr)>,
@@ -69,13 +69,13 @@ pub enum Expr {
     },
     /// COALESCE: the first value that is not NULL.
     Coalesce(Vec<Expr>, SqlType),
-    /// GREATEST and LEAST: of the values that are not NULL the first that no other beats.
+    /// GREATEST or LEAST. Ignores NULLs and returns the first of equal values.
     Extreme {
         /// Values of one type.
         args: Vec<Expr>,
         /// The function that is true when its first argument beats its second: `>` or `<`.
         beats: &'static Function,
-        /// Their type.
+        /// The argument and result type.
         ty: SqlType,
     },
     /// `input op ANY (array)` or `ALL`.
@@ -102,38 +102,38 @@ pub enum Expr {
     Array(Vec<Expr>, SqlType),
     /// ROW(…), or the row of a table, whose fields have names.
     Row(Vec<Expr>, Option<Names>),
-    /// `array[index][index]`: the array, a place for each dimension, and the type of an element.
+    /// `array[index][index]`: the array, one subscript per dimension, and the element type.
     Subscript(Box<Expr>, Vec<Expr>, SqlType),
-    /// `array[from:to][from:to]`: the array, and two bounds for each dimension. Where one is left out there is `i32::MIN`
-    /// or `i32::MAX`.
+    /// `array[from:to][from:to]`: the array and two bounds per dimension. An omitted bound is
+    /// `i32::MIN` or `i32::MAX`.
     Slice(Box<Expr>, Vec<Expr>),
-    /// An array with something else at a place, or between bounds: what an assignment to a part of it makes.
+    /// The result of assigning to an array element or slice.
     Changed {
         /// The array; NULL is an empty one.
         array: Box<Expr>,
-        /// Its places, as those of [`Expr::Subscript`], or as those of [`Expr::Slice`].
+        /// Subscripts, as in [`Expr::Subscript`] or [`Expr::Slice`].
         places: Vec<Expr>,
-        /// Which of the two.
+        /// True for a slice assignment.
         is_slice: bool,
-        /// An element, or an array of those that take the places.
+        /// The new element, or an array for a slice.
         value: Box<Expr>,
     },
     /// `(row).field`: the row, the field's place from 0, and its type.
     Field(Box<Expr>, usize, SqlType),
     /// The elements of an array as the last arguments of a call (VARIADIC).
     Elements(Box<Expr>),
-    /// A value as one of a type whose rule it must satisfy.
+    /// Relabels a value as another type, checking any domain constraints.
     Checked {
-        /// The value, of the form that the type has.
+        /// The value, already in the target type's representation.
         input: Box<Expr>,
-        /// What it must satisfy, if anything.
+        /// The domain constraints, if any.
         rule: Option<Arc<TypeRule>>,
         /// The type.
         ty: SqlType,
     },
     /// A subquery as a value. Its plan sees this expression's row at [`Expr::Outer`] level 0.
     Subquery {
-        /// What is made of its rows.
+        /// How the rows become a value.
         kind: SubqueryKind,
         /// The plan.
         plan: Box<Node>,
@@ -142,16 +142,17 @@ pub enum Expr {
     },
 }
 
-/// What a subquery is worth.
+/// How a subquery's rows become a value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SubqueryKind {
     /// The only column of the only row, or NULL; more than one row is an error.
     Scalar,
-    /// The same, of one that several assignments to a row have: those of one number are run once for all of them.
+    /// A scalar subquery in a multi-column assignment. Copies with the same number run once per
+    /// row.
     Shared(usize),
-    /// Is there a row?
+    /// EXISTS.
     Exists,
-    /// Is the left side equal (by the function) to a row's only column? With NOT IN's NULLs.
+    /// IN over a single column, with three-valued NULL semantics.
     In {
         /// Left side.
         input: Box<Expr>,
@@ -171,33 +172,34 @@ pub struct AggregateCall {
     pub args: Vec<Expr>,
     /// Each distinct argument once.
     pub distinct: bool,
-    /// Only rows for which it is true.
+    /// The FILTER condition.
     pub filter: Option<Expr>,
     /// The order in which rows are fed (array_agg, string_agg).
     pub order: Vec<SortKey>,
     /// The type of the result.
     pub ty: SqlType,
-    /// How it is computed, if a user made it of functions.
+    /// Set for a user-defined aggregate.
     pub fold: Option<Arc<Fold>>,
 }
 
-/// How an aggregate is computed that a user made of functions. Its expressions read no row but the one that is named with each.
+/// The expressions of a user-defined aggregate. Each reads only the row described on its field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fold {
-    /// The state before the first row; it reads none.
+    /// The initial state. Reads no slots.
     pub start: Expr,
     /// The next state, over a row of the state and the arguments.
     pub step: Expr,
-    /// Rows with a NULL are left out. The first argument is the first state if there is none.
+    /// Skips rows with a NULL argument. Without an initial state, the first argument becomes the
+    /// state.
     pub is_strict: bool,
     /// The result, over a row of the last state.
     pub end: Expr,
 }
 
-/// A part of an order.
+/// One sort key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SortKey {
-    /// What to sort by.
+    /// The sort expression.
     pub expr: Expr,
     /// Greatest first.
     pub descending: bool,

@@ -1,4 +1,4 @@
-//! Frames: which rows of its partition a window function looks at, from the present row on or back.
+//! Window frames.
 
 use sql_catalog::function::Function;
 
@@ -7,64 +7,64 @@ use crate::Expr;
 /// The rows from one bound to another, without those that are excluded.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Frame {
-    /// What bounds count.
+    /// ROWS, RANGE or GROUPS.
     pub unit: FrameUnit,
     /// Where it begins.
     pub start: FrameBound,
     /// Where it ends.
     pub end: FrameBound,
-    /// What is left out.
+    /// The EXCLUDE clause.
     pub exclude: FrameExclusion,
 }
 
-/// What the distance of a bound means.
+/// The unit of a frame offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameUnit {
-    /// So many rows.
+    /// A number of rows.
     Rows,
-    /// So much more or less of the only value that the window is ordered by. The present row stands for all of its peers.
+    /// A difference in the single ORDER BY value. CURRENT ROW includes its peers.
     Range,
-    /// So many groups of peers.
+    /// A number of peer groups.
     Groups,
 }
 
 /// An end of a frame.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FrameBound {
-    /// That of the partition.
+    /// The start or end of the partition.
     Unbounded,
-    /// The present row.
+    /// CURRENT ROW.
     Current,
-    /// So far before it.
+    /// An offset before the current row.
     Preceding(FrameOffset),
-    /// So far behind it.
+    /// An offset after the current row.
     Following(FrameOffset),
 }
 
-/// A distance.
+/// A frame offset.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FrameOffset {
-    /// How far: a `bigint` of rows or groups. Without slots, and evaluated once.
+    /// The offset, a `bigint` for ROWS and GROUPS. Reads no slots and is evaluated once.
     pub value: Expr,
-    /// For [`FrameUnit::Range`]: `in_range` of the order's type and the distance's.
+    /// For [`FrameUnit::Range`], the `in_range` function for the sort key and offset types.
     pub in_range: Option<&'static Function>,
 }
 
-/// What a frame leaves out, if it is within it.
+/// The rows excluded from a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameExclusion {
     /// Nothing.
     None,
-    /// The present row.
+    /// The current row.
     CurrentRow,
-    /// It, and its peers.
+    /// The current row and its peers.
     Group,
-    /// Its peers alone.
+    /// The current row's peers, but not the row itself.
     Ties,
 }
 
 impl Frame {
-    /// What holds where nothing is said: all up to the present row and its peers.
+    /// The default frame: from the partition start through the current row's peers.
     pub const DEFAULT: Frame = Frame {
         unit: FrameUnit::Range,
         start: FrameBound::Unbounded,
@@ -72,7 +72,7 @@ impl Frame {
         exclude: FrameExclusion::None,
     };
 
-    /// Its distances.
+    /// Returns the offset expressions.
     pub fn offsets_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
         [&mut self.start, &mut self.end].into_iter().filter_map(|bound| match bound {
             FrameBound::Preceding(offset) | FrameBound::Following(offset) => {

@@ -1,7 +1,7 @@
-//! The tables that have the rows of one that a statement writes to: its partitions, or those that inherit from it.
+//! The leaf tables of a DML target: its partitions or inheritance children.
 //!
-//! The statement sees all of them as the table that it names. Behind that table's columns a row has two more slots: the oid of
-//! the table that it lies in, and what it is there, as a whole.
+//! The statement sees every row in the target's layout, followed by two extra slots: the leaf's OID
+//! and the whole row in the leaf's layout.
 
 use std::sync::Arc;
 
@@ -9,15 +9,15 @@ use sql_catalog::descriptor::{IndexId, TableDescriptor};
 
 use crate::{Expr, Rules};
 
-/// Slots behind the columns of a table that others have rows of.
+/// The number of extra slots after the columns of a target with leaves.
 pub const MORE_SLOTS: usize = 2;
 
-/// The tables that have the rows of a written one.
+/// The tables that store a DML target's rows.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Leaves {
-    /// By their oids.
+    /// The leaves, sorted by OID.
     pub all: Vec<Leaf>,
-    /// How a new row finds its own; none if it stays where it is.
+    /// Partition routing for new rows, or `None` if rows never move.
     pub division: Option<Division>,
 }
 
@@ -26,13 +26,14 @@ pub struct Leaves {
 pub struct Leaf {
     /// The table.
     pub table: Arc<TableDescriptor>,
-    /// The place in it of each of the written table's columns; none of a hidden one that it lacks.
+    /// Each target column's position in the leaf, or `None` for a hidden column that the leaf
+    /// lacks.
     pub places: Vec<Option<usize>>,
-    /// Its columns, over a row of the written table.
+    /// The leaf's columns, over a target row.
     pub row: Vec<Expr>,
-    /// What its rows are made to be.
+    /// The leaf's generated columns, constraints and triggers.
     pub rules: Rules,
-    /// Its part of the index that ON CONFLICT names.
+    /// The leaf's partition of the ON CONFLICT arbiter index.
     pub arbiter: Option<IndexId>,
 }
 
@@ -43,16 +44,16 @@ pub struct Division {
     pub table: Arc<TableDescriptor>,
     /// Its partition key, over a row of the written table.
     pub key: Vec<Expr>,
-    /// For each of its partitions: what has the rows.
+    /// The destination for each partition.
     pub parts: Vec<Part>,
 }
 
-/// What has the rows of a partition.
+/// The destination of a partition's rows.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Part {
-    /// It has them itself: its place among the leaves.
+    /// A position in `Leaves::all`.
     Leaf(usize),
-    /// Its own partitions.
+    /// A subpartitioned table.
     Division(Box<Division>),
 }
 

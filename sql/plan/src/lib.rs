@@ -1,12 +1,12 @@
-//! The typed plan: what the binder makes and the executor runs.
+//! The typed plan that the binder produces and the executor runs.
 //!
-//! Every node yields rows of typed slots. [`Expr::Slot`] numbers the slots of its node's input row: for a join the
-//! left row's followed by the right's. Nothing is left to be decided about names or types: an executor that meets a
-//! type it does not expect has found a bug.
+//! Every node yields rows of typed slots. [`Expr::Slot`] indexes the node's input row; for a join,
+//! the left slots precede the right. All names and types are resolved, so an unexpected type during
+//! execution is a bug.
 //!
-//! A plan is immutable and shared by all executions (parameters are slots of their own), so it can be cached.
+//! A plan is immutable and takes its parameters at execution, so it can be cached and shared.
 //!
-//! The modules stand in reading order.
+//! The modules are listed in reading order.
 
 mod expr;
 mod frame;
@@ -50,7 +50,7 @@ pub use span::{IndexSpan, KeyBound, KeyMatch, KeyRange, KeyValues, Pattern};
 /// A bound statement.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Plan {
-    /// What to run.
+    /// The root operator.
     pub root: Node,
     /// The result columns; empty for a statement without rows.
     pub columns: Vec<OutputColumn>,
@@ -58,19 +58,19 @@ pub struct Plan {
     pub parameters: Vec<SqlType>,
     /// Tables (with the versions bound against) that must not have changed when it runs.
     pub tables: Vec<(TableId, u64)>,
-    /// What whoever runs it needs to be allowed.
+    /// The privileges required to execute the plan.
     pub needs: Vec<Need>,
-    /// Plans of WITH queries that are run once and read by [`Node::CteScan`], in order of need.
+    /// Materialized CTEs, read by [`Node::CteScan`], in dependency order.
     pub ctes: Vec<Node>,
-    /// Writes something.
+    /// True if the plan writes.
     pub writes: bool,
-    /// What it may ask of the catalog while it runs.
+    /// The catalog data needed at run time.
     pub looks_up: LooksUp,
-    /// It is run in batches even where it is about one row.
+    /// Forces batch execution, even for a single-row plan.
     pub in_batches: bool,
 }
 
-/// Its trees are as deep as the statement was.
+/// Grows the stack, because the trees are as deep as the statement's nesting.
 impl Drop for Plan {
     fn drop(&mut self) {
         let nothing = Node::Values(node::Values { rows: Vec::new(), types: Vec::new() });
@@ -80,7 +80,8 @@ impl Drop for Plan {
 }
 
 impl Plan {
-    /// One that no statement was bound to: it needs only EXECUTE on its calls, and its columns have no names.
+    /// Wraps a node that has no source statement. The plan needs only EXECUTE on its calls and has
+    /// no column names.
     pub fn of(root: Node) -> Self {
         let (mut looks_up, mut needs) = (LooksUp::Nothing, Vec::new());
         root.exprs(&mut |expr| {
@@ -131,7 +132,7 @@ pub struct OutputColumn {
 }
 
 impl OutputColumn {
-    /// One of which there is nothing to say but its name and type.
+    /// Creates a column with only a name and a type.
     pub fn new(name: impl Into<String>, ty: SqlType) -> Self {
         OutputColumn { name: name.into(), ty, source: None, fields: None }
     }
@@ -142,13 +143,13 @@ impl OutputColumn {
 pub enum JoinKind {
     /// Pairs that match.
     Inner,
-    /// And left rows without a match, with NULLs.
+    /// Matching pairs, plus unmatched left rows padded with NULLs.
     Left,
     /// Left rows with a match, without the right's slots.
     Semi,
     /// Left rows without a match, without the right's slots.
     Anti,
-    /// And rows of both sides without a match.
+    /// Matching pairs, plus unmatched rows of both sides.
     Full,
 }
 
@@ -172,15 +173,16 @@ pub struct OnConflict {
     /// If parameters decide which partial index is the arbiter: the indexes, starting with `index`,
     /// each with a condition over the parameters. One of the conditions must hold.
     pub candidates: Vec<(IndexId, Expr)>,
-    /// DO UPDATE: new values by column position, over the existing row's slots followed by the proposed row's
-    /// (`excluded`). None is DO NOTHING.
+    /// DO UPDATE assignments by column position, over the existing row followed by the `excluded`
+    /// row. `None` is DO NOTHING.
     pub update: Option<Vec<(usize, Expr)>>,
     /// DO UPDATE … WHERE, over the same slots.
     pub condition: Option<Expr>,
 }
 
 impl OnConflict {
-    /// True iff a row that is there in this index, if it is a unique one, is a conflict and no error.
+    /// Returns whether a duplicate in this unique index triggers the conflict action instead of an
+    /// error.
     pub fn is_arbiter(&self, index: IndexId) -> bool {
         self.index.is_none_or(|id| id == index)
     }

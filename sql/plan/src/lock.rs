@@ -1,6 +1,6 @@
-//! How the rows of a table are locked. As SQL says it: what it means to a transaction is the executor's affair.
+//! SQL row lock modes. The executor maps them to transaction locks.
 
-/// What a lock keeps out, the strongest first.
+/// Row lock strengths, strongest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LockStrength {
     /// FOR UPDATE.
@@ -13,7 +13,7 @@ pub enum LockStrength {
     KeyShare,
 }
 
-/// What to do about the locks of others, the least patient first.
+/// The response to a conflicting lock, strictest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitPolicy {
     /// Fail (NOWAIT).
@@ -27,9 +27,9 @@ pub enum WaitPolicy {
 /// How a read locks its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RowLock {
-    /// What the lock keeps out.
+    /// The lock strength.
     pub strength: LockStrength,
-    /// What to do about locks of others.
+    /// The response to a conflicting lock.
     pub policy: WaitPolicy,
 }
 

@@ -1,5 +1,5 @@
-//! Looking at plans and expressions, by reference and as often as they are run. Depths mean what they mean in
-//! [`super::walk`], which changes them.
+//! Read-only traversal of plans and expressions, also used at run time. Depths are defined in
+//! [`super::walk`], the mutating counterpart.
 
 use sql_catalog::function::{Body, Volatility};
 use sql_values::stack::grow_stack;
@@ -8,7 +8,7 @@ use sql_values::types::{Datum, Form, SqlType};
 use super::walk::own_slot;
 use super::{AggregateCall, Expr, Node};
 
-/// Called for an expression and its depth, before its parts; false leaves its parts out.
+/// A pre-order visitor of an expression and its depth. Returning false skips the children.
 type Look<'f> = dyn FnMut(&Expr, usize) -> bool + 'f;
 
 impl Expr {
@@ -29,7 +29,7 @@ impl Expr {
         });
     }
 
-    /// Looks at it and everything below, subqueries' plans included.
+    /// Visits the expression and all descendants, including subquery plans.
     pub fn look(&self, look: &mut dyn FnMut(&Expr, usize)) {
         self.walk(0, &mut |expr, depth| {
             look(expr, depth);
@@ -60,7 +60,7 @@ impl Expr {
         found
     }
 
-    /// True iff it is the same for the same row for ever. What settings have a say in is not: how dates are written.
+    /// Returns whether the result depends only on the row, and not on settings such as DateStyle.
     pub fn is_immutable(&self) -> bool {
         !self.any(&mut |part| match part {
             Expr::Call { function, args, .. } if is_joining(function.oid) => {
@@ -82,7 +82,7 @@ impl Expr {
         self.any(&mut |part| matches!(part, Expr::Subquery { .. }))
     }
 
-    /// True iff every evaluation counts.
+    /// Returns whether the expression calls a volatile function.
     pub fn is_volatile(&self) -> bool {
         self.any(&mut |part| match part {
             Expr::Call { function, .. } => function.volatility == Volatility::Volatile,
@@ -90,7 +90,8 @@ impl Expr {
         })
     }
 
-    /// True iff it has a call that asks something of a sequence, outside of subqueries' plans.
+    /// Returns whether a call outside subquery plans needs the executor, such as `nextval` or a
+    /// user-defined function.
     pub fn asks_sequence(&self) -> bool {
         let mut found = false;
         self.walk(0, &mut |part, depth| {
@@ -100,7 +101,7 @@ impl Expr {
         found
     }
 
-    /// True iff its evaluation may have to wait for something: a subquery, or what a call asks.
+    /// Returns whether evaluation may suspend for a subquery or a call that needs the executor.
     pub fn waits(&self) -> bool {
         self.any(&mut |part| matches!(part, Expr::Subquery { .. }) || part.asks())
     }
@@ -109,7 +110,7 @@ impl Expr {
         matches!(self, Expr::Call { function, .. } if matches!(function.body, Body::Asks(_) | Body::Written(_)))
     }
 
-    /// Of how many expressions it consists.
+    /// Counts the expression nodes.
     pub fn size(&self) -> usize {
         let mut size = 0;
         self.look(&mut |_, _| size += 1);
@@ -117,12 +118,13 @@ impl Expr {
     }
 }
 
-/// `anytextcat` and `textanycat`: stable, because some types are written as settings have it. Most are not.
+/// Matches `anytextcat` and `textanycat`, which are STABLE only because some types' output depends
+/// on settings.
 fn is_joining(function: u32) -> bool {
     matches!(function, 2003 | 2004)
 }
 
-/// True iff values of the type are not always written, or read, in the same way.
+/// Returns whether the type's text input or output is not immutable.
 fn is_written_by_settings(ty: SqlType) -> bool {
     let is_moment =
         matches!(ty.form(), Form::Date | Form::Timestamp | Form::TimestampTz | Form::Interval);
@@ -134,7 +136,7 @@ fn is_written_by_settings(ty: SqlType) -> bool {
 }
 
 impl AggregateCall {
-    /// True iff every evaluation counts.
+    /// Returns whether an argument, filter or sort key is volatile.
     pub fn is_volatile(&self) -> bool {
         let order = self.order.iter().map(|key| &key.expr);
         self.args.iter().chain(&self.filter).chain(order).any(Expr::is_volatile)
@@ -142,7 +144,7 @@ impl AggregateCall {
 }
 
 impl Node {
-    /// Subqueries' plans in its expressions (not in those of its inputs), the outermost ones.
+    /// Returns the outermost subquery plans in this node's own expressions.
     pub fn subplans(&self) -> Vec<&Node> {
         fn collect<'e>(expr: &'e Expr, plans: &mut Vec<&'e Node>) {
             if expr.is_leaf() {
@@ -167,7 +169,7 @@ impl Node {
         });
     }
 
-    /// True iff it has a call of which every evaluation counts.
+    /// Returns whether the plan calls a volatile function.
     pub fn is_volatile(&self) -> bool {
         let mut found = matches!(self, Node::TableFunction(node)
             if node.calls.iter().any(|call| call.function.volatility == Volatility::Volatile));
@@ -188,7 +190,7 @@ impl Node {
         found
     }
 
-    /// Of how many nodes and expressions it consists.
+    /// Counts the plan and expression nodes.
     pub fn size(&self) -> usize {
         grow_stack(|| {
             let mut size = 1;

@@ -1,40 +1,41 @@
-//! What a statement needs to be allowed, as it was written: what optimising leaves out is needed all the same.
+//! The privileges that a statement requires. They follow its text, even where the optimizer removes
+//! a reference.
 
 use std::collections::BTreeSet;
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::{ColumnId, TableId};
 
-/// Something that a statement names, and what it does with it.
+/// The privileges required on one object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Need {
-    /// The relation, or the functions of a name.
+    /// The relation or routine group.
     pub table: TableId,
-    /// Of these: which, by its oid.
+    /// The function's OID within a routine group.
     pub routine: Option<u32>,
-    /// The view that names it, whose owner needs the privileges then; none: whoever runs the statement.
+    /// The referencing view, whose owner needs the privileges. `None` means the current role.
     pub view: Option<TableId>,
     /// The statement's own text names the object, which requires USAGE on its schema.
     pub is_named: bool,
     /// Applies only if the statement reads a column of this view, through which it writes.
     pub if_reads: Option<TableId>,
-    /// The privileges, each with the columns that it is needed on; without any, it is enough to have it on some column.
+    /// Each privilege and its columns. With no columns listed, any one column suffices.
     pub rights: Vec<(Privileges, BTreeSet<ColumnId>)>,
 }
 
 impl Need {
-    /// It is named, and nothing is done with it yet.
+    /// Creates an entry with no privileges yet.
     pub fn new(table: TableId, routine: Option<u32>, view: Option<TableId>) -> Need {
         Need { table, routine, view, is_named: false, if_reads: None, rights: Vec::new() }
     }
 
-    /// The same thing, named by the same.
+    /// Returns whether both entries refer to the same object through the same view.
     pub fn is_like(&self, other: &Need) -> bool {
         (self.table, self.routine, self.view) == (other.table, other.routine, other.view)
             && self.if_reads == other.if_reads
     }
 
-    /// Needs a privilege on these columns too.
+    /// Adds a required privilege on `columns`.
     pub fn add(&mut self, wanted: Privileges, columns: impl IntoIterator<Item = ColumnId>) {
         match self.rights.iter_mut().find(|(known, _)| *known == wanted) {
             Some((_, known)) => known.extend(columns),
@@ -43,7 +44,7 @@ impl Need {
     }
 }
 
-/// Adds needs to others.
+/// Merges `more` into `all`.
 pub fn merge_needs(all: &mut Vec<Need>, more: Vec<Need>) {
     for need in more {
         match all.iter_mut().find(|known| known.is_like(&need)) {

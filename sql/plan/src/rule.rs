@@ -1,25 +1,25 @@
-//! What values of a type must satisfy, where a user said so.
+//! Bound domain constraints.
 
 use sql_values::types::Identity;
 
 use super::Expr;
 
-/// The conditions that domains set, wherever a type has them.
+/// The domain constraints within a type, at any nesting level.
 #[derive(Clone, Debug, PartialEq)]
 pub enum TypeRule {
-    /// Of a domain, with those that it is over.
+    /// The constraints of a domain and its base domains.
     Domain {
         /// The domain.
         identity: Identity,
-        /// There is no NULL.
+        /// NOT NULL.
         not_null: bool,
-        /// Conditions by name, the first to be looked at first. A value is their row's only slot.
+        /// Named checks in evaluation order. The value is the only slot.
         checks: Vec<(String, Expr)>,
-        /// What holds within the value.
+        /// Constraints on the value's elements or fields.
         within: Option<Box<TypeRule>>,
     },
-    /// Of all elements of an array.
+    /// Constraints on each array element.
     Elements(Box<TypeRule>),
-    /// Of the fields of a row.
+    /// Constraints on each field of a row.
     Fields(Vec<Option<TypeRule>>),
 }

@@ -1,47 +1,47 @@
-//! What a row is made to be when it is written, and what happens then.
+//! Generated columns, constraints and triggers applied to written rows.
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::trigger::{Event, Events};
 
 use crate::Expr;
 
-/// What holds of every row of a table, however it is written. Expressions are over the table's columns.
+/// The rules applied to every written row. Expressions are over the table's columns.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Rules {
-    /// Values that are computed from the others, by column position.
+    /// Generated columns, by position.
     pub generated: Vec<(usize, Expr)>,
     /// Checks, with the constraints' names.
     pub checks: Vec<(String, Expr)>,
-    /// What a partition holds, if the row is written to it and not to the table that it is a part of.
+    /// The partition constraint, for a direct write to a partition.
     pub partition: Option<Expr>,
-    /// What views demand of rows that are written through them, with the views' names.
+    /// WITH CHECK OPTION conditions, with the view names.
     pub demands: Vec<(String, Expr)>,
-    /// The triggers that the statement fires. Nobody else looks at their conditions: those are over two rows.
+    /// The triggers to fire. Plan visitors skip their conditions, which span two rows.
     pub fires: Vec<Fires>,
-    /// Triggers want to see all rows that the statement writes.
+    /// Set if triggers need transition tables.
     pub shows: Option<Shows>,
 }
 
-/// A trigger that a statement fires: of the table that it names, or of one that has the row.
+/// A trigger to fire, on the target table or one of its leaves.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fires {
-    /// Its place among the table's.
+    /// The position in the table's trigger list.
     pub at: usize,
-    /// At what.
+    /// The firing event.
     pub event: Event,
-    /// WHEN: over the row as it was, and behind it the row as it is to be.
+    /// The WHEN condition, over the old row followed by the new row.
     pub when: Option<Expr>,
 }
 
-/// How rows are shown to the triggers of the table that the statement names (REFERENCING).
+/// The layout of the target table's transition tables (REFERENCING).
 #[derive(Clone, Debug, PartialEq)]
 pub struct Shows {
-    /// That table.
+    /// The target table.
     pub table: TableId,
-    /// For each of its visible columns, the place where the row has it.
+    /// The position of each visible target column in the written row.
     pub places: Vec<Option<usize>>,
-    /// At which events the rows are wanted as they were.
+    /// The events that need an OLD TABLE.
     pub old: Events,
-    /// And at which as they have become.
+    /// The events that need a NEW TABLE.
     pub new: Events,
 }

@@ -1,13 +1,14 @@
-//! What expressions consist of: the one place that names their parts. Whoever walks through plans ([`super::look`],
-//! [`super::walk`], EXPLAIN, the rules of the planner) goes by it, and by what nodes say of themselves ([`super::node`]).
+//! The single definition of each expression's children. All traversals ([`super::look`],
+//! [`super::walk`], EXPLAIN, the optimizer) use it and the visitors in [`super::node`].
 
 use super::{Expr, SubqueryKind};
 
-/// Makes the walks, by shared or by unique reference: what is borrowed follows from what is walked through.
+/// Generates the shared or mutable child visitor.
 macro_rules! children {
     ($parts:ident $(, $mut:tt)?) => {
         impl Expr {
-            /// Calls `visit` with its direct parts. The plan of a subquery is none of them, its left side is.
+            /// Visits the direct children. These include a subquery's left operand but not its
+            /// plan.
             pub fn $parts<'e>(&'e $($mut)? self, visit: &mut dyn FnMut(&'e $($mut)? Expr)) {
                 match self {
                     Expr::Const(..) | Expr::Slot(..) | Expr::Outer { .. } | Expr::Param(..) => {}
@@ -67,7 +68,7 @@ children!(parts);
 children!(each_part_mut, mut);
 
 impl Expr {
-    /// Its direct parts, to change them. The plan of a subquery is none of them, its left side is.
+    /// Returns the direct children mutably, including a subquery's left operand but not its plan.
     pub fn parts_mut(&mut self) -> Vec<&mut Expr> {
         let mut parts = Vec::new();
         self.each_part_mut(&mut |part| parts.push(part));

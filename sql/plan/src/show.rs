@@ -1,4 +1,4 @@
-//! Expressions as EXPLAIN shows them. Slots of a node's input row are `#n`, of outer rows `^level#n`.
+//! Formats expressions for EXPLAIN. Input slots print as `#n`, outer slots as `^level#n`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -13,7 +13,7 @@ use super::{
     KeyValues, Rules, SortKey, SubqueryKind,
 };
 
-/// Shows expressions, and parts of nodes that several have.
+/// Formats expressions and clauses common to several nodes.
 pub(crate) struct Show {
     operators: BTreeMap<u32, &'static str>,
 }
@@ -112,7 +112,7 @@ impl Show {
         text
     }
 
-    /// Nothing of the frame that holds where none is written.
+    /// Appends the frame, unless it is the default.
     pub(crate) fn frame(&self, text: &mut String, frame: &Frame) {
         if *frame == Frame::DEFAULT {
             return;

@@ -46,7 +46,7 @@ pub enum KeyValues {
 pub enum KeyBound {
     /// `> value`, or `>= value` if true. If the value is an array and the key is not, `> ANY`.
     Lower(Expr, bool),
-    /// The same for `<` and `<=`.
+    /// Like `Lower`, for `<` and `<=`.
     Upper(Expr, bool),
     /// The column starts with the literal prefix of a pattern.
     Prefix(Expr, Pattern),

@@ -1,4 +1,4 @@
-//! Plans as deep as they come.
+//! Stack safety tests for maximally deep plans.
 
 use sql_catalog::function::{Body, Function, ParamType, Volatility};
 use sql_values::stack::{Tree, grow_stack};
@@ -6,7 +6,7 @@ use sql_values::types::{Datum, SqlType};
 
 use crate::{Expr, Node, node};
 
-/// Runs on a thread with hardly any stack of its own.
+/// Runs on a thread with a small stack.
 fn cramped(run: impl FnOnce() + Send) {
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().stack_size(256 << 10);
@@ -14,7 +14,7 @@ fn cramped(run: impl FnOnce() + Send) {
     });
 }
 
-/// As deep as the longest chain of operators, within the deepest nesting.
+/// The depth of the longest operator chain within the deepest nesting.
 const DEEPEST: usize = 40_000;
 
 static SUM: Function = Function {
@@ -32,7 +32,8 @@ static SUM: Function = Function {
     kernel: None,
 };
 
-/// S3 of `sql_values::stack`: the deepest trees are cloned, compared, shown and dropped with what `grow_stack` gives.
+/// S3 of `sql_values::stack`: `grow_stack` provides enough stack to clone, compare and drop the
+/// deepest trees.
 #[test]
 fn the_deepest_plans_have_room() {
     let one = || Expr::Const(Datum::Int4(1), SqlType::Int4);

@@ -1,16 +1,17 @@
-//! Walking through plans and expressions, with the number of rows that lie between an expression and the walk's
-//! beginning: at depth 0 the row in question is [`Expr::Slot`], at depth d it is [`Expr::Outer`] of level d - 1.
+//! Mutating traversal of plans and expressions. The depth counts correlation levels below the
+//! starting point: the starting row is [`Expr::Slot`] at depth 0, and [`Expr::Outer`] of level d -
+//! 1 at depth d.
 
 use sql_values::stack::grow_stack;
 use sql_values::types::SqlType;
 
 use super::{Expr, Node};
 
-/// Called for an expression and its depth, before its parts; false leaves its parts out.
+/// A pre-order visitor of an expression and its depth. Returning false skips the children.
 pub(crate) type Change<'f> = dyn FnMut(&mut Expr, usize) -> bool + 'f;
 
 impl Expr {
-    /// Walks through it and everything below.
+    /// Visits the expression and all descendants.
     pub fn change(&mut self, depth: usize, change: &mut Change<'_>) {
         if !change(self, depth) {
             return;
@@ -38,12 +39,12 @@ impl Expr {
         });
     }
 
-    /// With every slot so much further.
+    /// Adds `by` to every slot number.
     pub fn shift(&mut self, by: usize) {
         self.map_slots(&mut |slot, ty| Expr::Slot(slot + by, ty));
     }
 
-    /// As seen from a row so many levels further in.
+    /// Rewrites references for use `by` correlation levels deeper.
     pub fn lift(&mut self, by: usize) {
         if by == 0 {
             return;
@@ -55,7 +56,7 @@ impl Expr {
                     return false;
                 }
                 Expr::Outer { level, .. } if *level + 1 >= depth => {
-                    // At depth 0 every outer reference is free; further in, those that leave the walk.
+                    // Adjust only free references. At depth 0, all outer references are free.
                     *level += by;
                 }
                 _ => {}
@@ -66,8 +67,7 @@ impl Expr {
 }
 
 impl Expr {
-    /// As seen from a row so many levels further out, if it reads nothing of the rows in between: the opposite of
-    /// [`Expr::lift`].
+    /// The inverse of [`Expr::lift`]. The expression must not read the levels in between.
     pub fn lower(&mut self, by: usize) {
         self.change(0, &mut |expr, depth| {
             let Expr::Outer { level, slot, ty } = expr else { return true };
@@ -87,7 +87,7 @@ impl Expr {
     }
 }
 
-/// The slot of the walk's row that the expression is.
+/// Returns the slot if `expr` refers to the traversal's starting row.
 pub fn own_slot(expr: &Expr, depth: usize) -> Option<(usize, SqlType)> {
     match expr {
         Expr::Slot(slot, ty) if depth == 0 => Some((*slot, *ty)),
@@ -97,7 +97,7 @@ pub fn own_slot(expr: &Expr, depth: usize) -> Option<(usize, SqlType)> {
 }
 
 impl Node {
-    /// Walks through all expressions of it and its inputs. Slots at depth 0 are its own rows', each node's.
+    /// Visits all expressions in the plan. At depth 0, slots refer to each node's own input row.
     pub fn change(&mut self, depth: usize, change: &mut Change<'_>) {
         grow_stack(|| {
             for expr in self.exprs_mut() {

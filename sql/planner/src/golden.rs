@@ -6,7 +6,7 @@ use sql_values::types::SqlType;
 
 use crate::bind::Environment;
 
-/// What a statement becomes: its columns, its parameters and its plan, or its error.
+/// Plans a statement and returns its columns, parameters and EXPLAIN lines.
 pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
     let catalog = TestCatalog::new();
     let functions = sql_functions::registry();
@@ -62,8 +62,8 @@ fn described(text: &str, raw: bool) -> String {
     }
 }
 
-/// Statements, each followed by `----` and what becomes of it, up to a blank line. With MERIDIAN_GOLDEN=write the
-/// files are written anew. Files named `bind_…` show plans as bound, the others as optimised.
+/// Each block is a statement, `----` and the expected output, ended by a blank line.
+/// MERIDIAN_GOLDEN=write regenerates the files. `bind_…` files hold unoptimized plans.
 #[test]
 fn golden_plans() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../testdata/plan");

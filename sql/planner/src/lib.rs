@@ -1,13 +1,13 @@
-//! From syntax trees to plans.
+//! Turns syntax trees into executable plans.
 //!
 //! ```text
-//!  Query ─▶ bind (names, types, overloads, casts) ─▶ Plan as it was written ─▶ optimize (rules) ─▶ Plan to be run
-//!             ▲ Environment: catalog, functions                                                     │
-//!             └ what parameters there are                                                           ┘
+//!  Query ─▶ bind (names, types, overloads, casts) ─▶ Plan ─▶ optimize (rules) ─▶ Plan
+//!            ▲
+//!            └ Environment: catalog, functions, parameter types
 //! ```
 //!
-//! Reads the catalog through [`sql_catalog::CatalogView`] alone, and knows no transaction. The modules
-//! stand in reading order.
+//! The planner reads the catalog only through [`sql_catalog::CatalogView`] and has no access to
+//! transactions. The modules are listed in reading order.
 
 pub mod bind;
 mod optimize;
@@ -22,23 +22,23 @@ use sql_values::types::SqlType;
 
 use bind::{Described, Environment, Writable};
 
-/// Binds a query and makes its plan as good as the rules know.
+/// Binds and optimizes a query.
 pub fn plan(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
     let mut plan = bind::bind(query, environment)?;
     optimize::optimize(&mut plan, environment)?;
     Ok(plan)
 }
 
-/// What is left out of the usual way to run a query. It gives the same rows then, which whoever doubts it can compare.
+/// An optimization to disable for differential testing. The results must stay the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Without {
-    /// The plan is as the query was written.
+    /// Skip the optimizer rules.
     Rules,
-    /// Single rows are batches as well.
+    /// Use batch operators even for single rows.
     DirectOperators,
 }
 
-/// As [`plan`], but for something.
+/// Like [`plan`], with one optimization disabled.
 pub fn plan_without(
     query: &Query,
     what: Without,
@@ -54,51 +54,50 @@ pub fn plan_without(
     }
 }
 
-/// As [`plan`], for a cursor: the rows of a query of one table have the keys of the table's rows behind their columns.
+/// Like [`plan`], for a cursor. A single-table query also yields the primary key after its columns.
 pub fn plan_with_keys(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
     let (mut plan, _) = bind::bind_rows(query, environment, true)?;
     optimize::optimize(&mut plan, environment)?;
     Ok(plan)
 }
 
-/// The same for the last statement of a function, which gives values of these types.
+/// Plans a function's final statement, coercing its columns to `types`.
 pub fn plan_as(query: &Query, types: &[SqlType], environment: &Environment<'_>) -> SqlResult<Plan> {
     let mut plan = bind::bind_as(query, types, environment)?;
     optimize::optimize(&mut plan, environment)?;
     Ok(plan)
 }
 
-/// The same for an expression whose value becomes one of this type, by its text if there is no other way.
+/// Plans an expression and converts its value to `ty`, through text if necessary.
 pub fn plan_value(query: &Query, ty: SqlType, environment: &Environment<'_>) -> SqlResult<Plan> {
     let mut plan = bind::bind_typed(query, ty, environment)?;
     optimize::optimize(&mut plan, environment)?;
     Ok(plan)
 }
 
-/// Binds a query that gets a name: what it gives, and what it is made of.
+/// Returns the columns and tables of a query that defines a relation.
 pub fn describe(query: &Query, environment: &Environment<'_>) -> SqlResult<Described> {
     let environment = &Environment { keeps_calls: true, ..*environment };
     let (plan, named) = bind::bind_with_names(query, environment)?;
-    // Whoever uses it has parameters of their own.
+    // Parameters would collide with those of the referencing statement.
     if !plan.parameters.is_empty() {
         return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"));
     }
     bind::described(&plan, named)
 }
 
-/// The text of a query that gets a name, with `*` and columns without their tables written out: what it means must not change
-/// when tables do.
+/// Expands `*` and qualifies columns in a view's query, so that table changes cannot alter its
+/// meaning.
 pub fn spelled_out(text: &str, environment: &Environment<'_>) -> SqlResult<String> {
     bind::spelled_out(text, &Environment { keeps_calls: true, ..*environment })
 }
 
-/// Finds out what can be written through a view.
+/// Determines a view's updatability.
 pub fn writable(view: &Arc<TableDescriptor>, environment: &Environment<'_>) -> SqlResult<Writable> {
     bind::writable(view, &Environment { keeps_calls: true, ..*environment })
 }
 
-/// The query of a view as people read it, from what its names mean now. 0A000 for what is not known to be the same when it is
-/// read again.
+/// Deparses a view's query with current names. Fails with 0A000 for syntax that may not round-trip.
 pub fn shown_view(
     view: &TableDescriptor,
     pretty: bool,
@@ -107,7 +106,7 @@ pub fn shown_view(
     bind::shown_view(view, pretty, environment)
 }
 
-/// The same of an expression over a table's columns, or over a domain's value.
+/// Deparses an expression over a table's columns or a domain's value.
 pub fn shown_expression(
     table: &TableDescriptor,
     text: &str,
@@ -117,7 +116,7 @@ pub fn shown_expression(
     bind::shown_expression(table, text, pretty, environment)
 }
 
-/// What a view gives now.
+/// Plans a view's query.
 pub fn rows_of_view(view: &Arc<TableDescriptor>, environment: &Environment<'_>) -> SqlResult<Plan> {
     let mut plan = bind::bind_view(view, environment)?;
     optimize::optimize(&mut plan, environment)?;

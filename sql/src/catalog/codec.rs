@@ -83,16 +83,16 @@ struct Table {
     /// Since version 5: it is an enum.
     #[prost(message, optional, tag = "30")]
     enumeration: Option<Enumeration>,
-    /// The place in [`PERSISTENCES`].
+    /// Index into [`PERSISTENCES`].
     #[prost(uint32, tag = "40")]
     persistence: u32,
-    /// Since version 6: it is another type.
+    /// Since version 6: a user-defined type other than an enum.
     #[prost(message, optional, tag = "31")]
     made: Option<Made>,
     /// Since version 8.
     #[prost(message, optional, tag = "50")]
     family: Option<Relatives>,
-    /// Since version 9: it is all functions of a name.
+    /// Since version 9: all overloads of a function name.
     #[prost(message, repeated, tag = "60")]
     routines: Vec<Routine>,
     /// Since version 10.
@@ -106,7 +106,7 @@ struct Table {
     /// Since version 11.
     #[prost(message, optional, tag = "81")]
     roles: Option<People>,
-    /// None is the first. Builds that know no others never come to the keys of theirs.
+    /// `None` means the first database. Single-database builds never read other databases' keys.
     #[prost(uint32, optional, tag = "90")]
     database: Option<u32>,
     /// Since version 13: it is a collation.
@@ -123,7 +123,7 @@ struct Table {
     options: Vec<StorageOption>,
 }
 
-/// What rows refer to.
+/// A stored foreign key.
 #[derive(Clone, PartialEq, Message)]
 struct ForeignKey {
     #[prost(uint32, tag = "1")]
@@ -140,12 +140,12 @@ struct ForeignKey {
     target_index: u32,
     #[prost(bool, tag = "7")]
     match_full: bool,
-    /// The place in [`ACTIONS`].
+    /// Index into [`ACTIONS`].
     #[prost(uint32, tag = "8")]
     on_delete: u32,
     #[prost(uint32, tag = "9")]
     on_update: u32,
-    /// The place in [`DEFERRALS`].
+    /// Index into [`DEFERRALS`].
     #[prost(uint32, tag = "10")]
     deferral: u32,
     #[prost(bool, tag = "11")]
@@ -158,7 +158,7 @@ struct ForeignKey {
     set_columns: Vec<u32>,
 }
 
-/// Whose rows refer to a table.
+/// An incoming foreign key.
 #[derive(Clone, PartialEq, Message)]
 struct Reference {
     #[prost(uint32, tag = "1")]
@@ -169,7 +169,7 @@ struct Reference {
     columns: Vec<u32>,
 }
 
-/// What happens to rows that refer, by their numbers.
+/// Referential actions, by stored code.
 const ACTIONS: [ReferentialAction; 5] = [
     ReferentialAction::NoAction,
     ReferentialAction::Restrict,
@@ -178,10 +178,10 @@ const ACTIONS: [ReferentialAction; 5] = [
     ReferentialAction::SetDefault,
 ];
 
-/// When constraints are checked, by their numbers.
+/// Deferral modes, by stored code.
 const DEFERRALS: [Deferral; 3] = [Deferral::Never, Deferral::Allowed, Deferral::Initially];
 
-/// How long relations last, by their numbers.
+/// Persistence modes, by stored code.
 const PERSISTENCES: [Persistence; 5] = [
     Persistence::Permanent,
     Persistence::Unlogged,
@@ -190,18 +190,18 @@ const PERSISTENCES: [Persistence; 5] = [
     Persistence::Temporary(OnCommit::Drop),
 ];
 
-/// The number of one of these.
+/// Returns the stored code of `one`: its index in `all`.
 fn number_of<T: PartialEq>(all: &[T], one: &T) -> u32 {
     all.iter().position(|known| known == one).unwrap_or_default() as u32
 }
 
-/// The one with this number.
+/// Returns the value for a stored code.
 fn numbered<T: Copy>(all: &[T], number: u32) -> SqlResult<T> {
     let known = usize::try_from(number).ok().and_then(|number| all.get(number));
     known.copied().ok_or_else(|| corrupted("a constraint that is not known here"))
 }
 
-/// What a sequence is.
+/// A stored sequence definition.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Sequence {
     #[prost(message, optional, tag = "1")]
@@ -222,7 +222,7 @@ struct Sequence {
     owner: Option<Owner>,
 }
 
-/// The column that a sequence goes with.
+/// The column that owns a sequence.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Owner {
     #[prost(uint32, tag = "1")]
@@ -233,14 +233,14 @@ struct Owner {
     identity: bool,
 }
 
-/// Where a sequence stands.
+/// A stored sequence state.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Standing {
     #[prost(sint64, tag = "1")]
     last_value: i64,
     #[prost(bool, tag = "2")]
     is_called: bool,
-    /// Another with every change.
+    /// Changes on every update.
     #[prost(uint64, tag = "3")]
     stamp: u64,
 }
@@ -268,10 +268,10 @@ struct Column {
     /// Since version 4.
     #[prost(string, optional, tag = "9")]
     generated: Option<String>,
-    /// Since version 5: its type is this, or arrays of it.
+    /// Since version 5: the column's enum type or enum element type.
     #[prost(message, optional, tag = "20")]
     enumeration: Option<Enumeration>,
-    /// Since version 6: likewise.
+    /// Since version 6: any other user-defined type or element type.
     #[prost(message, optional, tag = "21")]
     made: Option<Made>,
     /// Since version 8.
@@ -303,16 +303,16 @@ struct Check {
     no_inherit: bool,
 }
 
-/// What has a name.
+/// The object that a name resolves to.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct NameRecord {
-    /// The oid of what has the name.
+    /// The object's OID.
     #[prost(uint32, tag = "1")]
     oid: u32,
     /// The table: itself, or the index's.
     #[prost(uint32, tag = "2")]
     table: u32,
-    /// What it is: [`TABLE_OR_INDEX`], [`SEQUENCE`], or a kind that this build does not know.
+    /// [`TABLE_OR_INDEX`], [`SEQUENCE`] or another kind, possibly unknown to this build.
     #[prost(uint32, tag = "3")]
     kind: u32,
 }
@@ -334,10 +334,10 @@ pub(super) struct NextId {
     pub(super) id: u32,
 }
 
-/// A change's sign of life: it lives until this time, and must commit before it.
+/// A schema change's heartbeat. The change must commit before `until`.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Beat {
-    /// Which change.
+    /// The schema change's ID.
     #[prost(fixed64, tag = "1")]
     pub(super) owner: u64,
     /// Raw timestamp.
@@ -345,19 +345,19 @@ pub(super) struct Beat {
     pub(super) until: u64,
 }
 
-/// That a table is locked against writers without a lease.
+/// Locks a table against writers that hold no schema lease.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Fence {
-    /// The owner of the gate that it goes with.
+    /// The owner of the corresponding gate.
     #[prost(fixed64, tag = "1")]
     pub(super) owner: u64,
 }
 
-/// That one thing goes with another, as the key says.
+/// A dependency between the two objects named in the key.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Link {}
 
-/// What was said about an object.
+/// A comment on an object.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct CommentRecord {
     /// The oid of the catalog that the object is in.
@@ -370,7 +370,7 @@ pub(super) struct CommentRecord {
 /// Keys that must be deleted.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Debris {
-    /// Raw timestamp of the last sign of somebody who deletes them.
+    /// Raw timestamp of the deleting task's last heartbeat.
     #[prost(fixed64, tag = "1")]
     pub(super) since: u64,
 }
@@ -379,7 +379,7 @@ fn corrupted(what: &str) -> SqlError {
     SqlError::new(SqlState::DATA_CORRUPTED, format!("the catalog holds {what}"))
 }
 
-/// A version byte, then the message.
+/// Encodes a version byte followed by the message.
 pub(crate) fn encode(message: &impl Message) -> Bytes {
     encode_as(VERSION, message)
 }
@@ -391,7 +391,7 @@ fn encode_as(version: u8, message: &impl Message) -> Bytes {
     bytes.freeze()
 }
 
-/// The message behind a known version byte.
+/// Checks the version byte and decodes the message.
 pub(crate) fn decode<M: Message + Default>(bytes: &[u8]) -> SqlResult<M> {
     decode_up_to(VERSION, bytes)
 }
@@ -405,12 +405,12 @@ fn decode_up_to<M: Message + Default>(newest: u8, bytes: &[u8]) -> SqlResult<M> 
     }
 }
 
-/// True iff this build reads a value as a descriptor, as what has a name, or as where a sequence stands.
+/// Returns whether `bytes` decodes as a descriptor, name record or sequence state.
 pub fn is_readable(bytes: &[u8]) -> bool {
     decode_table(bytes).is_ok() | decode_object(bytes).is_ok() | decode_state(bytes).is_ok()
 }
 
-/// A descriptor as it is stored.
+/// Encodes a descriptor.
 pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
     let columns = table.columns.iter().map(|column| Column {
         id: column.id.0.into(),
@@ -477,7 +477,7 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
     encode_as(VERSION_17, &table)
 }
 
-/// What has a name, as it is stored under it.
+/// Encodes a name record.
 pub(super) fn encode_object(object: Object) -> Bytes {
     let kind = match object.kind {
         ObjectKind::Table | ObjectKind::Index => TABLE_OR_INDEX,
@@ -548,7 +548,7 @@ fn decode_sequence(sequence: Sequence) -> SqlResult<SequenceDescriptor> {
     })
 }
 
-/// Where a sequence stands, as it is stored.
+/// Encodes a sequence state.
 pub(super) fn encode_state(state: SequenceState) -> Bytes {
     let SequenceState { last_value, is_called, stamp } = state;
     encode(&Standing { last_value, is_called, stamp })
@@ -679,7 +679,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
             (Some(sequence), ..) => TableKind::Sequence(decode_sequence(sequence)?),
             (None, Some(ty), _) => TableKind::Type(ty),
             (None, None, Some(view)) if !view.materialized => TableKind::View,
-            // One without any is dropped.
+            // A routine descriptor is dropped with its last overload.
             _ if !table.routines.is_empty() => TableKind::Routines,
             (None, None, _) => TableKind::Stored,
         },
@@ -709,7 +709,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
     })
 }
 
-/// What cannot be decoded, as the error of a transaction that has read it.
+/// Converts a decoding error to a transaction error.
 pub(super) fn invalid(error: SqlError) -> TxnError {
     TxnError::Invalid(error.message)
 }

@@ -1,4 +1,4 @@
-//! What people have said about objects, by oid and column.
+//! Comments on objects, keyed by OID and column.
 
 use std::collections::BTreeMap;
 
@@ -9,17 +9,17 @@ use txn::db::Txn;
 
 use super::{MAX_TABLES, codec, keys};
 
-/// Comments that are read at a time.
+/// Maximum number of comments per scan.
 const MAX_COMMENTS: usize = 10 * MAX_TABLES;
 
 /// The catalog of relations.
 pub(crate) const PG_CLASS: u32 = 1_259;
-/// The catalog of databases. What is said of one is seen in all.
+/// The catalog of databases. Comments on databases are visible in every database.
 pub(crate) const PG_DATABASE: u32 = 1_262;
-/// It is kept with a template, which has nothing else.
+/// The otherwise empty template database that stores shared comments.
 pub(crate) const SHARED: DatabaseId = TEMPLATES[0].0;
 
-/// What a comment is about: an oid, and the number of a column, or zero.
+/// A comment's target: an OID and a column number, or zero.
 pub(crate) type Place = (u32, u16);
 
 /// A comment, with the oid of the catalog that its object is in.
@@ -27,11 +27,11 @@ pub(crate) type Place = (u32, u16);
 pub struct Comment {
     /// The catalog's oid (`pg_class`, `pg_constraint`, `pg_namespace`).
     pub class: u32,
-    /// What it says.
+    /// The comment text.
     pub text: String,
 }
 
-/// Says something about an object, or nothing any more.
+/// Sets or removes a comment.
 pub(crate) fn put(
     txn: &mut Txn,
     database: DatabaseId,
@@ -47,7 +47,7 @@ pub(crate) fn put(
     }
 }
 
-/// Forgets what was said about an object and its columns.
+/// Deletes the comments on an object and its columns.
 pub(crate) async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let (start, end) = keys::comments_on(database, oid);
     for row in txn.scan(start, end, MAX_COMMENTS).await.or_sql()? {

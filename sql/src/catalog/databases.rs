@@ -1,6 +1,7 @@
-//! Which databases there are: a row under each one's name.
+//! The list of databases, one row per name.
 //!
-//! Those that every cluster has need none. Of these only `postgres` can be changed; a row without an id says that it is gone.
+//! Built-in databases need no row. Of these, only `postgres` can be changed; a row without an ID
+//! marks it as dropped.
 
 use prost::Message;
 use sql_catalog::descriptor::database::{Database, DatabaseId, FIRST_NAME, MAINTENANCE, TEMPLATES};
@@ -11,7 +12,7 @@ use txn::db::{Txn, TxnError};
 use super::codec::{self, invalid};
 use super::keys;
 
-/// Databases that a cluster may have. Those that are made at the same time may come to be a few more.
+/// Maximum number of databases. Concurrent creation can exceed it slightly.
 pub(crate) const MAX_DATABASES: usize = 10_000;
 
 #[derive(Clone, PartialEq, Message)]
@@ -35,7 +36,7 @@ fn decode(bytes: &[u8]) -> Result<Option<Database>, TxnError> {
     Ok(id.map(|id| Database { id, name, first_owner, allows_connections, is_template }))
 }
 
-/// Those that stay as they are.
+/// Returns the immutable built-in databases.
 fn fixed() -> impl Iterator<Item = Database> {
     let template = |(id, name)| Database {
         allows_connections: false,
@@ -49,12 +50,12 @@ fn maintenance() -> Database {
     Database::new(MAINTENANCE.0, MAINTENANCE.1)
 }
 
-/// 3D000.
+/// Returns the error for an unknown database (3D000).
 pub(crate) fn unknown(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))
 }
 
-/// The database of a name.
+/// Looks up a database by name.
 pub(crate) async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, TxnError> {
     if let Some(fixed) = fixed().find(|fixed| fixed.name == name) {
         return Ok(Some(fixed));
@@ -65,7 +66,7 @@ pub(crate) async fn find(txn: &mut Txn, name: &str) -> Result<Option<Database>, 
     }
 }
 
-/// All of them, in the order of their ids.
+/// Returns all databases in ID order.
 pub(crate) async fn all(txn: &mut Txn) -> SqlResult<Vec<Database>> {
     let (start, end) = keys::databases();
     decode_all(txn.scan(start, end, 2 * MAX_DATABASES).await.or_sql()?)
@@ -93,7 +94,7 @@ pub(crate) fn put(txn: &mut Txn, database: &Database) -> SqlResult<()> {
     txn.put(keys::database(&database.name), codec::encode(&record)).or_sql()
 }
 
-/// No database has this name any more.
+/// Removes a database name.
 pub(crate) fn forget(txn: &mut Txn, name: &str) -> SqlResult<()> {
     match name == MAINTENANCE.1 {
         true => txn.put(keys::database(name), codec::encode(&Record::default())).or_sql(),

@@ -1,12 +1,12 @@
-//! Debris: the keys of indexes and tables that the catalog does not know any more, until they are deleted.
+//! Background deletion of the keys of dropped tables and indexes.
 //!
-//! Who drops an index or a table names its keys in a row of the catalog, in the same transaction, however many they are.
-//! Behind the commit they are deleted, some at a time; by the node that dropped them, or by any other that finds the row
-//! a while later.
+//! The dropping transaction records the key prefix in one catalog row. After the commit, its node
+//! deletes the keys in batches. Any other node takes over if it finds the row abandoned.
 //!
-//! - R1. Ids are never given twice, and whoever still uses the old version cannot commit: nobody writes there any more.
-//! - R2. The row goes with the last of the keys, and with what was asked of their ranges (`ddl::zone`). To delete them twice does no
-//!   harm.
+//! - R1. The span receives no further writes: IDs are never reused, and transactions that use the
+//!   old descriptor cannot commit.
+//! - R2. The last batch also deletes the row and the span's zone configurations (`ddl::zone`).
+//!   Deletion is idempotent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +22,14 @@ use super::lease::Leases;
 
 /// Keys that are deleted by one transaction.
 const BATCH: usize = 500;
-/// Who deletes says so as often.
+/// Heartbeat interval during a deletion.
 const SIGN: Duration = Duration::from_secs(5);
-/// Whose deletion nobody has heard of for so long is taken over.
+/// Time without a heartbeat after which another node takes over.
 const ABANDONED: Duration = Duration::from_secs(30);
-/// Rows that a sweep looks at.
+/// Maximum number of rows per sweep.
 const MAX_SWEPT: usize = 100;
 
-/// Names the keys that begin with a prefix, in the transaction after which nobody uses them.
+/// Records `prefix` for deletion, in the transaction that drops its object.
 pub(super) fn leave(leases: &Leases, txn: &mut Txn, prefix: &[u8]) -> Result<(), TxnError> {
     txn.put(keys::debris(prefix), sign(leases))
 }
@@ -38,7 +38,7 @@ fn sign(leases: &Leases) -> Bytes {
     codec::encode(&Debris { since: leases.env().clock.now().raw() })
 }
 
-/// Deletes the keys in the background, unless this node is at it.
+/// Deletes the keys in the background, unless this node is already doing so.
 pub(super) fn clear(leases: &Arc<Leases>, prefix: Bytes) {
     if !leases.begin_clearing(&prefix) {
         return;
@@ -70,7 +70,7 @@ async fn delete(leases: &Leases, prefix: &Bytes) -> Result<(), TxnError> {
         let deleted = leases.db().run(TxnOptions::default(), move |txn| {
             let (row, from, whole, sign) = (row.clone(), from.clone(), whole.clone(), sign.clone());
             Box::pin(async move {
-                // The transaction that named them was rolled back, or somebody has done it.
+                // The drop was rolled back, or the deletion has already finished.
                 if txn.get(row.clone()).await?.is_none() {
                     return Ok::<_, TxnError>(None);
                 }
@@ -98,7 +98,7 @@ async fn delete(leases: &Leases, prefix: &Bytes) -> Result<(), TxnError> {
     }
 }
 
-/// Takes over what nobody is at.
+/// Takes over abandoned deletions.
 pub(super) async fn sweep(leases: &Arc<Leases>) -> Result<(), TxnError> {
     let mut txn = leases.db().begin(TxnOptions::default());
     let (start, end) = keys::all_debris();

@@ -1,7 +1,7 @@
-//! Descriptors that a node has decoded.
+//! A node's cache of decoded descriptors.
 //!
-//! - D1. A descriptor is used again iff it is stored as the same bytes. Whoever reads the whole catalog, as each of the dozen queries of
-//!   `\d` does, decodes only what has changed since the last time.
+//! - D1. A descriptor is reused exactly if its stored bytes are unchanged. A full catalog read, as
+//!   in each of the dozen queries of `\d`, decodes only changed descriptors.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -12,10 +12,10 @@ use txn::rows::Row;
 
 use super::codec;
 
-/// Bytes of descriptors, as they are stored, that are kept at the most. Decoded they take several times as much.
+/// Cache limit in encoded bytes. Decoded descriptors are several times larger.
 const BYTES_MAX: usize = 32 << 20;
 
-/// A descriptor as it is stored, and what it says.
+/// A descriptor in encoded and decoded form.
 #[derive(Clone)]
 struct Known {
     key: Bytes,
@@ -23,7 +23,7 @@ struct Known {
     table: Arc<TableDescriptor>,
 }
 
-/// What was read of the whole catalog when somebody last did, in the order of the keys.
+/// The result of the last full catalog read, in key order.
 #[derive(Default)]
 pub(super) struct Decoded(Mutex<Arc<Vec<Known>>>);
 
@@ -33,7 +33,7 @@ impl Decoded {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// The descriptors that some rows are. The rows are all that the catalog has, in the order of their keys.
+    /// Decodes `rows`, which must be all of the catalog's descriptors in key order.
     pub(super) fn tables(&self, rows: &[Row]) -> SqlResult<Vec<Arc<TableDescriptor>>> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut ahead = known.iter().peekable();
@@ -47,7 +47,7 @@ impl Decoded {
         }
         let now = rows.iter().zip(same).map(|(row, same)| match same {
             Some(same) => Ok(same.clone()),
-            // Copies: what was read with a row would be held by it.
+            // Copy the bytes to avoid retaining the whole read buffer.
             None => Ok(Known {
                 key: Bytes::copy_from_slice(&row.key),
                 stored: Bytes::copy_from_slice(&row.value),

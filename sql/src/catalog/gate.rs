@@ -1,28 +1,33 @@
-//! Gates: what a schema change does before it changes a table (L3 and L4 of `lease`).
+//! Gates: the per-table locks with which schema changes drain leases (L3 and L4 of `lease`).
 //!
-//! A closed gate is two rows: the gate, which names its owner (one change), and the owner's beat, which says until when
-//! it lives. The change reads and removes the gate in its own transaction; the beat is renewed beside it, for as long as
-//! that takes, and bounds its commit. A gate is first closed, then shut:
+//! A closed gate is two rows. The gate row names its owner, a schema change, and the heartbeat row
+//! (`Beat`) holds the owner's expiration. The change reads and deletes the gate row in its own
+//! transaction. Separate transactions renew the heartbeat, which is the change's commit deadline. A
+//! gate is first *closed* (draining), then *shut* (drained):
 //!
-//! | | a new transaction | one that uses a lease |
+//! | State | New transaction | Transaction that holds a lease |
 //! |---|---|---|
-//! | open | takes a lease, or reads the descriptor | renews it |
-//! | closed | waits | renews it; the change waits for it |
-//! | shut | waits | there is none |
+//! | open | acquires a lease or reads the descriptor | renews it |
+//! | closed | waits | renews it; the change waits |
+//! | shut | waits | none remain |
 //!
-//! - B1. A gate is closed at a time if its owner's beat says so at that time. All else is an open gate.
-//! - B2. Only the owner renews a beat, and only before it has ended: between two beats the gate is not open for a moment.
-//! - B3. Who closes a gate writes both rows, so that an owner that was taken for dead can neither renew nor commit.
-//! - B4. The change commits before the end of the latest beat that it knows to be written.
-//! - B5. Earlier builds know no beats: a gate of theirs is shut until the time in it, and ours is closed to them for as
-//!   long as it is there. So both may serve in one cluster while it is upgraded.
-//! - B6. Whoever waits for a gate waits for one owner: a change that follows at once does not keep it waiting again. And
-//!   who may be waited for itself, by the owner or by whom the owner waits for, does not wait for ever ([`STANDOFF`]).
-//! - B7. A change keeps writers without a lease out by the descriptor that it writes. LOCK TABLE writes none, but a *fence*, which such a
-//!   writer reads and relies on: so that commits below the fence or not at all, and the lock's owner reads above it. A fence counts while
-//!   its owner has the gate closed, and goes with the gate.
-//! - B8. A gate affects only the leases that its level does (`level`). Its owner can raise it to `Structure`, which rewrites
-//!   the row. So the owner's transaction does not lock the row of a weaker gate; B4 alone proves that it still owns it.
+//! - B1. A gate is closed at a timestamp if its owner's heartbeat is unexpired at that timestamp.
+//!   Otherwise it is open.
+//! - B2. Only the owner renews a heartbeat, and only before it expires, so the gate never opens
+//!   between heartbeats.
+//! - B3. Closing a gate writes both rows, so an expired owner can neither renew nor commit.
+//! - B4. The change commits before its latest acknowledged heartbeat expires.
+//! - B5. A gate written by an older build without heartbeats is shut until the time in its row.
+//!   Such builds treat a newer gate as closed while the row exists. This permits rolling upgrades.
+//! - B6. A transaction waits for one owner only, so back-to-back changes cannot starve it. The wait
+//!   is bounded ([`STANDOFF`]) if the owner may be waiting for it, directly or indirectly.
+//! - B7. A change excludes unleased writers by writing the descriptor. LOCK TABLE writes a *fence*
+//!   instead, which unleased writers include in their read set. They commit below the fence or
+//!   abort, and the lock's owner reads above it. A fence is valid while its owner holds the gate,
+//!   and is deleted with the gate.
+//! - B8. A gate affects only the leases that its level does (`level`). Its owner can raise it to
+//!   `Structure`, which rewrites the row. The owner's transaction therefore does not lock the row
+//!   of a weaker gate; the commit deadline (B4) alone proves ownership.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -42,25 +47,25 @@ use super::lease::Leases;
 use super::lease_state::{Lease, LeaseRecord};
 use super::level::Level;
 
-/// How long a beat lasts: the longest that a change whose node has died keeps others out.
+/// Heartbeat lifetime, which bounds how long a crashed change blocks others.
 pub(super) const ALIVE: Duration = Duration::from_secs(10);
-/// Pause between two beats.
+/// Heartbeat interval.
 const BEAT: Duration = Duration::from_secs(2);
-/// Pause after a beat that failed.
+/// Retry delay after a failed heartbeat.
 const BEAT_AGAIN: Duration = Duration::from_millis(500);
-/// Longest that one beat may take.
+/// Timeout for one heartbeat.
 const BEAT_TIMEOUT: Duration = Duration::from_secs(4);
-/// First and longest pause between two looks at a gate or at leases.
+/// Initial and maximum delay when polling a gate or leases.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LAST_PAUSE: Duration = Duration::from_millis(50);
-/// A transaction that others may wait for waits for so long while the gate's owner itself waits for others.
+/// How long a transaction that may block others waits while the gate's owner is also waiting.
 const STANDOFF: Duration = Duration::from_secs(1);
 /// How long the victim of a deadlock leaves its gates open, so that the other waiters go first.
 pub(super) const GIVE_WAY: Duration = Duration::from_millis(250);
-/// Leases of one table that are looked at: one for each life of a node.
+/// Maximum lease rows scanned per table. Each node incarnation has one.
 const MAX_LEASES: usize = 10_000;
 
-/// How somebody waits.
+/// Options for waiting at a gate.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Patience {
     /// `lock_timeout`.
@@ -91,7 +96,7 @@ struct Wait<'l> {
     detector: Detector,
     since: Duration,
     pause: Duration,
-    /// Since when it might be for each other.
+    /// Start of a possible mutual wait.
     idle_since: Option<Duration>,
 }
 
@@ -110,7 +115,7 @@ impl<'l> Wait<'l> {
         self.pause = FIRST_PAUSE;
     }
 
-    /// Waits a little longer, or fails with 55P03 or 40P01. False if the caller must reopen its gate.
+    /// Backs off, or fails with 55P03 or 40P01. Returns false if the caller must reopen its gate.
     async fn pause(&mut self) -> SqlResult<bool> {
         match self.detector.poll().await {
             Some(Verdict::Requeue) => return Ok(false),
@@ -140,7 +145,8 @@ impl<'l> Wait<'l> {
         Ok(true)
     }
 
-    /// True if for [`STANDOFF`] the owner, or some change that waits for us, has been waiting for others.
+    /// Returns true once the owner, or a change that this transaction blocks, has been waiting for
+    /// [`STANDOFF`].
     fn is_standoff(&mut self, gate: Closed, level: Level) -> bool {
         let now = self.leases.env().clock.monotonic();
         if self.patience.holds.is_empty()
@@ -153,8 +159,7 @@ impl<'l> Wait<'l> {
     }
 }
 
-/// Waits until the change of the table that affects leases at this level has ended (B6). Dropped half-way, it leaves
-/// nothing.
+/// Waits for the current change (B6) if it affects leases at `level`. Cancellation-safe.
 pub(super) async fn pass(
     leases: &Arc<Leases>,
     table: TableId,
@@ -211,7 +216,7 @@ async fn with_wanted(
     Ok(found)
 }
 
-/// A gate that a schema change has closed. Dropped, it opens in the background if the change has not opened it.
+/// A gate held by a schema change. Dropping it opens the gate in the background if necessary.
 pub(super) struct ClosedGate {
     leases: Arc<Leases>,
     table: TableId,
@@ -219,15 +224,15 @@ pub(super) struct ClosedGate {
     /// The level at which it is shut.
     level: Level,
     deadline: CommitDeadline,
-    /// It may have put up a fence.
+    /// A fence may have been written.
     is_fenced: bool,
-    /// Beats are sent while this is there.
+    /// Heartbeats continue until this is dropped.
     life: Arc<()>,
 }
 
 impl ClosedGate {
-    /// Closes the table's gate, waits until no affected lease is left, and shuts it. The caller's own leases on the table
-    /// are dropped once no other change can come first. Dropped half-way, it leaves an open gate.
+    /// Closes the gate, drains the affected leases and shuts it. Drops the caller's own leases once
+    /// no other change can go first. Cancellation leaves the gate open.
     pub(super) async fn close(
         leases: &Arc<Leases>,
         table: TableId,
@@ -264,14 +269,14 @@ impl ClosedGate {
         }
     }
 
-    /// Closes the gate, with a first beat. False if another change holds it.
+    /// Closes the gate and writes the first heartbeat. Returns false if another change holds it.
     async fn seize(&self, lock_timeout: Option<Duration>) -> Result<bool, TxnError> {
         let ClosedGate { table, owner, level, .. } = *self;
         let until = self.leases.env().clock.now().saturating_add(ALIVE);
         let seized = self.leases.db().run(TxnOptions::default(), move |txn| {
             Box::pin(async move {
                 txn.set_lock_timeout(lock_timeout);
-                // The answer of an earlier attempt may have been lost.
+                // An earlier attempt may have committed without an acknowledgement.
                 if closed_by(txn, table).await?.is_some_and(|found| found.owner != owner) {
                     return Ok::<_, TxnError>(false);
                 }
@@ -287,7 +292,8 @@ impl ClosedGate {
         Ok(is_seized)
     }
 
-    /// Waits for the affected leases and shuts the gate. False if it must be reopened to break a deadlock.
+    /// Drains the affected leases and shuts the gate. Returns false if the gate must reopen to
+    /// break a deadlock.
     async fn drain(&self, level: Level, wait: &mut Wait<'_>) -> SqlResult<bool> {
         wait.begin(Some(level));
         loop {
@@ -320,13 +326,14 @@ impl ClosedGate {
         self.level
     }
 
-    /// False if the change was not heard of for too long. Then it may close the gate anew.
+    /// Returns false if the heartbeat expired. The change may then close the gate again.
     pub(super) fn is_alive(&self) -> bool {
         self.leases.env().clock.now() < self.deadline.get()
     }
 
-    /// Reads the gate in the change's own transaction, whose reads are later than every lease from then on. [`open_with`] is to
-    /// come before the commit: what is written earlier may be in the way of all who look at gates, as long as the change goes on.
+    /// Reads the gate in the change's transaction, ordering its later reads after every lease. Call
+    /// [`open_with`] just before the commit: an earlier intent could block all readers of gates for
+    /// the rest of the change.
     pub(super) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         let key = keys::gate(self.table);
         let bytes = match self.level {
@@ -341,13 +348,14 @@ impl ClosedGate {
         Ok(())
     }
 
-    /// Puts up the fence, and returns when this node's clock is beyond it (B7).
+    /// Writes the fence against unleased writers (B7) and waits for the local clock to pass it.
     pub(super) async fn fence(&mut self) -> Result<(), TxnError> {
         self.is_fenced = true;
         let (table, owner) = (self.table, self.owner);
         let fenced = self.leases.db().run_dated(TxnOptions::default(), move |txn| {
             Box::pin(async move {
-                // Not below the gate, where it would not count. Who has lost that cannot commit.
+                // Reading the gate orders the fence after it, as validity requires. An owner that
+                // lost the gate cannot commit.
                 if closed_by(txn, table).await?.is_some_and(|gate| gate.owner == owner) {
                     txn.put(keys::fence(table), codec::encode(&Fence { owner }))?;
                 }
@@ -360,19 +368,19 @@ impl ClosedGate {
     }
 }
 
-/// The table's fence, whether it counts or not.
+/// Reads the table's fence, valid or not.
 async fn fence_of(txn: &mut Txn, table: TableId) -> Result<Option<Fence>, TxnError> {
     let bytes = txn.get(keys::fence(table)).await?;
     bytes.map(|bytes| codec::decode(&bytes)).transpose().map_err(invalid)
 }
 
-/// True iff the table has a fence that counts at the transaction's time (B7).
+/// Returns whether the table has a valid fence at the read timestamp (B7).
 pub(super) async fn is_fenced(txn: &mut Txn, table: TableId) -> Result<bool, TxnError> {
     let Some(fence) = fence_of(txn, table).await? else { return Ok(false) };
     Ok(closed_by(txn, table).await?.is_some_and(|gate| gate.owner == fence.owner))
 }
 
-/// Opens the gate of a table with the change, whose commit is next.
+/// Opens the gate atomically with the change, which must commit next.
 pub(super) fn open_with(txn: &mut Txn, table: TableId) -> SqlResult<()> {
     txn.delete(keys::gate(table)).or_sql()
 }
@@ -382,7 +390,7 @@ impl Drop for ClosedGate {
         let (leases, table, owner) = (self.leases.clone(), self.table, self.owner);
         let is_fenced = self.is_fenced;
         let task = async move {
-            // That it fails is no harm: the gate opens by itself when its last beat is over.
+            // Failure is harmless: the gate opens when its heartbeat expires.
             let opened = open(&leases, table, owner, is_fenced).await;
             if let Err(error) = opened {
                 tracing::debug!(%error, table = table.0, "a schema gate stays closed for a while");
@@ -403,8 +411,8 @@ fn row(owner: u64, level: Level, renewable: bool) -> Gate {
     Gate { until: u64::MAX, owner, renewable, level: level.into(), shut_for_writes: false }
 }
 
-/// Shuts the gate at a level if no affected lease is left (L3), and otherwise leaves it closed at that level; rows of leases
-/// that have ended go. True iff it is shut; none if it is not this owner's any more.
+/// Shuts the gate at `level` if no affected lease remains (L3), or leaves it closed at that level.
+/// Deletes expired leases. Returns whether it is shut, or `None` if `owner` lost it.
 async fn shut(
     leases: &Leases,
     table: TableId,
@@ -434,12 +442,12 @@ async fn shut(
         })
     });
     let (is_shut, at) = shut.await?;
-    // The change reads at this node's time next, which must not be before the leases' end.
+    // The change next reads at the local time, which must not precede the leases' end.
     leases.env().clock.reach(at).await;
     Ok(is_shut)
 }
 
-/// Sends beats while the change lives (`life`) and is not taken for dead, and moves its deadline on with them.
+/// Sends heartbeats and extends `deadline` until `life` is dropped or the heartbeat expires.
 pub(super) async fn beat(
     leases: Arc<Leases>,
     key: Bytes,
@@ -466,7 +474,7 @@ pub(super) async fn beat(
     }
 }
 
-/// Writes the next beat (B2). False if the last one is over, or not this owner's.
+/// Renews a heartbeat. Returns false if it has expired or has another owner (B2).
 pub(super) async fn renew(leases: &Leases, key: &Bytes, next: Beat) -> Result<bool, TxnError> {
     let deadline = Some(leases.env().clock.monotonic() + BEAT_TIMEOUT);
     let key = key.clone();

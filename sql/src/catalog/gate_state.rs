@@ -1,4 +1,4 @@
-//! Which gates are closed at a transaction's time, by their rows and their owners' beats. Leases ask, and so does whoever is at a gate.
+//! Derives gate states at a read timestamp from gate and heartbeat rows, for leases and waiters.
 
 use sql_catalog::descriptor::TableId;
 use txn::Timestamp;
@@ -8,13 +8,13 @@ use super::codec::{self, Beat, invalid};
 use super::keys;
 use super::level::Level;
 
-/// Gates that are looked at: of changes that are under way, and those that the dead have left.
+/// Maximum number of gates scanned, including abandoned ones.
 const MAX_GATES: usize = 10_000;
 
 /// A gate: no node takes an affected lease on the table while the change that closed it lives.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Gate {
-    /// Raw timestamp. Builds that know no beats take the gate for closed until then.
+    /// Raw timestamp until which builds without heartbeats treat the gate as closed.
     #[prost(fixed64, tag = "1")]
     pub(super) until: u64,
     /// Which change closed it.
@@ -31,15 +31,15 @@ pub(super) struct Gate {
     pub(super) shut_for_writes: bool,
 }
 
-/// A closed gate, as its row and its owner's beat say.
+/// The state of a closed gate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Closed {
     pub(super) owner: u64,
-    /// Until when, if nothing more is heard of its owner.
+    /// Expiration, unless the owner renews it.
     pub(super) until: Timestamp,
     /// No lease is renewed any more.
     pub(super) shut: bool,
-    /// A change waits for one of the tables that whoever asks holds.
+    /// A change is waiting for a table that the caller holds.
     pub(super) wanted: bool,
     pub(super) level: Level,
     shut_for_writes: bool,
@@ -62,7 +62,7 @@ pub(super) async fn closed_by(txn: &mut Txn, table: TableId) -> Result<Option<Cl
 fn read(gate: &[u8], beat: Option<&[u8]>, now: Timestamp) -> Result<Option<Closed>, TxnError> {
     let gate: Gate = codec::decode(gate).map_err(invalid)?;
     let beat = beat.map(codec::decode::<Beat>).transpose().map_err(invalid)?;
-    // B5 of `gate`: without a beat of its owner, the gate's own time counts.
+    // Without an owner's heartbeat, use the gate's own expiration (B5 of `gate`).
     let beat = beat.filter(|beat| beat.owner == gate.owner);
     let until = Timestamp::from_raw(beat.map_or(gate.until, |beat| beat.until));
     let closed = Closed {

@@ -1,9 +1,9 @@
-//! Ids of whatever the catalog has: tables, indexes, types, schemas.
+//! Allocates IDs for tables, indexes, types and schemas.
 //!
-//! The cluster counts them in one key. A node takes a block of them at a time, in a transaction of its own, and gives them out one by one.
+//! One key holds the cluster-wide counter. Each node reserves blocks in separate transactions.
 //!
-//! - I1. No id is given twice. What a block has left when its node ends, and what is asked for and not used, is nobody's.
-//! - I2. Most changes of the schema do not touch the counter, and least of all those that are run again.
+//! - I1. IDs are never reused. Unused IDs, including the rest of a stopped node's block, are lost.
+//! - I2. Most schema changes, and retries in particular, do not touch the counter.
 
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
@@ -17,15 +17,15 @@ use super::keys;
 
 /// The first id of a user's object, as in PostgreSQL.
 const FIRST_ID: u32 = 16_384;
-/// Ids of a block: more than all but the largest change of a schema takes.
+/// IDs per block, enough for all but the largest schema changes.
 const BLOCK: u32 = 100;
 
-/// What a node has left of its last block.
+/// The unused part of a node's last block.
 #[derive(Debug, Default)]
 pub(super) struct Ids(Mutex<Range<u32>>);
 
 impl Ids {
-    /// The first of so many in a row. Fails with 54000 when there are no more.
+    /// Allocates `count` consecutive IDs and returns the first. Fails with 54000 on exhaustion.
     pub(super) async fn allocate(&self, db: &Db, count: u32) -> SqlResult<u32> {
         if let Some(first) = self.take(0..0, count) {
             return Ok(first);
@@ -47,14 +47,14 @@ impl Ids {
         self.take(block, count).ok_or_else(exhausted)
     }
 
-    /// Takes ids from what is left, and what has come. None: there are not enough in a row.
+    /// Adds `block` and takes `count` consecutive IDs, if available.
     fn take(&self, block: Range<u32>, count: u32) -> Option<u32> {
-        // Every change is complete in itself.
+        // Poisoning is harmless: every update leaves the state consistent.
         let mut left = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if left.end == block.start {
             left.end = block.end;
         } else if !block.is_empty() {
-            // Others have taken ids since, or a neighbour a block at the same time.
+            // Another node or a concurrent session reserved the IDs in between.
             *left = block;
         }
         let next = left.start.checked_add(count).filter(|next| *next <= left.end)?;

@@ -1,4 +1,4 @@
-//! Jobs, as they are stored: what a change of the schema still has to do to a table's rows when it has been committed.
+//! Job records: the work on a table's rows that remains after a schema change commits.
 //!
 //! ```text
 //!  paused ◀─ PAUSE ─▶ running ─▶ succeeded
@@ -6,12 +6,12 @@
 //!     └─── CANCEL ──▶ reverting ─▶ failed, canceled
 //! ```
 //!
-//! - J1. A job's row is written with the version of the table that needs it, and moves to those that have ended with the version that
-//!   needs it no more.
-//! - J2. A job has at most one *runner*, which its row names. Whatever a runner writes, it writes in a transaction that finds its own name
-//!   there, under lock. So who was taken for dead, or was told to pause, does nothing more, whatever its clock says.
-//! - J3. How far a job has come is written with what it has done.
-//! - J4. A runner keeps a beat beside the row. That only says when another may take the job over.
+//! - J1. A job is created atomically with the table version that needs it, and finished atomically
+//!   with the version that no longer does.
+//! - J2. A job's row names at most one *runner*. Every transaction in which a runner writes locks
+//!   the row and checks that name. This fences a replaced or paused runner regardless of its clock.
+//! - J3. Progress commits atomically with the work it records.
+//! - J4. The runner's separate heartbeat only determines when another node may adopt the job.
 
 use std::sync::Arc;
 
@@ -32,19 +32,19 @@ use super::gate::{ALIVE, beat};
 use super::keys;
 use super::lease::Leases;
 
-/// Jobs that have not ended and are looked at; each has had a statement that waited for it.
+/// Maximum number of active jobs scanned. Each was started by a statement that waited for it.
 const MAX_ACTIVE: usize = 10_000;
-/// Jobs that have ended and are remembered.
+/// Number of finished jobs retained.
 const MAX_ENDED: usize = 1_000;
-/// Bytes that are kept of each text of an error.
+/// Maximum stored bytes per error field.
 const MAX_TEXT: usize = 4_096;
 
-/// Where a job stands.
+/// A job's status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 pub(crate) enum Status {
     Running = 0,
     Paused = 1,
-    /// It takes back what its change has committed.
+    /// The job is undoing its committed schema change.
     Reverting = 2,
     Succeeded = 3,
     Failed = 4,
@@ -52,7 +52,7 @@ pub(crate) enum Status {
 }
 
 impl Status {
-    /// As CockroachDB calls it.
+    /// Returns CockroachDB's name for the status.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Status::Running => "running",
@@ -65,48 +65,48 @@ impl Status {
     }
 }
 
-/// What a job does.
+/// A job's work.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Task {
-    /// Gives the index of this number its entries.
+    /// Backfills the index with this ID.
     #[prost(uint32, tag = "20")]
     Index(u32),
-    /// Finds out whether all rows satisfy the check of this name and condition.
+    /// Validates a check constraint.
     #[prost(message, tag = "21")]
     Check(NamedCheck),
-    /// The same of the foreign key with this oid.
+    /// Validates the foreign key with this OID.
     #[prost(uint32, tag = "22")]
     ForeignKey(u32),
-    /// Of builds that knew no transitions: gave the rows the column of this number. Whoever takes it over takes it back.
+    /// A column backfill from a build without transitions. The adopting runner reverts it.
     #[prost(uint32, tag = "23")]
     Column(u32),
-    /// Brings the rows to the table's next form.
+    /// Migrates the rows to the table's new schema.
     #[prost(message, tag = "24")]
     Transition(Alteration),
 }
 
-/// What is left to do of an ALTER TABLE, in this order.
+/// The remaining phases of an ALTER TABLE, in order.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Alteration {
-    /// Rows are written.
+    /// Backfill the rows.
     #[prost(bool, tag = "1")]
     pub(crate) writes: bool,
-    /// Rows are looked at.
+    /// Validate the rows.
     #[prost(bool, tag = "2")]
     pub(crate) validates: bool,
-    /// The statement runs.
+    /// Run this statement.
     #[prost(string, tag = "3")]
     pub(crate) text: String,
 }
 
-/// A check has no oid: one that has taken another's name is told from it by what it says.
+/// Identifies a check by name and expression, since checks have no OID and names can be reused.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct NamedCheck {
     #[prost(string, tag = "1")]
     pub(crate) name: String,
     #[prost(string, tag = "2")]
     pub(crate) expr: String,
-    /// It stands for NOT NULL of the column of this name, which takes its place at the end.
+    /// The column whose NOT NULL constraint replaces this check after validation.
     #[prost(string, optional, tag = "3")]
     pub(crate) not_null: Option<String>,
 }
@@ -120,16 +120,16 @@ pub(crate) struct Job {
     pub(crate) database: u32,
     #[prost(uint32, tag = "3")]
     pub(crate) table: u32,
-    /// None: one that this build does not know, and leaves to others.
+    /// `None` for a task unknown to this build, which leaves it to other nodes.
     #[prost(oneof = "Task", tags = "20, 21, 22, 23, 24")]
     pub(crate) task: Option<Task>,
-    /// The constraint came with the job, and goes if that fails.
+    /// The job added the constraint and drops it on failure.
     #[prost(bool, tag = "4")]
     pub(crate) adds: bool,
-    /// For people.
+    /// Human-readable description.
     #[prost(string, tag = "5")]
     pub(crate) description: String,
-    /// Whose rights its expressions are evaluated with; that role's name; and where it looked names up.
+    /// The role, role name and search path used to evaluate expressions.
     #[prost(uint32, tag = "6")]
     pub(crate) role: u32,
     #[prost(string, tag = "7")]
@@ -146,7 +146,7 @@ pub(crate) struct Job {
     pub(crate) interval_style: Option<String>,
     #[prost(enumeration = "Status", tag = "9")]
     pub(crate) status: i32,
-    /// A random number of the runner's (J2).
+    /// Random ID of the only runner allowed to write (J2).
     #[prost(fixed64, optional, tag = "10")]
     pub(crate) runner: Option<u64>,
     #[prost(message, required, tag = "11")]
@@ -155,15 +155,15 @@ pub(crate) struct Job {
     pub(crate) created: i64,
     #[prost(sint64, tag = "13")]
     pub(crate) modified: i64,
-    /// Why it is reverting, or has.
+    /// The error that caused the job to revert.
     #[prost(message, optional, tag = "14")]
     pub(crate) error: Option<Failure>,
 }
 
-/// How far a job has come (J3).
+/// A job's checkpoint, committed with its work (J3).
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Progress {
-    /// The key that the next portion begins with; none is the table's first.
+    /// Start key of the next batch; `None` for the start of the table.
     #[prost(bytes = "bytes", optional, tag = "1")]
     pub(crate) next: Option<Bytes>,
     #[prost(uint64, tag = "2")]
@@ -171,7 +171,7 @@ pub(crate) struct Progress {
     /// No row is left.
     #[prost(bool, tag = "3")]
     pub(crate) is_through: bool,
-    /// Of a job that looks at the rows as they were at one time: that, as a raw timestamp.
+    /// Raw read timestamp, for a job that scans a fixed snapshot.
     #[prost(fixed64, optional, tag = "4")]
     pub(crate) as_of: Option<u64>,
 }
@@ -196,7 +196,7 @@ pub(crate) struct Failure {
     column: Option<String>,
 }
 
-/// What a job is found by.
+/// A job's lookup key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct JobKey {
     table: TableId,
@@ -212,7 +212,7 @@ impl Job {
         DatabaseId(self.database).place(TableId(self.table))
     }
 
-    /// True iff its next portion is written, and not only looked at.
+    /// Returns whether the next batch writes rather than only validates.
     pub(crate) fn writes(&self) -> bool {
         matches!(
             self.task,
@@ -224,7 +224,7 @@ impl Job {
         )
     }
 
-    /// It has come so far. Through the rows that it writes, it may have to look at them from the first on.
+    /// Records progress. After a backfill, restarts at the first row if validation follows.
     pub(crate) fn advance(&mut self, progress: Progress) {
         self.progress = match &mut self.task {
             Some(Task::Transition(left))
@@ -241,7 +241,7 @@ impl Job {
         matches!(self.status(), Status::Succeeded | Status::Failed | Status::Canceled)
     }
 
-    /// Why it has not succeeded, or will not.
+    /// Returns the error that failed the job.
     pub(crate) fn error(&self) -> Option<SqlError> {
         let Failure { state, message, detail, hint, schema, table, constraint, column } =
             self.error.clone()?;
@@ -252,7 +252,7 @@ impl Job {
         Some(SqlError { detail, hint, object, ..SqlError::new(state, message) })
     }
 
-    /// It is to be taken back, for this reason.
+    /// Marks the job as reverting because of `error`.
     pub(crate) fn fail(&mut self, error: &SqlError) {
         let cut = |text: &String| cut_bytes(text, MAX_TEXT).to_owned();
         let ErrorObject { schema, table, constraint, column, .. } =
@@ -270,12 +270,12 @@ impl Job {
         });
     }
 
-    /// The same because somebody says so.
+    /// Marks the job as reverting at the user's request.
     pub(crate) fn cancel(&mut self) {
         self.fail(&SqlError::new(SqlState::QUERY_CANCELED, "job canceled by user"));
     }
 
-    /// It has been taken back.
+    /// Sets the final status after a revert.
     pub(crate) fn reverted(&mut self) {
         let is_canceled =
             self.error.as_ref().is_some_and(|error| error.state == SqlState::QUERY_CANCELED.0);
@@ -287,7 +287,7 @@ fn decode(bytes: &[u8]) -> Result<Job, TxnError> {
     codec::decode(bytes).map_err(invalid)
 }
 
-/// Writes a job, where it belongs by its status (J1). One without a runner has no beat.
+/// Stores a job as active or finished (J1). Deletes its heartbeat if it has no runner.
 pub(crate) fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
     let active = keys::job(TableId(job.table), job.id);
     if job.has_ended() || job.runner.is_none() {
@@ -300,17 +300,17 @@ pub(crate) fn put(txn: &mut Txn, job: &Job) -> Result<(), TxnError> {
     txn.put(keys::ended_job(job.id), codec::encode(job))
 }
 
-/// A job that has not ended. Nobody else changes it before the transaction ends.
+/// Reads and locks an active job.
 pub(crate) async fn lock(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
     txn.get_for_update(keys::job(key.table, key.id)).await?.map(|bytes| decode(&bytes)).transpose()
 }
 
-/// A job as it is now, whether it has ended or not.
+/// Reads the current state of an active or finished job.
 pub(crate) async fn read(db: &Db, key: JobKey) -> Result<Option<Job>, TxnError> {
     read_in(&mut db.begin(TxnOptions::default()), key).await
 }
 
-/// The same as a transaction sees it.
+/// Reads an active or finished job in `txn`.
 pub(crate) async fn read_in(txn: &mut Txn, key: JobKey) -> Result<Option<Job>, TxnError> {
     let both = [keys::job(key.table, key.id), keys::ended_job(key.id)];
     let found = txn.get_many(&both).await?;
@@ -325,12 +325,12 @@ async fn scan(
     txn.scan(start, end, limit).await?.iter().map(|row| decode(&row.value)).collect()
 }
 
-/// The jobs of a table that have not ended.
+/// Returns a table's active jobs.
 pub(crate) async fn of_table(txn: &mut Txn, table: TableId) -> SqlResult<Vec<Job>> {
     scan(txn, keys::jobs(Some(table)), MAX_ACTIVE).await.or_sql()
 }
 
-/// All jobs as they are now: first those that have not ended, then the others; the youngest first.
+/// Returns active jobs, then finished ones, each newest first.
 pub(crate) async fn all(db: &Db) -> SqlResult<Vec<Job>> {
     let mut txn = db.begin(TxnOptions::default());
     let mut all = scan(&mut txn, keys::jobs(None), MAX_ACTIVE).await.or_sql()?;
@@ -339,7 +339,7 @@ pub(crate) async fn all(db: &Db) -> SqlResult<Vec<Job>> {
     Ok(all)
 }
 
-/// Forgets the oldest of the jobs that have ended, if they are too many.
+/// Deletes the oldest finished jobs beyond the retention limit.
 pub(crate) async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
     let mut ended =
         scan(&mut db.begin(TxnOptions::default()), keys::ended_jobs(), 2 * MAX_ENDED).await?;
@@ -349,7 +349,7 @@ pub(crate) async fn forget_oldest(db: &Db) -> Result<(), TxnError> {
     txn.commit().await.map(|_| ())
 }
 
-/// It has something to do that this build knows, and nobody lives who does it (J4).
+/// Returns whether this build can run the job and it has no live runner (J4).
 async fn is_orphan(txn: &mut Txn, job: &Job) -> Result<bool, TxnError> {
     let is_due = [Status::Running, Status::Reverting].iter().any(|due| job.status == *due as i32);
     if !is_due || job.task.is_none() {
@@ -383,7 +383,7 @@ pub(crate) async fn adopt(
         Box::pin(async move {
             let Some(bytes) = txn.get(keys::job(key.table, key.id)).await? else { return Ok(None) };
             let mut job = decode(&bytes)?;
-            // The answer of an earlier attempt may have been lost.
+            // An earlier attempt may have committed without an acknowledgement.
             if job.runner != Some(runner) && !is_orphan(txn, &job).await? {
                 return Ok::<_, TxnError>(None);
             }
@@ -396,14 +396,14 @@ pub(crate) async fn adopt(
     adopted.await
 }
 
-/// Keeps a runner's beat. Ends when that is over, or another's.
+/// Renews a runner's heartbeat until it expires or another runner takes over.
 pub(crate) async fn live(leases: &Arc<Leases>, key: JobKey, runner: u64) {
     let deadline = CommitDeadline::new(leases.env().clock.now().saturating_add(ALIVE));
     let life = Arc::new(());
     beat(leases.clone(), keys::runner(key.id), runner, deadline, Arc::downgrade(&life)).await;
 }
 
-/// Makes jobs of the indexes that nodes were building which knew no jobs, and have died.
+/// Creates jobs for index builds abandoned by nodes without job support.
 pub(crate) async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
     let mut txn = leases.db().begin(TxnOptions::default());
     let (start, end) = keys::builds();
@@ -423,7 +423,7 @@ pub(crate) async fn inherit_builds(leases: &Leases, now: i64) -> SqlResult<()> {
             modified: now,
             ..Job::default()
         };
-        // Its client was promised that nothing stays of a build that has not come to its end.
+        // The client expects an unfinished build to leave nothing behind.
         job.cancel();
         put(&mut txn, &job).or_sql()?;
         txn.delete(row.key).or_sql()?;

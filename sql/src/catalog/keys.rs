@@ -1,32 +1,33 @@
-//! Keys of the catalog: the system range, first byte `02`.
+//! Catalog keys, which live in the system range (first byte `02`).
 //!
-//! | after `02` | value |
+//! | After `02` | Value |
 //! |---|---|
 //! | `d` + table id | descriptor |
-//! | `n` + schema + `00` + name | what has the name: all kinds of objects share their names. Schemas are in none |
-//! | `i` | next id |
-//! | `g` + table id | gate: a schema change is under way |
+//! | `n` + schema + `00` + name | named object of any kind; a schema's own schema part is empty |
+//! | `i` | next ID |
+//! | `g` + table id | gate of a running schema change |
 //! | `h` + table id | heartbeat of that change |
-//! | `j` + table id + job id | a job that has not ended |
-//! | `r` + job id | heartbeat of whoever runs it |
-//! | `k` + job id | a job that has ended |
-//! | `b` + table id + index number | heartbeat of the build of an index, by a node that knows no jobs |
-//! | `x` + what keys begin with | keys of something that was dropped, which must be deleted |
-//! | `s` + table id | where a sequence stands |
-//! | `o` + table id + column + sequence id | a sequence goes with a table's column |
-//! | `u` + sequence id + table id + column | a column's default names a sequence |
-//! | `z` + milliseconds + 16 bytes + number | what a transaction has said to who listens (`sql::notify`) |
-//! | `a` + kind + 8 bytes | nothing: what advisory locks lock |
-//! | `c` + oid + column | what was said about an object, or a column |
-//! | `v` + table id + view id | a view reads a table, or another view |
-//! | `t` + schema oid | until when the session lives that a temporary schema belongs to |
-//! | `l` + table id + holder | a node's lease on a table; the holder is a random number of the node's present life |
+//! | `m` + table id | fence against unleased writers |
+//! | `j` + table id + job id | active job |
+//! | `r` + job id | heartbeat of its runner |
+//! | `k` + job id | finished job |
+//! | `b` + table id + index number | index build heartbeat of a node without job support |
+//! | `x` + key prefix | pending deletion of a dropped object's keys |
+//! | `s` + table id | sequence state |
+//! | `o` + table id + column + sequence id | a column owns a sequence |
+//! | `u` + sequence id + table id + column | a column default uses a sequence |
+//! | `z` + milliseconds + 16 bytes + number | a transaction's notifications (`sql::notify`) |
+//! | `a` + kind + 8 bytes | none; advisory locks lock this key |
+//! | `c` + oid + column | comment on an object or column |
+//! | `v` + table id + view id | a view reads a table or view |
+//! | `t` + schema oid | heartbeat of a temporary schema's session |
+//! | `l` + table id + holder | schema lease; the holder is random per node incarnation |
 //! | `y` + a random number | a transaction waits for a gate or a lease (`deadlock`) |
-//! | `f` + name | a database |
+//! | `f` + name | database |
 //! | `p` + database id + holder | a node has sessions in a database |
-//! | `e` + database id + kind + … | what the kinds `d`, `n`, `s`, `o`, `u`, `v` and `c` are for the first database, for another |
+//! | `e` + database id + kind + … | `d`, `n`, `s`, `o`, `u`, `v`, `c` outside the first database |
 //!
-//! Ids are big-endian, so that a scan gives them in order.
+//! IDs are big-endian, so scans return them in order.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sql_catalog::descriptor::database::DatabaseId;
@@ -35,7 +36,7 @@ use sql_catalog::descriptor::{ColumnId, IndexId, TableId};
 use sql_catalog::function::AdvisoryKey;
 
 const SYSTEM: u8 = 0x02;
-/// The last kind: nothing else has to be on one range with it.
+/// Sorts last, so notifications can have their own range.
 const NOTES: u8 = b'z';
 
 fn key(kind: u8, rest: &[&[u8]]) -> Bytes {
@@ -48,7 +49,7 @@ fn key(kind: u8, rest: &[&[u8]]) -> Bytes {
     key.freeze()
 }
 
-/// A key of a kind that each database has for itself.
+/// Builds a per-database key.
 fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
     if database == DatabaseId::FIRST {
         return key(kind, rest);
@@ -56,23 +57,23 @@ fn own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> Bytes {
     key(b'e', &[&database.0.to_be_bytes(), &[kind], &rest.concat()])
 }
 
-/// All of them that begin so.
+/// Returns the span of per-database keys with this prefix.
 fn all_own(database: DatabaseId, kind: u8, rest: &[&[u8]]) -> (Bytes, Bytes) {
     let span = sql_exec::row::prefix_span(&own(database, kind, rest));
     (span.start, span.end)
 }
 
-/// What follows the kind in such a key, or in any other.
+/// Returns the part of a catalog key after its kind.
 fn rest_of(key: &[u8]) -> Option<&[u8]> {
     key.get(if key.get(1) == Some(&b'e') { 7 } else { 2 }..)
 }
 
-/// What all keys of a database's catalog begin with. Not of the first.
+/// Returns the catalog prefix of a database other than the first.
 pub(super) fn catalog_of(database: DatabaseId) -> Bytes {
     key(b'e', &[&database.0.to_be_bytes()])
 }
 
-/// How a key ends that is among those of all databases: the first one has no mark.
+/// Returns the database suffix of a cluster-wide key, empty for the first database.
 fn mark(database: DatabaseId) -> Vec<u8> {
     if database == DatabaseId::FIRST { Vec::new() } else { database.0.to_be_bytes().to_vec() }
 }
@@ -84,27 +85,27 @@ fn marked(mark: &[u8]) -> Option<DatabaseId> {
     }
 }
 
-/// A database.
+/// Returns a database's key.
 pub(super) fn database(name: &str) -> Bytes {
     key(b'f', &[name.as_bytes()])
 }
 
-/// All databases.
+/// Returns the span of all databases.
 pub(super) fn databases() -> (Bytes, Bytes) {
     (key(b'f', &[]), key(b'g', &[]))
 }
 
-/// A node has sessions in a database.
+/// Returns the key that records a node's sessions in a database.
 pub(super) fn presence(database: DatabaseId, holder: u64) -> Bytes {
     key(b'p', &[&database.0.to_be_bytes(), &holder.to_be_bytes()])
 }
 
-/// All that have.
+/// Returns the span of a database's presence records.
 pub(super) fn presences(database: DatabaseId) -> (Bytes, Bytes) {
     of_table(b'p', TableId(database.0))
 }
 
-/// What an advisory lock locks.
+/// Returns an advisory lock's key.
 pub(crate) fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
     match lock {
         AdvisoryKey::One(number) => key(b'a', &[&[1], &number.to_be_bytes(), &mark(database)]),
@@ -117,7 +118,7 @@ pub(crate) fn advisory(database: DatabaseId, lock: AdvisoryKey) -> Bytes {
     }
 }
 
-/// Has the owner of a table's gate while that has locked the table (B7 of `gate`).
+/// Returns the key of the fence that LOCK TABLE writes (B7 of `gate`).
 pub(crate) fn fence(id: TableId) -> Bytes {
     key(b'm', &[&id.0.to_be_bytes()])
 }
@@ -139,70 +140,71 @@ pub(crate) fn advisory_of(key: &[u8]) -> Option<(DatabaseId, AdvisoryKey)> {
     }
 }
 
-/// What a transaction has said whose commit began so many milliseconds after 1970; in parts.
+/// Returns the key of one part of a transaction's notifications. `millis` is the Unix time at which
+/// its commit began.
 pub(crate) fn notes(millis: u64, txn: [u64; 2], part: u32) -> Bytes {
     let [one, other] = txn.map(u64::to_be_bytes);
     key(NOTES, &[&millis.to_be_bytes(), &one, &other, &part.to_be_bytes()])
 }
 
-/// The same of all commits that began then, or later.
+/// Returns the span of notifications from `millis` on.
 pub(crate) fn notes_since(millis: u64) -> (Bytes, Bytes) {
     (key(NOTES, &[&millis.to_be_bytes()]), all_notes().1)
 }
 
-/// All that was said: the end of the system range, so that it can be a range of its own.
+/// Returns the span of all notifications. It ends the system range, so it can be split off.
 pub(crate) fn all_notes() -> (Bytes, Bytes) {
     (key(NOTES, &[]), Bytes::from_static(&[SYSTEM + 1]))
 }
 
-/// A table's descriptor.
+/// Returns a descriptor's key.
 pub(super) fn descriptor(database: DatabaseId, id: TableId) -> Bytes {
     // All databases share the roles.
     own(if id == ROLES { DatabaseId::FIRST } else { database }, b'd', &[&id.0.to_be_bytes()])
 }
 
-/// All descriptors.
+/// Returns the span of all descriptors.
 pub(super) fn descriptors(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b'd', &[])
 }
 
-/// What has a name. Names have no zero byte: text never has one.
+/// Returns a name's key. Names, like all text, contain no zero byte.
 pub(super) fn name(database: DatabaseId, schema: &str, name: &str) -> Bytes {
     own(database, b'n', &[schema.as_bytes(), &[0], name.as_bytes()])
 }
 
-/// A schema.
+/// Returns a schema's key.
 pub(super) fn schema(database: DatabaseId, schema: &str) -> Bytes {
     name(database, "", schema)
 }
 
-/// All schemas that users have made.
+/// Returns the span of user-defined schemas.
 pub(super) fn schemas(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b'n', &[&[0]])
 }
 
-/// What has a name in a schema.
+/// Returns the span of a schema's names.
 pub(super) fn names_in(database: DatabaseId, schema: &str) -> (Bytes, Bytes) {
     all_own(database, b'n', &[schema.as_bytes(), &[0]])
 }
 
-/// The sign of life of a temporary schema's session.
+/// Returns a temporary schema's heartbeat key.
 pub(super) fn temporary(database: DatabaseId, schema: u32) -> Bytes {
     key(b't', &[&schema.to_be_bytes(), &mark(database)])
 }
 
-/// The database and the schema.
+/// Decodes the database and schema from that heartbeat key.
 pub(super) fn temporary_in(key: &[u8]) -> Option<(DatabaseId, u32)> {
     let (schema, mark) = key.get(2..)?.split_first_chunk()?;
     Some((marked(mark)?, u32::from_be_bytes(*schema)))
 }
 
-/// Those of all temporary schemas.
+/// Returns the span of temporary schema heartbeats.
 pub(super) fn all_temporary() -> (Bytes, Bytes) {
     (key(b't', &[]), key(b'u', &[]))
 }
 
-/// The name of a schema.
+/// Decodes the name from a schema key.
 pub(super) fn schema_in(key: &[u8]) -> Option<String> {
     std::str::from_utf8(rest_of(key)?.get(1..)?).ok().map(str::to_owned)
 }
@@ -237,74 +239,74 @@ pub(super) fn gates() -> (Bytes, Bytes) {
     (key(b'g', &[]), key(b'h', &[]))
 }
 
-/// All signs of life.
+/// Returns the span of gate heartbeats.
 pub(super) fn beats() -> (Bytes, Bytes) {
     (key(b'h', &[]), key(b'i', &[]))
 }
 
-/// The table that a gate or a sign of life is of.
+/// Decodes the table ID from a gate or heartbeat key.
 pub(super) fn table_of(key: &[u8]) -> Option<TableId> {
     let id = rest_of(key)?.try_into().ok()?;
     Some(TableId(u32::from_be_bytes(id)))
 }
 
-/// The sign of life of the change that has closed a table's gate.
+/// Returns a gate's heartbeat key.
 pub(super) fn beat(id: TableId) -> Bytes {
     key(b'h', &[&id.0.to_be_bytes()])
 }
 
-/// A job that has not ended.
+/// Returns an active job's key.
 pub(super) fn job(table: TableId, id: u32) -> Bytes {
     key(b'j', &[&table.0.to_be_bytes(), &id.to_be_bytes()])
 }
 
-/// Those of a table, or all.
+/// Returns the span of active jobs for one table or all.
 pub(super) fn jobs(table: Option<TableId>) -> (Bytes, Bytes) {
     table.map_or_else(|| (key(b'j', &[]), key(b'k', &[])), |table| of_table(b'j', table))
 }
 
-/// A job that has ended.
+/// Returns a finished job's key.
 pub(super) fn ended_job(id: u32) -> Bytes {
     key(b'k', &[&id.to_be_bytes()])
 }
 
-/// All that have.
+/// Returns the span of finished jobs.
 pub(super) fn ended_jobs() -> (Bytes, Bytes) {
     (key(b'k', &[]), key(b'l', &[]))
 }
 
-/// The sign of life of whoever runs a job.
+/// Returns a job runner's heartbeat key.
 pub(super) fn runner(job: u32) -> Bytes {
     key(b'r', &[&job.to_be_bytes()])
 }
 
-/// The signs of life of all builds without a job.
+/// Returns the span of legacy index build heartbeats.
 pub(super) fn builds() -> (Bytes, Bytes) {
     (key(b'b', &[]), key(b'c', &[]))
 }
 
-/// The table and the index.
+/// Decodes the table and index from a `build` key.
 pub(super) fn build_in(key: &[u8]) -> Option<(TableId, IndexId)> {
     let (table, index) = key.get(2..)?.split_first_chunk()?;
     Some((TableId(u32::from_be_bytes(*table)), IndexId(u32::from_be_bytes(index.try_into().ok()?))))
 }
 
-/// The sign of life of an index's build without a job.
+/// Returns the heartbeat key of a legacy index build, which has no job.
 pub(super) fn build(id: TableId, index: IndexId) -> Bytes {
     key(b'b', &[&id.0.to_be_bytes(), &index.0.to_be_bytes()])
 }
 
-/// Where a sequence stands.
+/// Returns a sequence's state key.
 pub(super) fn state(database: DatabaseId, id: TableId) -> Bytes {
     own(database, b's', &[&id.0.to_be_bytes()])
 }
 
-/// Where all sequences stand.
+/// Returns the span of sequence states.
 pub(super) fn states(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b's', &[])
 }
 
-/// A sequence goes with a column.
+/// Returns the key that links a column to a sequence it owns.
 pub(super) fn owned(
     database: DatabaseId,
     table: TableId,
@@ -318,19 +320,19 @@ pub(super) fn owned(
     )
 }
 
-/// All that go with a table's columns.
+/// Returns the span of a table's `owned` keys.
 pub(super) fn all_owned(database: DatabaseId, table: TableId) -> (Bytes, Bytes) {
     all_own(database, b'o', &[&table.0.to_be_bytes()])
 }
 
-/// The column and the sequence.
+/// Decodes the column and sequence from an `owned` key.
 pub(super) fn owned_in(key: &[u8]) -> Option<(ColumnId, TableId)> {
     let column = rest_of(key)?.get(4..6)?.try_into().ok()?;
     let sequence = rest_of(key)?.get(6..)?.try_into().ok()?;
     Some((ColumnId(u16::from_be_bytes(column)), TableId(u32::from_be_bytes(sequence))))
 }
 
-/// A column's default names a sequence.
+/// Returns the key that links a sequence to a default that uses it.
 pub(super) fn used(
     database: DatabaseId,
     sequence: TableId,
@@ -344,41 +346,41 @@ pub(super) fn used(
     )
 }
 
-/// All whose defaults name it.
+/// Returns the span of a sequence's `used` keys.
 pub(super) fn all_used(database: DatabaseId, sequence: TableId) -> (Bytes, Bytes) {
     all_own(database, b'u', &[&sequence.0.to_be_bytes()])
 }
 
-/// The table and the column.
+/// Decodes the table and column from a `used` key.
 pub(super) fn used_in(key: &[u8]) -> Option<(TableId, ColumnId)> {
     let table = rest_of(key)?.get(4..8)?.try_into().ok()?;
     let column = rest_of(key)?.get(8..)?.try_into().ok()?;
     Some((TableId(u32::from_be_bytes(table)), ColumnId(u16::from_be_bytes(column))))
 }
 
-/// What was said about an object, or a column of it.
+/// Returns a comment's key.
 pub(crate) fn comment(database: DatabaseId, oid: u32, column: u16) -> Bytes {
     own(database, b'c', &[&oid.to_be_bytes(), &column.to_be_bytes()])
 }
 
-/// All that was said about an object and its columns.
+/// Returns the span of comments on an object and its columns.
 pub(super) fn comments_on(database: DatabaseId, oid: u32) -> (Bytes, Bytes) {
     all_own(database, b'c', &[&oid.to_be_bytes()])
 }
 
-/// All that was said.
+/// Returns the span of all comments.
 pub(super) fn comments(database: DatabaseId) -> (Bytes, Bytes) {
     all_own(database, b'c', &[])
 }
 
-/// What it was said about.
+/// Decodes the OID and column from a comment key.
 pub(super) fn commented_in(key: &[u8]) -> Option<(u32, u16)> {
     let oid = rest_of(key)?.get(..4)?.try_into().ok()?;
     let column = rest_of(key)?.get(4..)?.try_into().ok()?;
     Some((u32::from_be_bytes(oid), u16::from_be_bytes(column)))
 }
 
-/// A view reads a table.
+/// Returns the key that links a table to a dependent view.
 pub(super) fn viewed(database: DatabaseId, table: TableId, view: TableId) -> Bytes {
     own(database, b'v', &[&table.0.to_be_bytes(), &view.0.to_be_bytes()])
 }
@@ -388,23 +390,23 @@ pub(super) fn all_viewed(database: DatabaseId, table: TableId) -> (Bytes, Bytes)
     all_own(database, b'v', &[&table.0.to_be_bytes()])
 }
 
-/// The view.
+/// Decodes the view from a `viewed` key.
 pub(super) fn viewed_in(key: &[u8]) -> Option<TableId> {
     let view = rest_of(key)?.get(4..)?.try_into().ok()?;
     Some(TableId(u32::from_be_bytes(view)))
 }
 
-/// Keys to delete.
+/// Returns the key of a pending deletion.
 pub(super) fn debris(prefix: &[u8]) -> Bytes {
     key(b'x', &[prefix])
 }
 
-/// All keys to delete.
+/// Returns the span of pending deletions.
 pub(super) fn all_debris() -> (Bytes, Bytes) {
     (key(b'x', &[]), key(b'y', &[]))
 }
 
-/// What the keys to delete begin with.
+/// Decodes the prefix to delete.
 pub(super) fn prefix_of_debris(key: &Bytes) -> Bytes {
     key.slice(2.min(key.len())..)
 }

@@ -1,37 +1,39 @@
-//! Schema leases: how a node uses a table's descriptor without reading it in every transaction.
+//! Schema leases let a node use a descriptor without reading it in every transaction.
 //!
-//! A lease says: no other version of this table is used by a commit in `[start, end)`. It is a row of the catalog,
-//! written by the node in a transaction that also reads the descriptor and finds the table's gate open.
+//! A lease guarantees that no commit in `[start, end)` uses another version of the table. The node
+//! writes it as a catalog row, in a transaction that also reads the descriptor and finds the
+//! table's gate open.
 //!
-//! A change of the table asks for it back: it closes the gate, which each node's keeper looks for a few times a second
-//! (`Leases::keep`). From then on no transaction begins to use the lease. When the last one that does has ended, its row
-//! goes, and the change with the last row goes on.
+//! A schema change revokes leases by closing the gate, which each node polls several times a second
+//! (`Leases::keep`). The node then admits no new users of the lease and deletes its row when the
+//! last one finishes. The change proceeds when no row remains.
 //!
-//! Leases and changes have a level (`level`). The rules below hold for each level separately, with its epoch as the
-//! version: a change ignores the leases that it does not affect.
+//! Leases and changes have a level (`level`). The invariants hold per level, with its epoch as the
+//! version; a change ignores unaffected leases.
 //!
-//! Invariants:
-//!
-//! - L1. A transaction uses a leased descriptor only if its reads are at or after `start` (or by U2 of `store::acquire`), and its commit carries a
-//!   deadline no later than `end`. (Reads only move forward, so the first needs no second look.)
-//! - L2. A lease is renewed only with the version that it already had; another version is another lease.
-//! - L3. A schema change closes the gate, waits until no row of a lease is left that has not ended, and shuts the gate in
-//!   the transaction that finds this: from then on no lease is renewed either. In its own transaction it reads that
-//!   write. So its reads and its commit are later than the end of every lease on the old version. Order is by timestamps
-//!   alone; no clock is compared with another's.
-//! - L4. A gate is closed while its change is known to live, and that bounds the change's commit (`gate`): a change
-//!   whose node dies delays others, and cannot surprise them.
-//! - L5. Whoever has no lease reads the descriptor in its own transaction, where serializability protects it, after it has
-//!   waited for the change that is under way (`store`). So a lease is never needed; it saves a read, and has changes wait
-//!   for the transaction instead of colliding with it. Getting one may fail.
-//! - L6. A row goes before its end only when nobody here uses a lease on the table, and nobody can begin to: it is out of
-//!   the cache, and a row that was written again meanwhile stays.
-//! - L7. As long as a transaction uses a lease, the lease is renewed: a change waits for it as for a lock.
-//! - L8. Who can neither wait longer at a gate nor do without a lease gets one for itself alone, as long as the gate is not shut.
-//! - L9. A lease starts no earlier than where its descriptor was read, whatever the node's clock shows: below the change that has made a
-//!   version, an index of it is empty.
-//! - L10. A lease that is given back ends where its row is removed, so that is no earlier than any commit that has relied on it. The node's
-//!   clock does not see to this: a commit may have been pushed ahead of it, and the change would go through the rows below that one.
+//! - L1. A transaction uses a leased descriptor only if it reads at or after `start` (or its
+//!   snapshot is compatible, U2 of `store::acquire`) and its commit deadline is at most `end`. Read
+//!   timestamps only advance, so `start` is checked once.
+//! - L2. Renewal keeps the version. A new version needs a new lease.
+//! - L3. A change closes the gate and then shuts it in a transaction that finds no unexpired lease,
+//!   which also stops renewals. The change's own transaction reads that write, so it reads and
+//!   commits after every lease on the old version ends. This relies on timestamp order alone, not
+//!   on comparing clocks.
+//! - L4. A gate stays closed until the change's heartbeat expires, which is also its commit
+//!   deadline (`gate`). A crashed change delays others but cannot commit unexpectedly.
+//! - L5. A transaction without a lease waits for any running change (`store`) and reads the
+//!   descriptor itself, protected by serializability. Acquisition may therefore fail: a lease only
+//!   saves a read and makes changes wait instead of conflict.
+//! - L6. A node releases a lease early only when it is unused and out of the cache. A row rewritten
+//!   in the meantime is kept.
+//! - L7. A lease in use is renewed, so a change waits for it as for a lock.
+//! - L8. A transaction that needs a lease and cannot keep waiting at the gate gets a private lease,
+//!   unless the gate is shut.
+//! - L9. A lease starts no earlier than the descriptor's read timestamp, regardless of the local
+//!   clock. Below the change that created a version, its new index is empty.
+//! - L10. A released lease ends when its row is deleted, which must not precede any commit that
+//!   relied on it. The local clock does not ensure this: a commit may have been pushed ahead of it,
+//!   and the change's scan would then miss that commit's rows.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -53,17 +55,17 @@ use super::keys;
 use super::lease_state::{Held, Lease, LeaseRecord, Taken, epoch_of};
 use super::level::Level;
 
-/// How long a lease lasts: the longest that a schema change waits for a node that is dead or cut off.
+/// Lease duration, which bounds a change's wait for a dead or partitioned node.
 const DURATION: Duration = Duration::from_secs(10);
 /// A lease in use is renewed when less is left.
 const RENEW_BELOW: Duration = Duration::from_secs(5);
 /// Longest that a transaction waits for a lease before it does without.
 const ACQUIRE: Duration = Duration::from_secs(1);
-/// Pause between two looks for gates that were closed: about how long a change waits for a node that is idle.
+/// Gate polling interval, roughly how long a change waits for an idle node.
 const LOOK: Duration = Duration::from_millis(150);
-/// Pause between two looks for what the dead have left.
+/// Interval between sweeps for state abandoned by dead nodes.
 const SWEEP: Duration = Duration::from_secs(5);
-/// Longest that a look takes: it must not keep leases from being renewed.
+/// Timeout for polling gates, which must not delay renewals.
 const LOOK_TIMEOUT: Duration = Duration::from_millis(900);
 
 /// A lease that may be taken behind a gate that is closed but not shut.
@@ -79,33 +81,33 @@ struct State {
     held: Held,
     /// Tables for which a lease is being taken or renewed in the background.
     busy: BTreeSet<TableId>,
-    /// The keeper runs.
+    /// The `keep` task is running.
     is_kept: bool,
-    /// Whose deletion is under way (`debris`).
+    /// Prefixes being deleted (`debris`).
     clearing: BTreeSet<Bytes>,
-    /// The latest time at which a transaction of the node has relied on what it holds (L10).
+    /// The latest timestamp at which a local transaction relied on a lease (L10).
     relied_until: Timestamp,
 }
 
-/// What a node that uses tables does every [`SWEEP`] beside keeping its leases.
+/// Cleanup that a node with leases runs every [`SWEEP`].
 pub type Sweep = fn(&Arc<Leases>) -> BoxFuture<'_, ()>;
 
 /// A node's leases. One for all its sessions.
 pub struct Leases {
     db: Db,
     env: Env,
-    /// Whose lease rows these are. Random, so that a restarted node does not take the commits that its former
-    /// life left on the network for its own.
+    /// Identifies this incarnation's lease rows. It is random because a restarted node cannot
+    /// account for its predecessor's in-flight commits.
     holder: u64,
     ids: Ids,
     sweep: Sweep,
     state: Mutex<State>,
-    /// What has been decoded of the catalog.
+    /// Cache of decoded descriptors.
     pub(super) decoded: Decoded,
 }
 
 impl Leases {
-    /// None yet.
+    /// Creates an empty lease set.
     pub fn new(db: Db, env: Env, sweep: Sweep) -> Arc<Self> {
         let holder = env.rng.next_u64();
         let (state, decoded) = (Mutex::default(), Decoded::default());
@@ -116,7 +118,7 @@ impl Leases {
         &self.db
     }
 
-    /// The node's ids, beside its leases.
+    /// Returns the node's ID allocator.
     pub(super) fn ids(&self) -> &Ids {
         &self.ids
     }
@@ -126,7 +128,7 @@ impl Leases {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics while it is held, and every change is complete in itself.
+        // Poisoning is harmless: every update leaves the state consistent.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -160,12 +162,13 @@ impl Leases {
         if now.saturating_add(RENEW_BELOW) >= lease.end {
             self.want(table);
         }
-        // A quarter of the renewal time must be left, or the deadline would kill more than the lease saves.
+        // Require a quarter of the renewal window, or missed deadlines would cost more than the
+        // lease saves.
         (now.saturating_add(RENEW_BELOW / 4) < lease.end).then_some(lease)
     }
 
-    /// The end until which a commit may rely on this version, which is moved on if little is left. That it lapsed in
-    /// between is no harm: versions only grow, so one that is current at two times was so between.
+    /// Returns the commit deadline for this version, renewing a nearly expired lease. A lapse is
+    /// harmless: versions only increase, so one that is current twice was current in between.
     pub(super) async fn extended(self: &Arc<Self>, lease: &Lease) -> Option<Timestamp> {
         let end = self.end_of(lease);
         let enough = self.env.clock.now().saturating_add(RENEW_BELOW / 4);
@@ -174,7 +177,7 @@ impl Leases {
         }
         let (_, level, epoch) = epoch_of(&lease.table, lease.level);
         let claim = Claim { level, epoch: Some(epoch) };
-        // Without one the commit is bound to the lease that it began with, and fails if that has ended.
+        // If renewal fails, the commit keeps its original deadline.
         Box::pin(self.take_or_renew(lease.table.place(), Some(claim))).await;
         self.end_of(lease)
     }
@@ -189,7 +192,7 @@ impl Leases {
         self.in_background(table, None);
     }
 
-    /// Takes a lease, and waits for it a little.
+    /// Requests a lease and waits briefly for it.
     pub(super) async fn acquire(self: &Arc<Self>, table: TablePlace) {
         self.want(table);
         let give_up = self.env.clock.monotonic() + ACQUIRE;
@@ -198,7 +201,7 @@ impl Leases {
         }
     }
 
-    /// A lease by L8.
+    /// Acquires a private lease despite a closed gate (L8).
     pub(super) async fn jump_queue(
         self: &Arc<Self>,
         table: TablePlace,
@@ -224,7 +227,7 @@ impl Leases {
         match self.take(table, claim).await {
             Ok(Some(taken)) => drop(self.install(&taken, taken.level)),
             Ok(None) if claim.is_none() => self.state().held.withdraw(table.id, Level::Structure),
-            // That it fails is no harm: a lease only saves a read.
+            // Failure is harmless: a lease only saves a read.
             Ok(None) | Err(_) => {}
         }
     }
@@ -255,7 +258,7 @@ impl Leases {
                 {
                     return Ok(None);
                 }
-                // Another attempt of this node may have got ahead: the row speaks for the latest end.
+                // A concurrent attempt on this node may have written a later expiration. Keep it.
                 let written = match txn.get(own.clone()).await? {
                     Some(bytes) => codec::decode::<LeaseRecord>(&bytes).map_err(invalid)?,
                     None => LeaseRecord::default(),
@@ -267,7 +270,7 @@ impl Leases {
             })
         });
         let Some((table, level, shared, read_at)) = found.await? else { return Ok(None) };
-        // The version was current where it was read, and is until `end`. By L9.
+        // The version is current from its read timestamp until `end` (L9).
         let start = self.env.clock.reach(read_at).await;
         Ok(Some(Taken { table: Arc::new(table), level, start, end, shared }))
     }
@@ -284,7 +287,7 @@ impl Leases {
         lease
     }
 
-    /// Gives back what changes ask for, and renews what is used (L7), until there is nothing to keep.
+    /// Releases revoked leases and renews those in use (L7), until none remain.
     async fn keep(self: Arc<Self>) {
         let mut swept = self.env.clock.monotonic();
         loop {
@@ -298,7 +301,7 @@ impl Leases {
                     return;
                 }
             }
-            // Without an answer there is the next look; the change waits for the leases' end at the longest.
+            // On failure, retry at the next poll. At worst the change waits for expiration.
             for (id, gate) in self.closed().await.unwrap_or_default() {
                 self.give_back(id, gate.level).await;
             }
@@ -314,7 +317,7 @@ impl Leases {
         }
     }
 
-    /// True if nobody here was at it.
+    /// Claims the deletion of `prefix`. Returns false if it is already running on this node.
     pub(super) fn begin_clearing(&self, prefix: &Bytes) -> bool {
         self.state().clearing.insert(prefix.clone())
     }
@@ -330,8 +333,8 @@ impl Leases {
         closed_gates(&mut txn).await
     }
 
-    /// Stops handing out the leases that a change at this level waits for, and releases those that no
-    /// transaction uses (L6).
+    /// Stops sharing the leases that block a change at this level, and releases the unused ones
+    /// (L6).
     pub(super) async fn give_back(&self, id: TableId, change: Level) {
         let now = self.env.clock.now();
         let unused = {
@@ -368,18 +371,19 @@ impl Leases {
         }
     }
 
-    /// A transaction that still has its leases needs them to have lasted until this time: that of its commit, usually.
+    /// Records that a transaction relied on its leases at `at`, usually its commit timestamp. Call
+    /// this before dropping the leases.
     pub(super) fn relied_on_at(&self, at: Timestamp) {
         let mut state = self.state();
         state.relied_until = state.relied_until.max(at);
     }
 
-    /// What a row that lets the node's sessions commit must not be removed before (L10).
+    /// Returns the earliest timestamp at which a lease or presence row may be deleted (L10).
     pub(super) fn relied_until(&self) -> Timestamp {
         self.state().relied_until
     }
 
-    /// A commit that relies on the table's lease, which its transaction still has, may arrive until its end.
+    /// Records that an ambiguous commit may still apply until `lease` expires.
     pub(super) fn doubt(&self, lease: &Lease) {
         let mut state = self.state();
         let uses = state.held.uses.entry(epoch_of(&lease.table, lease.level)).or_default();

@@ -1,4 +1,4 @@
-//! A node's record of its schema leases and of the transactions that use them. `lease` has the rules.
+//! A node's schema leases and the transactions that use them. See `lease` for the invariants.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,5 @@
-//! Which sequences go with a table's columns, which defaults take their values from a sequence, and which views read a table:
-//! what DROP must know,
-//! without reading the whole catalog. Written with the descriptors that say so.
+//! Dependency links: columns that own sequences, defaults that use them, and views that read
+//! tables. They are written with the descriptors, so DROP need not scan the catalog.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +16,7 @@ use txn::db::Txn;
 
 use super::{MAX_TABLES, codec, keys};
 
-/// The links that a descriptor stands for.
+/// Returns the link keys implied by a descriptor.
 fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
     let owner = table.sequence().and_then(|sequence| sequence.owner);
     let owned = owner.map(|owner| keys::owned(table.database, owner.table, owner.column, table.id));
@@ -35,7 +34,7 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
     });
     let viewed = names.map(|name| name.table).chain(mentioned);
     let viewed = viewed.map(|id| keys::viewed(table.database, id, table.id));
-    // Of a view they are what its query gives.
+    // A view's column types follow from its query.
     let own = table.columns.iter().filter(|_| table.view.is_none()).map(|column| column.ty);
     let types = table.routines.iter().flat_map(RoutineDescriptor::types).chain(own);
     let named = types.filter_map(|ty| {
@@ -45,7 +44,7 @@ fn links_of(table: &TableDescriptor) -> BTreeSet<Bytes> {
     owned.into_iter().chain(used).chain(viewed).chain(named).collect()
 }
 
-/// A descriptor takes another's place: either may be none.
+/// Updates the links when `new` replaces `old`.
 pub(super) fn write(
     txn: &mut Txn,
     old: Option<&TableDescriptor>,
@@ -71,7 +70,7 @@ async fn scan(txn: &mut Txn, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Byte
     Ok(rows.into_iter().map(|row| row.key).collect())
 }
 
-/// The sequences that go with a table's columns: with the columns, in their order.
+/// Returns the sequences that a table's columns own, in column order.
 pub(crate) async fn owned(txn: &mut Txn, table: TablePlace) -> SqlResult<Vec<(ColumnId, TableId)>> {
     let links = scan(txn, keys::all_owned(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::owned_in(link)).collect())
@@ -86,8 +85,8 @@ pub(crate) async fn users(
     Ok(links.iter().filter_map(|link| keys::used_in(link)).collect())
 }
 
-/// The views that read a table, or another view; the functions that take or give its rows, and the tables with columns of them, or
-/// with definitions that name it.
+/// Returns a relation's dependents: views that read it, functions and tables that use its row type,
+/// and tables whose definitions name it.
 pub(crate) async fn views(txn: &mut Txn, table: TablePlace) -> SqlResult<Vec<TableId>> {
     let links = scan(txn, keys::all_viewed(table.database, table.id)).await?;
     Ok(links.iter().filter_map(|link| keys::viewed_in(link)).collect())

@@ -1,15 +1,15 @@
-//! Presences: how the cluster knows that a database has sessions, and how those learn that they have to go.
+//! Presence records track which databases have sessions and tell those sessions to terminate.
 //!
-//! A node with sessions in a database keeps one row for all of them, which says until when they may commit. The first database is never
-//! dropped and needs none.
+//! A node keeps one row per database in use, holding its sessions' commit deadline. The first
+//! database cannot be dropped and needs none.
 //!
-//! - P1. The row is written, and written anew, only by a transaction that finds the database. Who drops or renames a database finds no row
-//!   that has not ended, in the transaction that does it.
-//! - P2. Whatever a session commits, it commits before the end in its node's row, and no later than that is removed (as L10 of `lease`). So
-//!   nothing is written in a database after it was dropped, and nothing that was read there after that is taken for true.
-//! - P3. A row that is *evicted* is not renewed: its node ends the sessions, and removes the row when they are gone.
-//! - P4. A row that has ended because its node was cut off may be written again: ids are not given twice, so a database that is found at
-//!   two times was there in between.
+//! - P1. A transaction that writes or renews the row verifies that the database exists. One that
+//!   drops or renames a database verifies that no unexpired row exists.
+//! - P2. A session commits before its node's row expires and no later than the row's deletion (as
+//!   in L10 of `lease`). No write or read made after a drop can therefore commit.
+//! - P3. An *evicted* row is not renewed. Its node terminates the sessions and then deletes it.
+//! - P4. A row that expired during a partition may be rewritten. IDs are never reused, so a
+//!   database found twice existed in between.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -31,16 +31,16 @@ use super::lease::Leases;
 use super::{databases, keys};
 use crate::activity::Activities;
 
-/// How long a row lasts: the longest that a node which is dead keeps a database from being dropped.
+/// Row lifetime, which bounds how long a dead node blocks DROP DATABASE.
 const ALIVE: Duration = Duration::from_secs(10);
-/// It is renewed when less is left.
+/// Remaining lifetime at which the row is renewed.
 const RENEW_BELOW: Duration = Duration::from_secs(7);
-/// Pause between two looks at whether any session is left, and after how many of these the row is looked at.
+/// Interval between checks for remaining sessions, and ticks between polls of the row.
 const TICK: Duration = Duration::from_millis(100);
 const TICKS: u32 = 5;
-/// Longest that one look at the row takes.
+/// Timeout for polling the row.
 const LOOK_TIMEOUT: Duration = Duration::from_secs(3);
-/// Rows of one database that are looked at: one for each node, and those that the dead have left.
+/// Maximum rows scanned per database: one per node, plus abandoned ones.
 const MAX_ROWS: usize = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -58,9 +58,9 @@ pub(crate) struct Presence {
     key: Bytes,
     deadline: CommitDeadline,
     is_over: AtomicBool,
-    /// What has been decoded of the database's catalog.
+    /// Cache of the database's decoded descriptors.
     pub(super) decoded: Decoded,
-    /// The roles' descriptor as it was last asked for, and as it is seen from here.
+    /// The last requested roles descriptor and its projection onto this database.
     roles: Mutex<Option<[Arc<TableDescriptor>; 2]>>,
 }
 
@@ -72,19 +72,19 @@ pub(crate) struct Presences {
 }
 
 fn open<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Every change is complete in itself.
+    // Poisoning is harmless: every update leaves the state consistent.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Presence {
-    /// Why its sessions have to end, if they have (P3).
+    /// Returns the termination error if the sessions were evicted (P3).
     pub(crate) fn lost(&self) -> Option<SqlError> {
         let text = "terminating connection due to administrator command";
         let is_over = self.is_over.load(Ordering::Relaxed);
         is_over.then(|| SqlError::new(SqlState::ADMIN_SHUTDOWN, text))
     }
 
-    /// A transaction of one of its sessions is about to commit (P2).
+    /// Bounds a commit by the row's expiration (P2).
     pub(super) fn bind(&self, txn: &mut Txn, now: Timestamp) -> SqlResult<()> {
         if let Some(error) = self.lost() {
             return Err(error);
@@ -98,7 +98,7 @@ impl Presence {
         Ok(())
     }
 
-    /// The roles' descriptor as its sessions see it.
+    /// Projects the roles descriptor onto this database.
     pub(crate) fn seen(&self, table: Arc<TableDescriptor>) -> Arc<TableDescriptor> {
         let Some(roles) = table.roles.as_ref().filter(|roles| roles.here != self.database.id)
         else {
@@ -116,12 +116,12 @@ impl Presence {
 }
 
 impl Presences {
-    /// None yet.
+    /// Creates an empty set.
     pub(crate) fn new(leases: Arc<Leases>, activities: Arc<Activities>) -> Arc<Self> {
         Arc::new(Presences { leases, activities, known: Mutex::default() })
     }
 
-    /// For a session that begins in a database which was just found; 3D000 if that is gone since.
+    /// Registers a new session. Fails with 3D000 if the database was dropped since its lookup.
     pub(crate) async fn enter(self: &Arc<Self>, database: Database) -> SqlResult<Arc<Presence>> {
         let known = open(&self.known).get(&database.id).and_then(Weak::upgrade);
         if let Some(known) = known.filter(|known| known.lost().is_none())
@@ -146,17 +146,17 @@ impl Presences {
         Ok(presence)
     }
 
-    /// Renews the row, and ends the sessions when they have to go; until none is left.
+    /// Renews the row until no session remains, terminating sessions on eviction.
     async fn keep(self: Arc<Self>, presence: Arc<Presence>) {
         let clock = &self.leases.env().clock;
         while !self.rest(&presence).await {
             if presence.lost().is_some() {
-                // Also those that had no connection yet, the time before.
+                // Repeat for sessions that had no connection yet last time.
                 self.activities.end_all_in(presence.database.id);
                 continue;
             }
             let deadline = Some(clock.monotonic() + LOOK_TIMEOUT);
-            // Without an answer there is the next look.
+            // On failure, retry at the next poll.
             if self.look(&presence, TxnOptions { deadline, ..TxnOptions::default() }).await
                 == Ok(false)
             {
@@ -175,7 +175,7 @@ impl Presences {
         }
     }
 
-    /// Waits until the next look is due. True if the keeper alone is left: then nobody can enter any more.
+    /// Waits for the next poll. If no session remains, unregisters the presence and returns true.
     async fn rest(&self, presence: &Arc<Presence>) -> bool {
         for _ in 0..TICKS {
             self.leases.env().clock.pace(TICK).await;
@@ -188,7 +188,7 @@ impl Presences {
         false
     }
 
-    /// Looks at the row, and writes it if that is due (P1, P4). False if the sessions have to go.
+    /// Polls the row and renews it if due (P1, P4). Returns false if the sessions must terminate.
     async fn look(&self, presence: &Arc<Presence>, options: TxnOptions) -> Result<bool, TxnError> {
         let now = self.leases.env().clock.now();
         let is_due = presence.deadline.get() <= now.saturating_add(RENEW_BELOW);
@@ -219,7 +219,8 @@ impl Presences {
     }
 }
 
-/// True iff no node has sessions in a database (P1). Rows that have ended go; the others are evicted if that is asked for.
+/// Returns whether no node has sessions in `database` (P1). Deletes expired rows and, if `evicts`,
+/// evicts the rest.
 pub(crate) async fn is_deserted(
     txn: &mut Txn,
     database: DatabaseId,
@@ -242,7 +243,7 @@ pub(crate) async fn is_deserted(
     Ok(is_deserted)
 }
 
-/// The same, in a transaction of its own.
+/// Runs `is_deserted` in its own transaction.
 pub(crate) async fn is_deserted_now(
     db: &Db,
     database: DatabaseId,

@@ -1,4 +1,4 @@
-//! Where sequences stand, as it is stored: read with what they are, and written, in whichever transaction.
+//! Reads and writes stored sequence state in the caller's transaction.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::database::{DatabaseId, TablePlace};
@@ -10,13 +10,13 @@ use txn::db::{Txn, TxnError};
 
 use super::{MAX_TABLES, codec, keys};
 
-/// What is stored of a sequence: of another relation there is no state.
+/// A descriptor and, if it is a sequence, its state.
 pub(crate) struct Stored {
     pub(crate) table: TableDescriptor,
     pub(crate) state: Option<SequenceState>,
 }
 
-/// Reads a sequence; nobody else takes values from it before the transaction ends. None if nothing has the id.
+/// Reads and locks a sequence. Returns `None` for an unknown ID.
 pub(crate) async fn lock(
     txn: &mut Txn,
     TablePlace { database, id }: TablePlace,
@@ -42,7 +42,7 @@ fn decode(found: &[Option<Bytes>]) -> SqlResult<Option<Stored>> {
     Ok(Some(Stored { table: codec::decode_table(table)?, state }))
 }
 
-/// Where all sequences stand.
+/// Reads the state of every sequence.
 pub(crate) async fn read_all(
     txn: &mut Txn,
     database: DatabaseId,
@@ -56,7 +56,7 @@ pub(crate) async fn read_all(
     states.collect()
 }
 
-/// A sequence stands here from now on.
+/// Writes a sequence's state.
 pub(crate) fn put(
     txn: &mut Txn,
     TablePlace { database, id }: TablePlace,
@@ -65,7 +65,7 @@ pub(crate) fn put(
     txn.put(keys::state(database, id), codec::encode_state(state))
 }
 
-/// 42809 if a relation is no sequence.
+/// Returns error 42809 for a relation that is not a sequence.
 pub(crate) fn not_a_sequence(table: &TableDescriptor) -> SqlError {
     let text = format!("\"{}\" is not a sequence", table.name);
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)

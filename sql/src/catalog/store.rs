@@ -1,11 +1,12 @@
-//! The catalog as a transaction reads and writes it.
+//! Transactional access to the catalog.
 //!
-//! - C1. Every descriptor that a statement uses is either leased (its end bounds the commit) or was read by the
-//!   transaction itself.
-//! - C2. A transaction that changes a table has closed the table's gate first, unless it created the table.
-//! - C3. Descriptor, names and gate change in the same transaction as the rows that they speak of.
-//! - C4. A statement neither begins nor gives an outcome with reads that lie beyond the end of a lease: the rows may be of another
-//!   version of their table by then. HAZARD: rows that it has sent before its reads moved there are followed by its 40001.
+//! - C1. Every descriptor that a statement uses is either leased, which sets a commit deadline, or
+//!   read by the transaction itself.
+//! - C2. A transaction closes a table's gate before changing it, unless it created the table.
+//! - C3. Descriptor, names and gate change in the same transaction as the rows they describe.
+//! - C4. A statement neither starts nor completes with a read timestamp past a lease's end, where
+//!   rows may belong to another table version. HAZARD: rows streamed before the timestamp advanced
+//!   are followed by 40001.
 
 mod acquire;
 mod browse;
@@ -41,13 +42,13 @@ use super::level::Level;
 use super::presence::Presence;
 use super::{MAX_TABLES, codec, databases, debris, keys, links};
 
-/// What a schema's name has that would be there if it had not been dropped.
+/// The OID stored for a built-in schema that was dropped.
 const DROPPED: u32 = 0;
 
 /// A name that is looked up: schema and table.
 pub type QualifiedName = (String, String);
 
-/// What was asked for and is not known.
+/// A lookup that the loaded catalog could not answer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missing {
     /// A table by schema and name.
@@ -79,7 +80,7 @@ struct Used {
     is_stale: bool,
     /// The transaction may have accessed rows with it, rather than only looked it up.
     is_in_use: bool,
-    /// The transaction has found no fence at the table, and relies on that.
+    /// The transaction found no fence on the table, and its commit depends on that.
     is_unfenced: bool,
 }
 
@@ -119,7 +120,7 @@ pub(crate) struct Statement {
     pub(crate) is_read_only: bool,
 }
 
-/// Gates that a session holds. They outlive the attempts of a transaction that is run again, and end with it.
+/// A session's gates, held across retries until the transaction ends.
 #[derive(Default)]
 pub struct Gates(BTreeMap<TableId, ClosedGate>);
 
@@ -127,22 +128,22 @@ impl Gates {
     /// How long the victim of a deadlock waits before it closes its gates again.
     pub(crate) const GIVE_WAY: Duration = gate::GIVE_WAY;
 
-    /// Opens them all.
+    /// Opens all gates.
     pub fn clear(&mut self) {
         self.0.clear();
     }
 
-    /// Tables whose gate the cluster still believes to be closed by this session.
+    /// Returns the tables whose gate heartbeat is unexpired.
     fn alive(&self) -> BTreeSet<TableId> {
         self.0.iter().filter(|(_, gate)| gate.is_alive()).map(|(id, _)| *id).collect()
     }
 }
 
-/// What one attempt of a transaction knows of the catalog.
+/// The catalog state of one transaction attempt.
 pub struct TxnCatalog {
     leases: Arc<Leases>,
     database: DatabaseId,
-    /// Of a session in another database than the first.
+    /// `None` in the first database.
     presence: Option<Arc<Presence>>,
     /// All databases, if they have been read.
     databases: Option<Vec<Database>>,
@@ -150,12 +151,12 @@ pub struct TxnCatalog {
     names: BTreeMap<QualifiedName, TableId>,
     /// Changed or created here: never leased.
     changing: BTreeSet<TableId>,
-    /// Those whose gates open with the commit, and the levels at which they are shut.
+    /// Tables whose gates open at commit, with the level at which each is shut.
     entered: BTreeMap<TableId, Level>,
-    /// Those of them whose fences go with it.
+    /// Tables whose fences are deleted at commit.
     fenced: BTreeSet<TableId>,
     created: BTreeSet<TableId>,
-    /// Their gates are closed by the session that this belongs to, for an earlier attempt: there is nobody to wait for.
+    /// Tables whose gates this session holds from an earlier attempt and must not wait for.
     gated: BTreeSet<TableId>,
     loaded: Loaded,
     /// The names and IDs that were browsed one by one, whether or not they exist.
@@ -169,25 +170,25 @@ pub struct TxnCatalog {
     unleased_writes: BTreeMap<TableId, Arc<TableDescriptor>>,
     /// The transaction may have intents on the keys of names.
     has_written_names: bool,
-    /// The schemas that users have made, with their oids, if they have been read.
+    /// User-defined schemas and their OIDs, if loaded.
     schemas: Option<BTreeMap<String, u32>>,
     /// The session's temporary schema, which may be younger than the transaction.
     temporary: Option<(Arc<str>, u32)>,
-    /// What was said about objects, if it has been read.
+    /// Comments, if loaded.
     comments: Option<BTreeMap<Place, Comment>>,
-    /// The past is read: nobody changes it, and no lease is about it.
+    /// The transaction reads a historical snapshot, which is immutable and needs no lease.
     is_past: bool,
     committing: bool,
     /// How long to wait for the change of a table.
     lock_timeout: Option<Duration>,
-    /// What is to be deleted behind the commit.
+    /// Key prefixes to delete after the commit.
     debris: Vec<Bytes>,
-    /// Whose what is made belongs to, and the descriptor that says what others may do with it.
+    /// The owner of new objects, and the roles descriptor with their default privileges.
     maker: (u32, Option<Arc<TableDescriptor>>),
 }
 
 impl TxnCatalog {
-    /// Nothing known yet, of a database.
+    /// Creates an empty catalog state for `database`.
     pub fn new(leases: Arc<Leases>, database: DatabaseId) -> Self {
         TxnCatalog {
             holder: Holder::new(leases.clone()),
@@ -220,7 +221,7 @@ impl TxnCatalog {
         }
     }
 
-    /// The same for a session, which is in the first database if it has no presence.
+    /// Creates a session's catalog state. No `presence` means the first database.
     pub(crate) fn of_session(leases: Arc<Leases>, presence: Option<Arc<Presence>>) -> Self {
         let database = presence.as_ref().map_or(DatabaseId::FIRST, |known| known.database.id);
         let mut catalog = TxnCatalog::new(leases, database);
@@ -228,7 +229,7 @@ impl TxnCatalog {
         catalog
     }
 
-    /// The database that it is of.
+    /// Returns the database ID.
     pub fn database(&self) -> DatabaseId {
         self.database
     }
@@ -237,7 +238,7 @@ impl TxnCatalog {
         self.database.place(id)
     }
 
-    /// The same for statements that one of the transaction's calls: what it knows they know, too.
+    /// Copies the state for nested statements.
     pub(crate) fn fork(&self) -> TxnCatalog {
         TxnCatalog {
             leases: self.leases.clone(),
@@ -270,7 +271,7 @@ impl TxnCatalog {
         }
     }
 
-    /// What those have found out: the commit is bound to it as well (C1).
+    /// Merges a fork back, so that the commit depends on its descriptors too (C1).
     pub(crate) fn join(&mut self, mut other: TxnCatalog) {
         for (id, used) in std::mem::take(&mut other.used) {
             let protection =
@@ -287,7 +288,7 @@ impl TxnCatalog {
         }
     }
 
-    /// The transaction reads the past from here on. It has looked at nothing yet.
+    /// Switches to historical reads. The transaction must not have read yet.
     pub fn look_back(&mut self) {
         self.is_past = true;
         self.give_back();
@@ -311,12 +312,12 @@ impl TxnCatalog {
         self.change_level = level;
     }
 
-    /// From here on, nobody's schema change is waited for any longer.
+    /// Limits subsequent waits for schema changes.
     pub fn set_lock_timeout(&mut self, limit: Option<Duration>) {
         self.lock_timeout = limit;
     }
 
-    /// Which gates are the session's own.
+    /// Records the gates that the session holds.
     pub fn know_gates(&mut self, gates: &Gates) {
         let alive = gates.alive();
         if alive != self.gated {
@@ -325,7 +326,7 @@ impl TxnCatalog {
         }
     }
 
-    /// What the session's temporary schema is.
+    /// Records the session's temporary schema.
     pub(crate) fn know_temporary(&mut self, schema: Option<(Arc<str>, u32)>) {
         self.temporary = schema;
     }
@@ -377,7 +378,7 @@ impl TxnCatalog {
         Ok(made.or(always).filter(|oid| *oid != DROPPED))
     }
 
-    /// The schema `public` is there, as far as the transaction knows.
+    /// Returns false if `public` is known to be dropped.
     pub fn has_public(&self) -> bool {
         self.schemas.as_ref().and_then(|all| all.get(system::PUBLIC)) != Some(&DROPPED)
     }
@@ -401,7 +402,7 @@ impl TxnCatalog {
         Ok(found)
     }
 
-    /// The schemas that users have made, as far as the transaction knows.
+    /// Returns the loaded user-defined schemas.
     pub fn known_schemas(&self) -> impl Iterator<Item = (&str, u32)> {
         let is_new = |(own, _): &&(Arc<str>, u32)| {
             self.schemas.as_ref().is_none_or(|known| !known.contains_key(&**own))
@@ -411,7 +412,7 @@ impl TxnCatalog {
         made.map(|(name, oid)| (name.as_str(), *oid)).chain(own)
     }
 
-    /// Makes a schema.
+    /// Creates a schema.
     pub fn create_schema(&mut self, txn: &mut Txn, name: &str, oid: u32) -> SqlResult<()> {
         match name {
             system::PUBLIC => self.forget_schema(txn, name),
@@ -429,7 +430,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Removes a schema, which has nothing any more.
+    /// Drops an empty schema.
     pub fn drop_schema(&mut self, txn: &mut Txn, name: &str) -> SqlResult<()> {
         match name {
             system::PUBLIC => self.put_schema(txn, name, DROPPED),
@@ -451,7 +452,8 @@ impl TxnCatalog {
         self.databases.as_deref()
     }
 
-    /// Removes all that a database has, behind the commit. Nobody is in it (`presence`), so no gate has to be closed.
+    /// Drops a database and schedules its keys for deletion. It has no sessions (`presence`), so no
+    /// gate is needed.
     pub(crate) fn drop_database(&mut self, txn: &mut Txn, database: &Database) -> SqlResult<()> {
         databases::forget(txn, &database.name)?;
         comments::put(txn, comments::SHARED, (database.id.0, 0), None)?;
@@ -459,22 +461,22 @@ impl TxnCatalog {
         self.leave(txn, row::database_prefix(database.id))
     }
 
-    /// What was said about objects, as far as it was read.
+    /// Returns the loaded comments.
     pub fn known_comments(&self) -> impl Iterator<Item = (Place, &Comment)> {
         self.comments.iter().flatten().map(|(place, comment)| (*place, comment))
     }
 
-    /// What was said about an object, or a column.
+    /// Returns the comment on an object or column.
     pub fn comment(&self, place: Place) -> Option<&Comment> {
         self.comments.as_ref()?.get(&place)
     }
 
-    /// Something else has been said.
+    /// Invalidates the loaded comments.
     pub fn forget_comments(&mut self) {
         self.comments = None;
     }
 
-    /// Everything that is known now.
+    /// Returns all loaded descriptors.
     pub fn known(&self) -> impl Iterator<Item = &Arc<TableDescriptor>> {
         self.used.values().map(|used| &used.table)
     }
@@ -504,13 +506,14 @@ impl TxnCatalog {
         self.loaded != Loaded::Partly
     }
 
-    /// Whether a schema change must acquire this descriptor before it builds on it. A query acquires
-    /// the tables of its plan after binding instead, so a mere `regclass` waits for no change.
+    /// Returns whether a schema change must acquire this descriptor before using it. A query
+    /// acquires its tables after binding instead, so a `regclass` alone waits for no change.
     pub(super) fn must_acquire(&self, id: TableId) -> bool {
         self.statement.changes_schema && self.used.get(&id).is_some_and(|used| used.is_browsed)
     }
 
-    /// Makes ready to change a table (C2). What was known of it must still be so.
+    /// Shuts a table's gate before a change (C2). Fails if the descriptor changed since it was
+    /// loaded.
     pub async fn begin_change(
         &mut self,
         txn: &mut Txn,
@@ -521,7 +524,7 @@ impl TxnCatalog {
         Box::pin(self.begin_change_at(txn, gates, id, level)).await
     }
 
-    /// The same at a given level.
+    /// Like `begin_change`, at the given level.
     pub(crate) async fn begin_change_at(
         &mut self,
         txn: &mut Txn,
@@ -533,7 +536,7 @@ impl TxnCatalog {
         if self.created.contains(&id) || self.entered.get(&id).is_some_and(|shut| *shut <= level) {
             return self.table_by_id(txn, id).await?.ok_or_else(gone);
         }
-        // One of an earlier attempt may have been taken for dead by the cluster.
+        // A gate from an earlier attempt may have expired.
         gates.0.retain(|_, gate| gate.is_alive());
         self.know_gates(gates);
         let mut patience = self.patience(txn);
@@ -584,18 +587,18 @@ impl TxnCatalog {
         lease.into_iter().chain(write_lease).collect()
     }
 
-    /// The next ids: a table's or an index's. Outside of the transaction: changes of different tables do not wait for each other, and an id
-    /// that is not used after all is nobody's.
+    /// Allocates IDs outside the transaction, so changes to different tables do not contend. Unused
+    /// IDs are lost.
     pub async fn allocate(&self, count: u32) -> SqlResult<u32> {
         self.leases.ids().allocate(self.leases.db(), count).await
     }
 
-    /// What is made from here on is this role's.
+    /// Sets the owner of new objects.
     pub(crate) fn make_for(&mut self, role: u32, roles: Option<Arc<TableDescriptor>>) {
         self.maker = (role, roles);
     }
 
-    /// The rights of something that is made now.
+    /// Returns the owner and default privileges of a new object.
     pub(crate) fn rights_of_new(&self, schema: &str, kind: Securable) -> Rights {
         let (owner, roles) = &self.maker;
         let roles = roles.as_ref().and_then(|table| table.roles.as_ref());
@@ -603,7 +606,7 @@ impl TxnCatalog {
         Rights { owner: *owner, grants }
     }
 
-    /// Writes a new table, which is its maker's.
+    /// Writes a new table, owned by the creating role.
     pub fn create(&mut self, txn: &mut Txn, mut table: TableDescriptor) -> SqlResult<()> {
         if table.kind != TableKind::Routines && table.id != ROLES {
             table.rights.own = self.rights_of_new(&table.schema, table.securable());
@@ -620,7 +623,7 @@ impl TxnCatalog {
         self.write(txn, None, table)
     }
 
-    /// Writes a table's next version, with the names of what it gained and lost.
+    /// Writes a table's next version and updates its name records.
     pub fn update(
         &mut self,
         txn: &mut Txn,
@@ -665,7 +668,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// An index that the table's next version does not have: its entries go behind the commit.
+    /// Schedules a dropped index's entries for deletion after the commit.
     pub fn drop_index(
         &mut self,
         txn: &mut Txn,
@@ -684,7 +687,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Removes a table from the catalog, and its rows behind the commit.
+    /// Removes a table from the catalog and schedules its rows for deletion after the commit.
     pub fn drop_table(&mut self, txn: &mut Txn, table: &TableDescriptor) -> SqlResult<()> {
         if self.entered.get(&table.id).is_some_and(|level| *level != Level::Structure) {
             return Err(SqlError::internal("a table is dropped without waiting for its readers"));
@@ -707,8 +710,8 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// What was read has to be read anew: the transaction has gone back to a savepoint, and what it wrote may be gone; or its
-    /// next statement sees another time. Leases stay, and so do gates.
+    /// Invalidates unleased state after a savepoint rollback or a snapshot change. Keeps leases and
+    /// gates.
     pub fn forget_read(&mut self) {
         self.loaded = Loaded::Partly;
         self.browsed_keys.clear();
@@ -719,8 +722,8 @@ impl TxnCatalog {
         self.names.retain(|_, id| used.contains_key(id));
     }
 
-    /// 40001 if one of its tables has been changed meanwhile, by somebody who could not wait for this transaction. That cannot commit
-    /// any more; this is for what it comes upon beside it before, and takes for an error.
+    /// Fails with 40001 if a table in use was changed concurrently. The transaction could not
+    /// commit anyway; this explains errors that it meets earlier in reads outside its snapshot.
     pub(crate) async fn check_current(&self) -> SqlResult<()> {
         let used = self
             .used
@@ -740,7 +743,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// True iff reads at this time lie within all leases, as far as the transaction knows their ends.
+    /// Returns whether `read_ts` precedes the known end of every lease.
     pub(crate) fn covers(&self, read_ts: Timestamp) -> bool {
         self.used.values().all(|used| {
             used.absent_at.is_none_or(|at| at == read_ts)
@@ -748,7 +751,7 @@ impl TxnCatalog {
         })
     }
 
-    /// Sees to it that they do (C4). 40001 if one cannot be had for so long: its table has been changed, or may have been.
+    /// Extends all leases past `read_ts` (C4). Fails with 40001 if a table may have changed.
     pub(crate) async fn cover(&mut self, read_ts: Timestamp) -> SqlResult<()> {
         for Used { table, lease, absent_at, .. } in self.used.values_mut() {
             if absent_at.is_some_and(|at| at != read_ts) {
@@ -770,15 +773,14 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// The transaction is rolled back, and will not go on: no change waits for it any more.
+    /// Releases the leases after a final rollback, unblocking schema changes.
     pub fn give_back(&mut self) {
         self.holder.holdings().leases.clear();
         self.used.clear();
         self.names.clear();
     }
 
-    /// Gives the commit its deadlines: the ends of the leases that the transaction relies on. Those that were renewed
-    /// meanwhile count with their present end.
+    /// Sets the commit deadline from the current end of each lease, including renewals.
     pub async fn bind_commit(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if let Some(presence) = &self.presence {
             presence.bind(txn, self.leases.env().clock.now())?;
@@ -814,7 +816,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// The commit's outcome is known: its time, or none if it has failed.
+    /// Records the commit's outcome: its timestamp, or `None` if it failed.
     pub fn commit_settled(&mut self, committed: Option<Timestamp>) {
         self.committing = false;
         let debris = std::mem::take(&mut self.debris);
@@ -844,12 +846,12 @@ pub(crate) fn concurrent_change() -> SqlError {
         .hint("The transaction might succeed if retried.")
 }
 
-/// The names that a table takes, with what has them. The primary key of a table without one has none.
+/// Returns the name records of a table and its indexes. An implicit primary key has none.
 fn names_of(table: &TableDescriptor) -> BTreeMap<QualifiedName, Object> {
     let named = |kind, name: &str, oid| {
         ((table.schema.clone(), name.to_owned()), Object { kind, oid, table: table.id })
     };
-    // Those of a transition get their names at its end.
+    // A transition's indexes are named when it completes.
     let building = table.building.iter().filter(|_| table.layout.transition.is_none());
     let indexes = table.indexes.iter().chain(building).filter(|index| !index.name.is_empty());
     let indexes = indexes.map(|index| named(ObjectKind::Index, &index.name, index.oid));
@@ -868,7 +870,7 @@ async fn find_name(
     }
 }
 
-/// Who there is, as far as others know; none as long as there is only the first role.
+/// Reads the committed roles, or `None` if only the bootstrap role exists.
 pub(crate) async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
     let mut txn = db.begin(TxnOptions::default());
     match txn.get(keys::descriptor(DatabaseId::FIRST, ROLES)).await.or_sql()? {
@@ -877,7 +879,7 @@ pub(crate) async fn roles_now(db: &Db) -> SqlResult<Option<Roles>> {
     }
 }
 
-/// True iff there is a schema of this name, as far as others know.
+/// Returns whether a committed schema has this name.
 pub(crate) async fn schema_exists(db: &Db, database: DatabaseId, name: &str) -> SqlResult<bool> {
     if system::exists(name) && name != system::PUBLIC {
         return Ok(true);
@@ -899,7 +901,7 @@ pub(crate) async fn descriptors_of(
     rows.iter().map(|row| codec::decode_table(&row.value)).collect()
 }
 
-/// The relations of a schema, by what has names there.
+/// Lists a schema's relations from its name records.
 pub(super) async fn relations(
     txn: &mut Txn,
     database: DatabaseId,

@@ -1,14 +1,14 @@
-//! Temporary schemas: where a session keeps what goes with it.
+//! Per-session temporary schemas.
 //!
-//! A session that makes something temporary gets a schema of its own, `pg_temp_` with a number that none had before. Its
-//! tables are tables like others, with descriptors, leases and gates; only that the session looks there first, and that all of it
-//! is dropped when the session has ended.
+//! A session's first temporary object creates a schema named `pg_temp_` plus a unique number. Its
+//! tables have ordinary descriptors, leases and gates. The session searches it first, and it is
+//! dropped when the session ends.
 //!
-//! - E1. Beside the schema there is a row that says until when its session lives, at least. The session's node renews it.
-//!   When it has ended, any node removes the schema (`sweep`).
-//! - E2. What makes something in the schema commits before that time, and has read the schema's name: nothing comes to be in
-//!   a schema that is gone. A transaction whose snapshot is older than the schema reads its fence key instead, which only
-//!   the removal writes.
+//! - E1. The session's node renews a heartbeat row for the schema. Once that expires, any node
+//!   removes the schema (`sweep`).
+//! - E2. A transaction that creates an object there reads the schema's name and commits before the
+//!   heartbeat expires, so no object appears in a removed schema. If its snapshot predates the
+//!   schema, it reads the fence key instead, which only the removal writes.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -27,35 +27,35 @@ use super::lease::Leases;
 use super::store::{Gates, TxnCatalog, relations};
 use super::{comments, keys};
 
-/// How long a session is taken for alive that says nothing.
+/// Heartbeat lifetime.
 const ALIVE: Duration = Duration::from_secs(60);
-/// How often it says something, and how soon again if that fails.
+/// Heartbeat interval, and retry delay after a failure.
 const BEAT: Duration = Duration::from_secs(20);
 const BEAT_AGAIN: Duration = Duration::from_secs(2);
-/// Pause before a removal that failed is tried again, and how often that is.
+/// Retry delay and attempt limit for removal.
 const AGAIN: Duration = Duration::from_millis(200);
 const MAX_TRIES: u32 = 20;
 /// Relations that one transaction drops.
 const PORTION: usize = 50;
-/// Schemas that a sweep looks at.
+/// Maximum number of schemas per sweep.
 const MAX_SWEPT: usize = 1_000;
 
-/// A session's temporary schema. Dropped, all of it is removed in the background.
+/// A session's temporary schema. Dropping it removes the schema in the background.
 pub(crate) struct TemporarySchema {
     leases: Arc<Leases>,
     database: DatabaseId,
     name: Arc<str>,
     oid: u32,
     owner: u64,
-    /// It is there at this time.
+    /// A timestamp at which the schema exists.
     born: Timestamp,
     deadline: CommitDeadline,
-    /// The session is alive while this is there.
+    /// Heartbeats continue until this is dropped.
     life: Arc<()>,
 }
 
 impl TemporarySchema {
-    /// Makes one, in a transaction of its own.
+    /// Creates the schema in a separate transaction.
     pub(crate) async fn create(
         leases: &Arc<Leases>,
         database: DatabaseId,
@@ -91,22 +91,22 @@ impl TemporarySchema {
         Ok(schema)
     }
 
-    /// Its name.
+    /// Returns the schema's name.
     pub(crate) fn name(&self) -> &Arc<str> {
         &self.name
     }
 
-    /// Its oid.
+    /// Returns the schema's OID.
     pub(crate) fn oid(&self) -> u32 {
         self.oid
     }
 
-    /// False if its session was not heard of for too long: then it is gone, or will be.
+    /// Returns false if the heartbeat expired, in which case the schema will be removed.
     pub(crate) fn is_alive(&self) -> bool {
         self.leases.env().clock.now() < self.deadline.get()
     }
 
-    /// A transaction makes something in it (E2).
+    /// Makes `txn` depend on the schema's existence before it creates an object there (E2).
     pub(crate) async fn enter(&self, txn: &mut Txn) -> SqlResult<()> {
         if txn.read_ts() < self.born {
             txn.rely_on(&keys::fence(TableId(self.oid)));
@@ -129,7 +129,7 @@ impl Drop for TemporarySchema {
     }
 }
 
-/// Says that the session lives, until it does not (E1).
+/// Sends heartbeats until the session ends (E1).
 async fn live(
     leases: Arc<Leases>,
     database: DatabaseId,
@@ -158,7 +158,7 @@ async fn live(
     }
 }
 
-/// Removes a schema with all that is in it: its owner's, or without an owner one that nobody lives for.
+/// Removes a schema and its objects if `owner` matches or, given `None`, if it has expired.
 async fn remove(leases: &Arc<Leases>, database: DatabaseId, oid: u32, owner: Option<u64>) {
     for _ in 0..MAX_TRIES {
         match remove_some(leases, database, oid, owner).await {
@@ -172,7 +172,7 @@ async fn remove(leases: &Arc<Leases>, database: DatabaseId, oid: u32, owner: Opt
     }
 }
 
-/// True if nothing is left.
+/// Removes one batch. Returns true when finished.
 async fn remove_some(
     leases: &Arc<Leases>,
     database: DatabaseId,

@@ -17,7 +17,7 @@ use super::lease_state::Lease;
 use super::level::Level;
 use super::store::TxnCatalog;
 
-/// Two nodes that share the data, as far as leases go.
+/// Two nodes' lease sets over one database.
 pub(super) struct World {
     pub(super) db: Db,
     pub(super) here: Arc<Leases>,
@@ -48,19 +48,19 @@ impl World {
         self.here.env().clock.sleep(duration).await;
     }
 
-    /// Since the beginning.
+    /// Returns the elapsed time.
     pub(super) fn time(&self) -> Duration {
         self.here.env().clock.monotonic()
     }
 
-    /// A lease is taken, in the background.
+    /// Requests a lease and waits for it.
     pub(super) async fn lease(&self, leases: &Arc<Leases>) {
         leases.want(self.table.place());
         self.sleep(Duration::from_millis(10)).await;
         assert!(self.has_lease(leases));
     }
 
-    /// A lease of this node, as a transaction has it.
+    /// Holds a lease on `here`, as a transaction would.
     pub(super) async fn used_here(&self) -> Lease {
         self.lease(&self.here).await;
         self.here.by_id(self.table.place(), Level::Structure).unwrap()

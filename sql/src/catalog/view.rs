@@ -1,7 +1,7 @@
-//! What the binder and functions see of the catalog: what the transaction knows, frozen for one statement.
+//! A statement's immutable view of the loaded catalog, for the binder and functions.
 //!
-//! Names are looked up while binding, which cannot wait. So a view notes what it was asked for and does not know;
-//! the session reads that and binds again.
+//! Binding is synchronous, so the view records lookup misses. The session loads them and binds
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,14 +24,14 @@ use sql_values::types::{SqlType, TextStyle, UserType};
 use super::comments::Comment;
 use super::store::{Missing, TxnCatalog};
 
-/// Who is asking, and where.
+/// The session context for catalog lookups.
 #[derive(Clone, Debug)]
 pub struct Identity<'a> {
     /// The user.
     pub user: &'a str,
-    /// Who that was before SET ROLE.
+    /// The user before SET ROLE.
     pub session_user: &'a str,
-    /// What the first role is called.
+    /// The bootstrap role's name.
     pub bootstrap: &'a str,
     /// The database.
     pub database: &'a str,
@@ -48,11 +48,11 @@ pub struct Identity<'a> {
 /// Tables by schema and name.
 type ByName<'a> = BTreeMap<(&'a str, &'a str), &'a Arc<TableDescriptor>>;
 
-/// The catalog at a statement: nothing of it is copied.
+/// A borrowed view of the catalog for one statement.
 pub struct StatementCatalog<'a> {
     catalog: &'a TxnCatalog,
     identity: Identity<'a>,
-    /// Made for the first name that is looked up: a statement that has been bound seldom asks for one.
+    /// Built lazily, since a bound statement rarely looks up names.
     by_name: OnceLock<ByName<'a>>,
     /// Tables by the names of their indexes, made on first use.
     by_index: OnceLock<ByName<'a>>,
@@ -66,7 +66,7 @@ pub struct StatementCatalog<'a> {
 }
 
 impl<'a> StatementCatalog<'a> {
-    /// What the transaction knows now; `absent` is known not to exist.
+    /// Creates a view of `catalog`. The entries of `absent` are known not to exist.
     pub fn new(
         catalog: &'a TxnCatalog,
         identity: Identity<'a>,
@@ -86,12 +86,13 @@ impl<'a> StatementCatalog<'a> {
         }
     }
 
-    /// What was asked for in vain.
+    /// Takes the recorded lookup misses.
     pub fn take_missing(&self) -> BTreeSet<Missing> {
         std::mem::take(&mut *self.missing.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// True iff a name means something only as long as no schema before has one like it: no version tells of that.
+    /// Returns whether a new object earlier in the search path could shadow a resolved name.
+    /// Descriptor versions would not reveal that.
     pub fn is_shadowable(&self) -> bool {
         self.is_shadowable.load(Ordering::Relaxed)
     }
@@ -103,7 +104,7 @@ impl<'a> StatementCatalog<'a> {
         })
     }
 
-    /// What the printer binds with.
+    /// Returns the binding environment for deparsing.
     fn for_printing(&self) -> Environment<'_> {
         Environment {
             catalog: self,
@@ -132,7 +133,7 @@ impl<'a> StatementCatalog<'a> {
         })
     }
 
-    /// What has the name, in a schema or else along the search path.
+    /// Looks up a name in `schema`, or else along the search path.
     fn find(
         &self,
         schema: Option<&str>,
@@ -166,7 +167,7 @@ impl<'a> StatementCatalog<'a> {
 }
 
 impl StatementCatalog<'_> {
-    /// What a table of a view's query is called now; none if it is gone.
+    /// Returns the current names of a table in a view's query, or `None` if it was dropped.
     fn called(&self, view: &ViewDescriptor, name: &Name) -> Option<Called> {
         let known = view.named(name.schema.as_deref(), &name.name)?;
         let table = self.table_by_id(known.table).ok()??;
@@ -192,7 +193,7 @@ impl StatementCatalog<'_> {
         })
     }
 
-    /// A relation's name, with its schema where it is not found without.
+    /// Returns a relation's name, schema-qualified if necessary.
     fn relation_called(&self, table: &TableDescriptor) -> String {
         let own = quoted_identifier(&table.name);
         match self.table(None, &table.name) {
@@ -269,7 +270,7 @@ impl StatementCatalog<'_> {
 
 impl CatalogView for StatementCatalog<'_> {
     fn version(&self) -> u64 {
-        // Plans name the versions that they were bound against (`Plan::tables`); no other change alters a meaning.
+        // Plans record their descriptor versions (`Plan::tables`); no other change affects them.
         0
     }
 
@@ -283,10 +284,10 @@ impl CatalogView for StatementCatalog<'_> {
                 self.usable_path().find_map(|schema| {
                     let found = relation(schema);
                     match found {
-                        // Something of this name may come to stand before it.
+                        // A new object in an earlier schema could shadow it.
                         Some(_) if skipped => self.is_shadowable.store(true, Ordering::Relaxed),
                         Some(_) => {}
-                        // What the session has there is part of what plans are kept by.
+                        // The plan cache key covers the session's temporary objects.
                         None if system::is_temporary_schema(schema) => {}
                         None => skipped |= !system::is_virtual_schema(schema),
                     }
@@ -324,7 +325,7 @@ impl CatalogView for StatementCatalog<'_> {
         for schema in path.filter(|schema| !system::is_virtual_schema(schema)) {
             match self.in_schema(schema, &name) {
                 Some(group) => found.push(group),
-                // One that comes to be there may be meant from then on.
+                // A function created here later could change the resolution.
                 None => self.is_shadowable.store(true, Ordering::Relaxed),
             }
         }
@@ -429,7 +430,7 @@ impl CatalogView for StatementCatalog<'_> {
     fn databases(&self) -> Vec<Database> {
         let own = Database::new(self.database_id(), self.database());
         let Some(all) = self.catalog.known_databases() else { return vec![own] };
-        // The own one is called as the session calls it.
+        // Use the session's name for the current database.
         let others = all.iter().filter(|known| known.id == own.id || known.name != own.name);
         let named = |known: &Database| match known.id == own.id {
             true => Database { name: own.name.clone(), ..known.clone() },

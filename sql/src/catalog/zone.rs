@@ -1,11 +1,11 @@
-//! Zone configurations: what is asked of the ranges of some keys (`txn::rules`), as SQL writes it.
+//! The SQL syntax of zone configurations (`txn::rules`).
 //!
 //! ```text
-//!  num_replicas = 5                                   a number
-//!  num_voters = 3                                     so many of them decide, the others follow
-//!  constraints = '[+region=eu,-zone=a]'               all replicas are there
-//!  constraints = '{"+region=eu": 2, "+region=us": 1}' so many are there, the others anywhere
-//!  lease_preferences = '[[+zone=a], [+region=eu]]'    who serves, the best first
+//!  num_replicas = 5                                   replica count
+//!  num_voters = 3                                     voter count; the rest are learners
+//!  constraints = '[+region=eu,-zone=a]'               applies to all replicas
+//!  constraints = '{"+region=eu": 2, "+region=us": 1}' replica counts; the rest go anywhere
+//!  lease_preferences = '[[+zone=a], [+region=eu]]'    leaseholder locations, best first
 //! ```
 
 use std::fmt::Write as _;
@@ -13,24 +13,24 @@ use std::fmt::Write as _;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use txn::rules::{Constraint, Demand, Demands, Rule};
 
-/// Bytes of a parameter's value at most: every node keeps all rules in memory.
+/// Maximum bytes per value, since every node keeps all zone configurations in memory.
 const VALUE_MAX: usize = 2_000;
-/// Less a range need not be, and more of it would take long to copy.
+/// Allowed range sizes. Smaller ranges are unnecessary, and larger ones are slow to copy.
 const RANGE_BYTES: std::ops::RangeInclusive<u64> = 64 << 10..=4 << 30;
-/// Below it there is no time for what holds garbage up to be noticed; nobody reads as of ten years ago.
+/// Allowed GC TTLs. The minimum leaves time to notice protected timestamps; ten years is ample.
 const GARBAGE_SECONDS: std::ops::RangeInclusive<u64> = 2..=10 * 366 * 86_400;
 
 /// A parameter of a zone configuration.
 pub(crate) struct Parameter {
-    /// Its name.
+    /// The parameter's SQL name.
     pub(crate) name: &'static str,
-    /// Says it, or leaves it to what is around.
+    /// Sets the value, or inherits it given `None`.
     pub(crate) set: fn(&mut Rule, Option<&str>) -> SqlResult<()>,
-    /// As it is written, if it is said.
+    /// Formats the value as SQL, if set.
     pub(crate) show: fn(&Rule) -> Option<String>,
 }
 
-/// All of them.
+/// All zone configuration parameters.
 pub(crate) const PARAMETERS: [Parameter; 6] = [
     Parameter {
         name: "range_max_bytes",
@@ -84,7 +84,7 @@ pub(crate) const PARAMETERS: [Parameter; 6] = [
     },
 ];
 
-/// 22023.
+/// Returns an invalid parameter error (22023).
 pub(crate) fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
 }
@@ -97,7 +97,7 @@ fn number(text: &str, allowed: std::ops::RangeInclusive<u64>) -> SqlResult<u64> 
     })
 }
 
-/// What is left of a text, without the blanks before it.
+/// A parser cursor that skips leading whitespace.
 struct Rest<'t> {
     all: &'t str,
     rest: &'t str,
@@ -127,7 +127,7 @@ impl<'t> Rest<'t> {
         if self.eat(sign) { Ok(()) } else { Err(self.error(&sign.to_string())) }
     }
 
-    /// What comes before one of these, with or without quotes.
+    /// Parses an optionally quoted word up to one of `ends`.
     fn word(&mut self, ends: &[char]) -> &'t str {
         let quote = self.rest.chars().next().filter(|first| matches!(first, '"' | '\''));
         let (word, rest) = match quote.and_then(|quote| self.rest[1..].split_once(quote)) {
@@ -138,7 +138,7 @@ impl<'t> Rest<'t> {
         word.trim()
     }
 
-    /// `[+region=eu, -zone=a]`: what holds together.
+    /// Parses a conjunction such as `[+region=eu, -zone=a]`.
     fn constraints(&mut self) -> SqlResult<Vec<Constraint>> {
         self.expect('[')?;
         let mut all = Vec::new();

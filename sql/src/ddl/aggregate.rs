@@ -1,4 +1,4 @@
-//! CREATE AGGREGATE: functions that go together are looked for once, by the types that they are given.
+//! CREATE AGGREGATE. Support functions are resolved once, by argument types.
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::Privileges;
@@ -30,14 +30,14 @@ impl Run for CreateAggregate {
     }
 }
 
-/// What a function that takes the place of a type's values may be: it, or what stands for several as it does.
+/// The binding of a polymorphic parameter: a concrete type, or still polymorphic.
 #[derive(Clone, Copy, PartialEq)]
 enum Element {
     Exact(SqlType),
     Open,
 }
 
-/// What `given` says of the types that a function's polymorphic parameters stand for; nothing if it does not fit.
+/// Infers the element type of `param` from `given`, or returns `None` on a mismatch.
 fn element(param: ParamType, given: ParamType) -> Option<Element> {
     use ParamType as P;
     let exact = |ty: Option<SqlType>| ty.map(Element::Exact);
@@ -52,7 +52,7 @@ fn element(param: ParamType, given: ParamType) -> Option<Element> {
     }
 }
 
-/// The type of a function's result where its parameters stand for this.
+/// Resolves a polymorphic result type.
 fn result_of(result: ParamType, of: Option<Element>) -> ParamType {
     use ParamType as P;
     let Some(Element::Exact(ty)) = of else { return result };
@@ -66,7 +66,7 @@ fn result_of(result: ParamType, of: Option<Element>) -> ParamType {
     made.map_or(result, P::Exact)
 }
 
-/// A function that could be meant.
+/// A candidate overload.
 struct Candidate {
     callable: Callable,
     args: Vec<ParamType>,
@@ -74,17 +74,17 @@ struct Candidate {
     strict: bool,
 }
 
-/// A function that is found, with the type of its result.
+/// A resolved function and its result type.
 struct Found {
     callable: Callable,
     result: ParamType,
-    /// It takes something only after a cast.
+    /// An argument needs a cast.
     casts: bool,
     strict: bool,
 }
 
 impl Candidate {
-    /// It, if it takes these.
+    /// Matches the candidate against argument types.
     fn taking(&self, given: &[ParamType]) -> Option<Found> {
         if self.args.len() != given.len() {
             return None;
@@ -117,7 +117,7 @@ impl Candidate {
 }
 
 impl Work<'_> {
-    /// The function of a name that takes these.
+    /// Resolves a function by name and argument types.
     async fn function_for(&mut self, name: &Name, given: &[ParamType]) -> SqlResult<Found> {
         let mut candidates = Vec::new();
         if name.schema.as_deref().is_none_or(|schema| schema == "pg_catalog") {
@@ -141,7 +141,7 @@ impl Work<'_> {
                 candidates.push(Candidate { callable, args, result, strict });
             }
         }
-        // Of several: the first that needs no cast.
+        // Prefer the first candidate that needs no cast.
         let mut fitting = candidates.iter().filter_map(|candidate| candidate.taking(given));
         let first = fitting.next();
         let best = match first {

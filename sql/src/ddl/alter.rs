@@ -1,4 +1,4 @@
-//! ALTER TABLE ADD CONSTRAINT and DROP CONSTRAINT, upon rows that are there.
+//! ALTER TABLE ADD CONSTRAINT and DROP CONSTRAINT on tables with existing rows.
 
 use sql_catalog::descriptor::{CheckDescriptor, IndexDescriptor, IndexId};
 use sql_exec::sink::Notice;
@@ -13,7 +13,7 @@ use super::rows::check_none_is_built;
 use super::{Table, about, check_conflict, definition, notice, quoted};
 use crate::work::Work;
 
-/// 23514 for rows that are there.
+/// Returns error 23514 for an existing row that violates a check.
 pub(super) fn violated(table: &Table, check: &str) -> SqlError {
     let text = format!(
         "check constraint \"{check}\" of relation \"{}\" is violated by some row",
@@ -68,7 +68,7 @@ impl Work<'_> {
         if let Some(check) = table.checks.get_mut(old.checks.len()).filter(|check| check.validated)
             && self.is_for_a_job(old).await?
         {
-            // What is wrong with its text is found now.
+            // Report binding errors now rather than in the job.
             self.bind_condition(&check.expr, old).await?;
             check.validated = false;
             self.leave_job(old, &check.name, super::job::of_check(check), true).await?;
@@ -95,7 +95,8 @@ impl Work<'_> {
         if self.query(&text).await?.is_empty() { Ok(()) } else { Err(violated(table, &check.name)) }
     }
 
-    /// ADD PRIMARY KEY: the rows move from their hidden key to the declared one. A deferrable key is an index beside it.
+    /// Runs ADD PRIMARY KEY, rewriting the rows under the new key. A deferrable key becomes a
+    /// secondary index instead.
     async fn add_primary_key(
         &mut self,
         old: &Table,
@@ -140,7 +141,7 @@ impl Work<'_> {
         self.put_table(old, table)
     }
 
-    /// ADD CONSTRAINT … USING INDEX: what is unique is declared to be so, and has the constraint's name.
+    /// Runs ADD CONSTRAINT … USING INDEX, which renames a unique index and makes it a constraint.
     pub(super) async fn adopt_index(
         &mut self,
         old: &Table,
@@ -232,7 +233,7 @@ impl Work<'_> {
         self.put_table(old, table)
     }
 
-    /// The rows move from their declared key to a hidden one.
+    /// Drops the primary key, rewriting the rows under a hidden key.
     pub(super) async fn drop_primary_key(&mut self, old: &Table) -> SqlResult<()> {
         check_none_is_built(old)?;
         let mut table = (**old).clone();

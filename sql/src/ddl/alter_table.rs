@@ -1,4 +1,4 @@
-//! ALTER TABLE: its actions one after the other, each upon what the one before left.
+//! ALTER TABLE. Each action runs on the result of the previous one.
 
 use sql_catalog::descriptor::definition::Site;
 use sql_catalog::descriptor::family::KeyOf;
@@ -27,7 +27,7 @@ use crate::work::Work;
 use crate::work::rehearsal::Origin;
 use crate::work::sinks::Collected;
 
-/// Longest default that is kept with the table for rows of before; a longer one is written to each.
+/// Largest default stored in the descriptor for existing rows. Larger ones are written to each row.
 const MAX_MISSING: usize = 8 << 10;
 
 impl Run for AlterTable {
@@ -38,7 +38,7 @@ impl Run for AlterTable {
     }
 }
 
-/// What PostgreSQL calls an action.
+/// Returns PostgreSQL's name for an action.
 fn name_of(action: &AlterAction) -> &'static str {
     match action {
         AlterAction::AddConstraint(_) => "ADD CONSTRAINT",
@@ -73,7 +73,7 @@ fn name_of(action: &AlterAction) -> &'static str {
     }
 }
 
-/// Rows of before are others afterwards, and not only longer.
+/// Returns whether an action changes existing rows beyond appending a NULL column.
 fn writes_rows(action: &AlterAction) -> bool {
     match action {
         AlterAction::SetType { .. } => true,
@@ -87,7 +87,7 @@ fn writes_rows(action: &AlterAction) -> bool {
     }
 }
 
-/// The default of a domain, or of the nearest that it is over and that has one.
+/// Returns the default of a domain or its nearest base domain that has one.
 fn default_of_domain(ty: SqlType) -> Option<&'static str> {
     let SqlType::Domain(domain) = ty.uncollated() else { return None };
     domain.default.as_deref().or_else(|| default_of_domain(domain.over))
@@ -132,14 +132,14 @@ impl Work<'_> {
         Ok((tag(), self.take_actions(&old, alter).await?))
     }
 
-    /// The actions of ALTER TABLE upon a table that is ready to be changed.
+    /// Runs the actions on a table whose gate is already shut.
     pub(super) async fn take_actions(
         &mut self,
         found: &Table,
         alter: &AlterTable,
     ) -> SqlResult<Vec<Notice>> {
         let mut notices = Vec::new();
-        // Together they are one change.
+        // Multiple actions must apply atomically.
         self.open.alone &= alter.actions.len() == 1;
         for step in action_order::steps(found, &alter.actions) {
             let old = self.begin_change(found.id).await?;
@@ -184,7 +184,7 @@ impl Work<'_> {
         Ok(notices)
     }
 
-    /// ALTER of a relation that is no table.
+    /// Alters a relation other than a table.
     async fn alter_other(&mut self, found: &Table, alter: &AlterTable) -> SqlResult<Done> {
         let kind = found.object_kind();
         for action in &alter.actions {
@@ -414,11 +414,11 @@ impl Work<'_> {
         }
     }
 
-    /// SET NOT NULL of a table with many rows: a check stands for it, until a job has found that all rows satisfy that.
+    /// Runs SET NOT NULL on a large table. A check enforces it until a job has validated the rows.
     async fn leave_not_null(&mut self, old: &Table, name: &str) -> SqlResult<()> {
         let check = CheckDescriptor {
             name: self.free_name(old, &[name], "not_null", &[]).await?,
-            // Of a composite value IS NOT NULL asks each field.
+            // IS NOT NULL would test each field of a composite value.
             expr: format!("{} IS DISTINCT FROM NULL", quote(name)),
             columns: vec![column(old, name)?.id],
             validated: false,
@@ -433,7 +433,7 @@ impl Work<'_> {
         self.put_table(old, table)
     }
 
-    /// RENAME COLUMN: expressions over it are kept as texts.
+    /// Renames a column, including in stored expression texts.
     fn rename_column(&mut self, old: &Table, from: &str, to: &str) -> SqlResult<()> {
         let id = column(old, from)?.id;
         if old.object_kind() != ObjectKind::View {
@@ -466,13 +466,14 @@ impl Work<'_> {
             return Ok(());
         }
         let (target, column) = (quoted(table), quote(name));
-        // Of a composite value IS NULL asks each field.
+        // IS NULL would test each field of a composite value.
         let text =
             format!("select 1 from only {target} where {column} is not distinct from null limit 1");
         if self.query(&text).await?.is_empty() { Ok(()) } else { Err(contains_null(table, name)) }
     }
 
-    /// ADD COLUMN. Rows that are there have the default of now; if every one has its own, it is written to each.
+    /// Runs ADD COLUMN. Existing rows get the current default; a volatile one is written to each
+    /// row.
     pub(super) async fn alter_add_column(
         &mut self,
         old: &Table,
@@ -491,7 +492,7 @@ impl Work<'_> {
         let id = ColumnId(old.next_column);
         let prepared = self.rehearsal(old.id).and_then(|notes| notes.prepared(id)).cloned();
         match (&prepared, table.columns.last_mut()) {
-            // It has its sequence since its job began.
+            // The sequence was created when the job started.
             (Some(carrier), Some(column)) if !spec.generated.is_empty() => {
                 (column.default, column.identity) = (carrier.default.clone(), carrier.identity);
             }
@@ -519,7 +520,7 @@ impl Work<'_> {
             }
             () => Some(Datum::Null),
         };
-        // What was found of the rows is about the value of then.
+        // Keep the value against which the job validated the rows.
         let constant =
             constant.map(|now| prepared.and_then(|carrier| carrier.missing).unwrap_or(now));
         let has_nulls = constant.as_ref().is_none_or(Datum::is_null);
@@ -533,7 +534,7 @@ impl Work<'_> {
         let column = ColumnDescriptor { default: default.map(str::to_owned), ..column.clone() };
         if let Some(rehearsal) = self.rehearsal(old.id) {
             if spec.not_null && constant == Some(Datum::Null) {
-                // It has rows: no job has to find that out.
+                // The table is known to have rows, so fail without a job.
                 return Err(contains_null(old, &spec.name));
             }
             let text = column.generated.as_deref().or(column.default.as_deref()).unwrap_or("NULL");
@@ -549,7 +550,7 @@ impl Work<'_> {
             let old = self.begin_change(old.id).await?;
             self.put_table(&old, table)?;
         }
-        // A constraint of it is part of the same change.
+        // The column's constraints must apply atomically with it.
         self.open.alone = false;
         if spec.not_null || is_generated {
             let old = self.begin_change(old.id).await?;
@@ -569,8 +570,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Gives every row its own default of a column that is new. To everybody else the rows stay what they were: no trigger is
-    /// fired, and no check that they do not have to satisfy is looked at.
+    /// Writes a new column's default to each row, without firing triggers or evaluating checks.
     async fn fill_column(&mut self, table: &TableDescriptor, name: &str) -> SqlResult<()> {
         let (target, column) = (quoted(table), quote(name));
         let text = format!("update only {target} set {column} = default");
@@ -600,7 +600,7 @@ impl Work<'_> {
         Ok(encode_datum(&value).is_ok_and(|bytes| bytes.len() <= MAX_MISSING).then_some(value))
     }
 
-    /// 42P07 under the name of a constraint.
+    /// Fails with 42P07 if the constraint's name is taken.
     pub(super) async fn check_constraint_name(&mut self, old: &Table, name: &str) -> SqlResult<()> {
         if self.is_named(&old.schema, name).await? { Err(taken(name)) } else { Ok(()) }
     }

@@ -1,22 +1,27 @@
-//! Backfills: what jobs do to a table's rows while others write, and to its descriptor at their ends.
+//! Online backfill and validation, and the descriptor change that ends each job.
 //!
 //! ```text
-//!  the statement: gate, version n + 1   the index is `building`, the constraint NOT VALID: every commit from here on heeds it
-//!        the job: the rows that are there, some at a time
-//!                 gate, version n + 2   queries may use the index, the constraint is valid; or either is gone
+//!  statement: gate, version n + 1   index `building` or constraint NOT VALID; writers obey it
+//!        job: processes existing rows in batches
+//!             gate, version n + 2   index readable or constraint valid; dropped on failure
 //! ```
 //!
-//! - U1. No commit after the first step relies on the version before it: its leases have ended, and whoever has none has read the
-//!   descriptor itself. So a row either is there when the job begins, or is as it should be by its writer.
-//! - U2. An entry is made of a row that is locked, in the transaction that read it. So it is the row's present one, and nothing that the
-//!   writers do to the row is undone. What an index computes is written into the row in that transaction too.
-//! - U3. An entry of another row under a unique index's key is the present one of a present row: a duplicate. A writer removes no entry of
-//!   an index that is being built but its own row's (`sql_exec::write`).
-//! - U4. A constraint is validated against the rows as they all were at one time after the first step. Were each portion read at a time
-//!   of its own, a row could get a new key behind the job's back; and whoever changes other columns does not look at what it refers to.
-//! - U5. A job that makes a row refer to a key locks that, as any writer does: at READ COMMITTED, who deletes a key counts on nothing else.
-//! - U6. Rows are looked for at a time after the first step, whatever the runner's clock shows. A commit by the version before may still be
-//!   on its way, for nobody waits for who has no lease: the look finds its row, or pushes it beyond that step, where it fails.
+//! - U1. No commit after the first step uses the previous version: its leases have ended, and
+//!   unleased transactions read the descriptor. Each row either exists when the job starts or is
+//!   handled by its writer.
+//! - U2. An index entry is written by the transaction that read and locked its row, so it is
+//!   current and overwrites no concurrent update. That transaction also stores the index's
+//!   expression values in the row.
+//! - U3. Another row's entry under a unique key is current, and so a true duplicate. Writers delete
+//!   only their own rows' entries from an index being built (`sql_exec::write`).
+//! - U4. Validation reads all rows at one timestamp after the first step. With a timestamp per
+//!   batch, a key update could move a row behind the scan, and such an update does not check
+//!   unchanged foreign keys.
+//! - U5. A job that makes a row reference a key locks that key, like any writer. Deletes at READ
+//!   COMMITTED rely solely on this lock.
+//! - U6. The scan reads after the first step, regardless of the runner's clock. An unleased commit
+//!   on the old version may still be in flight; the scan either sees its row or pushes it past that
+//!   step, where it fails.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +43,7 @@ use crate::catalog::level::Level;
 use crate::work::Work;
 use crate::work::sinks::Collected;
 
-/// The error of a job whose index or constraint somebody has dropped.
+/// Returns the error for a job whose target was dropped.
 fn gone(job: &Job) -> SqlError {
     let text = match job.task {
         Some(Task::Index(_)) => "the index was dropped while it was being built",
@@ -49,7 +54,7 @@ fn gone(job: &Job) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
 }
 
-/// The next rows of a job, so many at most: their keys and values, and how far it has come with them.
+/// Reads up to `count` further rows and returns them with the new checkpoint.
 async fn next_rows(
     txn: &mut Txn,
     table: &TableDescriptor,
@@ -88,12 +93,12 @@ impl Work<'_> {
         Ok(rows.0)
     }
 
-    /// Gives the next rows what a job is about: their entries in an index, or what the table's next form needs (U2).
+    /// Backfills the next batch for an index or transition, under row locks (U2).
     pub(crate) async fn write_portion(&mut self, job: &Job, count: usize) -> SqlResult<Progress> {
         let table = self.table_of_job(job).await?.ok_or_else(|| gone(job))?;
-        // U6: where the transaction finds the job's version of the table, that has been committed.
+        // The job's table version is committed at this read timestamp, so scan no earlier (U6).
         self.engine.env.clock.reach(self.open.txn.read_ts()).await;
-        // Beside the transaction: rows that come between these are none of its business.
+        // Scan in a separate transaction, so concurrent inserts into the span do not conflict.
         let mut beside = self.engine.db.begin(TxnOptions::default());
         let (found, progress) = next_rows(&mut beside, &table, job, count).await?;
         let transition = transition_of(job, &table);
@@ -131,7 +136,7 @@ impl Work<'_> {
         Ok(progress)
     }
 
-    /// 23502 or 23514 if a row, with its carriers, is not as the table's next form demands.
+    /// Fails with 23502 or 23514 if a row and its shadow columns violate the new schema.
     async fn check_next_form(
         &mut self,
         table: &Table,
@@ -151,7 +156,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23503 if a row of the next form refers to nothing (U4, U5).
+    /// Fails with 23503 if a row violates a foreign key of the new schema (U4, U5).
     async fn check_next_keys(
         &mut self,
         table: &Table,
@@ -207,8 +212,8 @@ impl Work<'_> {
         entries.into_iter().try_for_each(|(key, (value, _))| txn.put(key, value)).or_sql()
     }
 
-    /// Rows with those of these columns that are hidden and generated, each computed from the row with those before it. None if there is
-    /// nothing to compute.
+    /// Computes the hidden generated columns among `columns`, in order. Returns `None` if there are
+    /// none.
     async fn computed(
         &mut self,
         table: &Table,
@@ -231,7 +236,7 @@ impl Work<'_> {
         Ok(computed)
     }
 
-    /// Looks at the next rows for a job's constraints, in a transaction that reads the job's time (U4).
+    /// Validates the next batch. The transaction must read at the job's fixed timestamp (U4).
     pub(crate) async fn validate_portion(
         &mut self,
         job: &Job,
@@ -242,7 +247,7 @@ impl Work<'_> {
         let rows = found.iter().map(|(_, value)| row::decode_row(&table, value));
         let rows = rows.collect::<SqlResult<Vec<Row>>>()?;
         if let Some(transition) = transition_of(job, &table) {
-            // Rows that were written have been looked at then.
+            // Backfilled rows were checked as they were written.
             if transition.mark.is_none() {
                 let computed =
                     self.computed(&table, &carriers(transition).collect::<Vec<_>>(), &rows).await?;
@@ -268,7 +273,7 @@ impl Work<'_> {
         Ok(progress)
     }
 
-    /// The table of a job, ready to be changed; none if it is gone.
+    /// Shuts the gate of the job's table. Returns `None` if the table was dropped.
     async fn change_for(&mut self, job: &Job) -> SqlResult<Option<Table>> {
         match self.follow_change(job.place().id).await {
             Err(error) if error.state == SqlState::UNDEFINED_TABLE => Ok(None),
@@ -276,7 +281,7 @@ impl Work<'_> {
         }
     }
 
-    /// A job is through the rows: its index is there for queries, its constraint is valid, its table has the next form.
+    /// Finishes a job by publishing its index, validated constraint or new schema.
     pub(crate) async fn complete_job(&mut self, job: &Job) -> SqlResult<()> {
         if matches!(job.task, Some(Task::ForeignKey(_))) {
             self.open.catalog.set_change_level(Level::Writes);
@@ -302,7 +307,7 @@ impl Work<'_> {
         self.put_table(&old, table)
     }
 
-    /// Takes back what a job's statement has committed, as far as it is still there.
+    /// Undoes any remaining effects of the job's statement.
     pub(crate) async fn revert_job(&mut self, job: &Job) -> SqlResult<()> {
         if !job.adds && !matches!(job.task, Some(Task::Index(_))) {
             return Ok(());
@@ -326,7 +331,7 @@ impl Work<'_> {
     }
 }
 
-/// A constraint by its place among those of its kind.
+/// A constraint's kind and position in the descriptor.
 enum Constraint {
     Check(usize),
     ForeignKey(usize),
@@ -344,7 +349,7 @@ fn carriers(transition: &Transition) -> impl Iterator<Item = ColumnId> {
     transition.carriers.iter().map(|carrier| carrier.column)
 }
 
-/// The column for whose NOT NULL a job's check stands.
+/// Returns the column whose NOT NULL the job's check enforces.
 fn not_null_of(job: &Job) -> Option<&str> {
     match &job.task {
         Some(Task::Check(NamedCheck { not_null, .. })) => not_null.as_deref(),

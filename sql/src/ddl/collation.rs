@@ -1,6 +1,7 @@
-//! CREATE COLLATION, DROP COLLATION, ALTER COLLATION, and collations in what is made.
+//! CREATE, DROP and ALTER COLLATION, and COLLATE in definitions.
 //!
-//! A collation has a descriptor, a name and leases like a type. Columns have a copy of what is said of it, which never changes.
+//! Like a type, a collation has a descriptor, a name and leases. Columns hold a copy of its
+//! immutable definition.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,7 @@ fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
-/// What the options of CREATE COLLATION say: its locale, whether that is ICU's, and whether it is deterministic.
+/// Parses CREATE COLLATION options into `(locale, is_icu, is_deterministic)`.
 fn said(options: &[(String, String)]) -> SqlResult<(String, bool, bool)> {
     let mut known = BTreeMap::new();
     for (name, value) in options {
@@ -156,7 +157,7 @@ impl Work<'_> {
         self.find_collation(name).await?.ok_or_else(|| no_collation(name))
     }
 
-    /// The type of a column that says COLLATE, or does not.
+    /// Applies an optional COLLATE clause to a column type.
     pub(super) async fn collated(
         &mut self,
         ty: SqlType,
@@ -167,13 +168,13 @@ impl Work<'_> {
         if !ty.is_collatable() {
             return Err(not_collatable(ty).at_if(name.position));
         }
-        // To say what the type has anyway says nothing.
+        // Naming the type's own collation has no effect.
         ty.collated(
             (ty.collation_oid() != collation.def.oid).then_some(Derivation::Implicit(collation)),
         )
     }
 
-    /// What has a collation in a type, or names it in an expression or a query.
+    /// Returns the objects that use a collation in a type, expression or query.
     pub(super) async fn users_of_collation(&mut self, def: &CollationDef) -> SqlResult<Vec<Thing>> {
         super::definition::upgrade_users(self, &def.name).await?;
         let names =
@@ -218,11 +219,11 @@ impl Work<'_> {
     }
 }
 
-/// The type of a column that is made of an expression; 42P22 if that has no collation and needs one.
+/// Returns the column type for an expression. Fails with 42P22 if its collation is indeterminate.
 pub(super) fn of_column(ty: SqlType, what: impl FnOnce() -> String) -> SqlResult<SqlType> {
     if ty.derivation().is_none_or(|known| known.collation().is_some()) {
         return match ty {
-            // A column of a domain may say that it has the database's.
+            // A domain column may specify the database's collation.
             SqlType::Collated(known) if matches!(known.derivation, Derivation::Implicit(_)) => {
                 Ok(ty)
             }

@@ -1,4 +1,4 @@
-//! ALTER COLUMN … TYPE, and what generated columns may be.
+//! ALTER COLUMN … TYPE and validation of generated columns.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::system::operator_classes;
 use crate::work::Work;
 use crate::work::rehearsal::{Origin, Value};
 
-/// Values of one type are those of the other as they are stored, and none of them is refused.
+/// Returns whether every stored `from` value is a valid `to` value without conversion.
 pub(super) fn are_kept(from: SqlType, to: SqlType) -> bool {
     let (is_alike, from, to) = (from.orders_like(to), from.uncollated(), to.uncollated());
     let is_text = |ty: SqlType| matches!(ty, SqlType::Text | SqlType::Varchar(_));
@@ -37,19 +37,19 @@ pub(super) fn are_kept(from: SqlType, to: SqlType) -> bool {
     is_alike && (from == to || is_text(from) && is_text(to) && fits)
 }
 
-/// From an integer to a wider one: keys are the same in both, and rows say which they have.
+/// Detects integer widening, which needs no rewrite: keys are identical and rows record the width.
 pub(super) fn is_widening(from: SqlType, to: SqlType) -> bool {
     use SqlType::{Int2, Int4, Int8};
     matches!((from, to), (Int2, Int4 | Int8) | (Int4, Int8))
 }
 
-/// From an integer to a type that has the same number, or refuses it.
+/// Returns whether a conversion from an integer either preserves the value or fails.
 fn stays_equal(from: SqlType, to: SqlType) -> bool {
     let is_integer = |ty| matches!(ty, SqlType::Int2 | SqlType::Int4 | SqlType::Int8);
     is_integer(from) && (is_integer(to) || matches!(to, SqlType::Numeric(None | Some((_, 0..)))))
 }
 
-/// True iff it does not matter in whose session a value is computed, given the time zone and the style of texts.
+/// Returns whether `value` is independent of the session, apart from time zone and text style.
 fn is_anybodys(value: &Expr) -> bool {
     let is_moment = |ty: SqlType| {
         matches!(
@@ -136,7 +136,7 @@ impl Work<'_> {
                 .detail(format!("Column \"{name}\" is a generated column.")));
         }
         if found.identity.is_some() {
-            // Its sequence ends where the type does.
+            // The sequence's bounds follow the column's type.
             check_identity_type(ty)?;
             let sequence = sequence_in(found.default.as_deref())?;
             self.change_sequence(sequence, &[SequenceOption::As(ty)]).await?;
@@ -167,7 +167,7 @@ impl Work<'_> {
             return Ok((value, Origin::Same));
         }
         let is_computed_with = self.is_computed_with(old, id).await?;
-        // USING may say no more than what would be done without it.
+        // USING may just spell out the default conversion.
         let is_plain = (is_widening(from, ty) || stays_equal(from, ty))
             && value == self.generated_value(old, &quote(name), name, ty).await?;
         let is_widened = is_plain && is_widening(from, ty) && !is_computed_with;
@@ -284,7 +284,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Describes a conversion for the job that a rehearsal plans, if there is a rehearsal.
+    /// During a dry run, describes a conversion for the planned job.
     fn conversion_note(
         &mut self,
         old: &Table,
@@ -320,7 +320,7 @@ impl Work<'_> {
         })
     }
 
-    /// True iff an index is over an expression of a column, or has a condition about it.
+    /// Returns whether an index expression or predicate reads the column.
     async fn is_computed_with(&mut self, table: &Table, id: ColumnId) -> SqlResult<bool> {
         for column in table.columns.iter().filter(|column| column.hidden) {
             let Some(text) = &column.generated else { continue };
@@ -349,7 +349,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 0A000 if a column that is computed, or a trigger, is about values of a column's present type.
+    /// Fails with 0A000 if a generated column or trigger uses the column.
     async fn check_type_unused(&mut self, table: &Table, id: ColumnId) -> SqlResult<()> {
         let refused = |text: &str, detail: String| {
             Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).detail(detail))
@@ -380,8 +380,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// What indexes are over, and partial ones are for, is computed anew where it reads a column that has got another type and another
-    /// value. `values` are all columns', over a row as it was.
+    /// Recomputes index expressions and predicates that read a converted column. `values` holds
+    /// each column's expression over the old row.
     async fn renew_expressions(
         &mut self,
         table: &mut TableDescriptor,
@@ -415,7 +415,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 42P17 unless generated columns are computed from plain ones, always alike.
+    /// Fails with 42P17 unless generated columns are immutable and read only plain columns.
     pub(super) async fn check_generated(&mut self, table: &TableDescriptor) -> SqlResult<()> {
         if table.columns.iter().all(|column| column.generated.is_none()) {
             return Ok(());
@@ -427,7 +427,7 @@ impl Work<'_> {
             let wrong = |text: String| SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text);
             let read = columns_in(&expr, &table);
             let mut read = read.iter().filter_map(|id| table.position(*id));
-            // What an index is over comes after all columns, and is computed after them.
+            // Index expressions are computed after all other columns.
             if let Some(at) = read.find(|at| table.columns[*at].generated.is_some())
                 && !column.hidden
             {

@@ -24,7 +24,7 @@ impl Run for Comment {
 
     async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
         let commented = match work.commented(&self.on).await {
-            // A dump may be restored under another name than it says something of.
+            // A dump may be restored into a database with another name.
             Err(error) if error.state == SqlState::INVALID_CATALOG_NAME => {
                 return Ok((Self::NAME.into(), vec![error]));
             }
@@ -42,7 +42,7 @@ impl Run for Comment {
 }
 
 impl Work<'_> {
-    /// What a comment is about; none if nobody could look it up.
+    /// Resolves a comment's target, or returns `None` if the comment could never be read.
     async fn commented(&mut self, on: &Commented) -> SqlResult<Option<(u32, comments::Place)>> {
         Ok(Some(match on {
             Commented::Relation(kind, name) => {

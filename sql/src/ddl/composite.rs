@@ -1,4 +1,4 @@
-//! Types of rows.
+//! Composite types.
 
 use std::borrow::Cow;
 
@@ -13,7 +13,7 @@ use crate::catalog::links;
 use crate::work::Work;
 
 impl Work<'_> {
-    /// The field that a definition makes.
+    /// Builds a field from its definition.
     async fn field(&mut self, spec: &ColumnSpec) -> SqlResult<Field> {
         let spec = self.typed(spec).await?;
         if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
@@ -61,8 +61,8 @@ impl Work<'_> {
         self.create_made(name, 0, make).await
     }
 
-    /// ALTER TYPE … ATTRIBUTE. Values keep their fields by their places: what is added comes last, and a field goes only from a type that
-    /// no column has.
+    /// Runs ALTER TYPE … ATTRIBUTE. Fields are stored by position, so new ones go last, and
+    /// dropping one requires that no column uses the type.
     pub(super) async fn alter_composite(
         &mut self,
         old: &Table,

@@ -37,12 +37,12 @@ impl Run for CreateTable {
 }
 
 impl Work<'_> {
-    /// The schema in which a new object of this name goes.
+    /// Returns the schema for a new object.
     pub(super) async fn target_schema(&mut self, name: &Name) -> SqlResult<String> {
         self.place_of(name, Lasting::Permanent).await.map(|(schema, _)| schema)
     }
 
-    /// The schema in which a new relation of this name goes that is to last so long, and how long it will.
+    /// Returns the schema and persistence of a new relation.
     pub(super) async fn place_of(
         &mut self,
         name: &Name,
@@ -179,7 +179,7 @@ impl Work<'_> {
         Ok(("CREATE TABLE".into(), notices))
     }
 
-    /// A table's or index's next id.
+    /// Allocates `count` consecutive object IDs.
     pub(super) async fn allocate(&mut self, count: u32) -> SqlResult<u32> {
         self.open.catalog.allocate(count).await
     }
@@ -222,7 +222,7 @@ impl Work<'_> {
         let mut index =
             key_constraint(table, constraint, IndexDescriptor::new(FIRST_INDEX, oid, name, key))?;
         if !index.unique {
-            // Rows need a key that none has twice at any time.
+            // The storage key must be unique at all times.
             let hidden = hidden_primary(table, self.allocate(1).await?);
             table.indexes.push(hidden);
             index.id = IndexId(table.next_index);
@@ -232,7 +232,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Adds UNIQUE and CHECK to a descriptor whose table is empty, or whose rows the caller looks after.
+    /// Adds UNIQUE or CHECK to a descriptor. The caller handles any existing rows.
     pub(super) async fn add_constraint(
         &mut self,
         table: &mut TableDescriptor,
@@ -248,7 +248,7 @@ impl Work<'_> {
             return Err(duplicate_constraint(table, name));
         }
         match &constraint.kind {
-            // They have their own ways.
+            // These are added separately.
             ConstraintKind::PrimaryKey(_) | ConstraintKind::ForeignKey(_) => {}
             ConstraintKind::Unique(columns) => {
                 let key = key_columns(table, columns.iter().map(|name| (name.as_str(), false)))?;
@@ -305,7 +305,7 @@ impl Work<'_> {
     }
 }
 
-/// An index as PRIMARY KEY or UNIQUE wants it.
+/// Configures an index for a PRIMARY KEY or UNIQUE constraint.
 pub(super) fn key_constraint(
     table: &TableDescriptor,
     constraint: &ConstraintSpec,
@@ -326,7 +326,7 @@ pub(super) fn key_constraint(
     })
 }
 
-/// 42P16.
+/// Returns the error for multiple primary keys (42P16).
 pub(super) fn several_primary_keys(table: &TableDescriptor) -> SqlError {
     let text = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
     SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text)
@@ -364,7 +364,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
         let text = format!("tables can have at most {MAX_COLUMNS} columns");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, text));
     }
-    // A hidden key gives way: users find their own column under its name.
+    // Rename a hidden key that clashes with the user's column.
     if let Some(hidden) = table.columns.iter_mut().find(|column| column.name == spec.name) {
         hidden.name.push_str("_hidden");
     }
@@ -378,8 +378,7 @@ pub(super) fn add_column(table: &mut TableDescriptor, spec: &ColumnSpec) -> SqlR
     Ok(())
 }
 
-/// Adds the hidden column and gives the index over it. Its keys ascend, so that rows are read in the
-/// order in which they came, as long as nobody asks for another.
+/// Adds the hidden key column and returns its index. Keys ascend, so rows scan in insertion order.
 pub(super) fn hidden_primary(table: &mut TableDescriptor, oid: u32) -> IndexDescriptor {
     let mut name = HIDDEN_KEY.to_owned();
     while table.columns.iter().any(|column| column.name == name) {

@@ -1,7 +1,7 @@
-//! CREATE DATABASE, DROP DATABASE, ALTER DATABASE.
+//! CREATE DATABASE, DROP DATABASE and ALTER DATABASE.
 //!
-//! A new database is one row of the catalog: it has nothing until somebody makes something there. One that is dropped loses that row when no
-//! session is left in it (`catalog::presence`), and its keys behind the commit.
+//! A new database is a single catalog row. DROP deletes that row once no session remains
+//! (`catalog::presence`), and the database's keys after the commit.
 
 use std::time::Duration;
 
@@ -22,11 +22,11 @@ use crate::catalog::store::descriptors_of;
 use crate::work::Work;
 use crate::work::authority::denied;
 
-/// How long sessions are waited for that nobody ends, as in PostgreSQL.
+/// How long to wait for sessions to disconnect, as in PostgreSQL.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The same for those that are ended: longer than a node that is dead is taken to have any.
+/// The wait with FORCE, which outlasts a dead node's presence record.
 const FORCED_PATIENCE: Duration = Duration::from_secs(30);
-/// Pause between two looks for them.
+/// Polling interval for remaining sessions.
 const LOOK: Duration = Duration::from_millis(50);
 
 impl Run for CreateDatabase {
@@ -69,7 +69,7 @@ impl Run for CreateDatabase {
             return Err(denied("permission denied to create database"));
         }
         work.check_no_database(&self.name).await?;
-        // Beside the transaction: two that make databases at once need not be in each other's way.
+        // Count in a separate transaction, so concurrent creations do not conflict.
         let mut beside = work.engine.db.begin(txn::db::TxnOptions::default());
         if databases::all(&mut beside).await?.len() >= MAX_DATABASES {
             let text = format!("a cluster has {} databases at most", MAX_DATABASES);
@@ -86,7 +86,7 @@ impl Run for CreateDatabase {
     }
 }
 
-/// What can be said of a database at any time.
+/// Applies an option that is valid in both CREATE and ALTER.
 fn apply(database: &mut Database, option: &DatabaseOption) -> SqlResult<()> {
     let DatabaseOption { name, value, position } = option;
     let truth = |otherwise: bool| match value {
@@ -124,7 +124,7 @@ fn orders_by_bytes(locale: &str) -> bool {
     matches!(locale.split('.').next(), Some("C" | "POSIX"))
 }
 
-/// Dumps of nearly all databases name a locale. They are restored, and nobody is left to believe that it holds.
+/// Warns that a locale is ignored. Nearly all dumps name one and must still restore.
 fn ignored_locale(name: &str) -> SqlError {
     SqlError::new(SqlState::WARNING, format!("the database has the locale \"C\", not \"{name}\""))
         .detail("Text is ordered by its bytes unless COLLATE says otherwise.")
@@ -249,7 +249,7 @@ impl Work<'_> {
         self.find_database(name).await?.ok_or_else(|| databases::unknown(name))
     }
 
-    /// All databases, the own one as the session calls it.
+    /// Returns all databases, using the session's name for the current one.
     pub(crate) async fn all_databases(&mut self) -> SqlResult<Vec<Database>> {
         let mut all = databases::all(&mut self.open.txn).await?;
         let own = all.iter_mut().filter(|known| known.id == self.engine.database);
@@ -278,7 +278,7 @@ impl Work<'_> {
         Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, text))
     }
 
-    /// Whose a database is, and what others may with it.
+    /// Returns a database's owner and ACL.
     pub(super) async fn rights_of_database(&mut self, database: &Database) -> SqlResult<Rights> {
         let table = self.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles.as_ref());
@@ -290,7 +290,7 @@ impl Work<'_> {
         self.check_owner(&rights, &format!("database {}", database.name))
     }
 
-    /// Changes them.
+    /// Updates a database's owner or ACL.
     pub(super) async fn change_rights_of<T>(
         &mut self,
         database: &Database,
@@ -305,7 +305,8 @@ impl Work<'_> {
         changed.await
     }
 
-    /// What of the databases, and in the others than this, is in the way of dropping a role, as PostgreSQL says it.
+    /// Lists a role's dependencies on databases and within other databases, in PostgreSQL's
+    /// wording.
     pub(super) async fn uses_in_databases(&mut self, role: u32) -> SqlResult<Vec<String>> {
         let (mut lines, mut elsewhere) = (Vec::new(), Vec::new());
         let table = self.roles().await?;
@@ -344,7 +345,7 @@ impl Work<'_> {
         Ok(lines)
     }
 
-    /// The transaction finds that a database has no sessions (P1 of `catalog::presence`); or 55006.
+    /// Waits until the database has no sessions (P1 of `catalog::presence`), or fails with 55006.
     async fn wait_until_deserted(&mut self, database: &Database, force: bool) -> SqlResult<()> {
         let clock = &self.engine.env.clock;
         let give_up = clock.monotonic() + if force { FORCED_PATIENCE } else { PATIENCE };
@@ -365,7 +366,8 @@ impl Work<'_> {
         Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text))
     }
 
-    /// What was asked of the first database's ranges when there was no other reaches to the end of all keys: it ends with that database.
+    /// Trims the first database's zone to its own span. A zone set when it was the only database
+    /// extends to the end of the keyspace.
     async fn confine_first_zone(&mut self) -> SqlResult<()> {
         let span = row::prefix_span(&row::database_prefix(DatabaseId::FIRST));
         let rules =

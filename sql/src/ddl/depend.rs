@@ -1,8 +1,9 @@
-//! What goes with what is dropped, and what is in the way of that.
+//! Dependency handling for DROP.
 //!
-//! - P1. What is part of a thing goes with it without a word: a column's indexes, checks, foreign keys and sequence. What only
-//!   depends on it is in the way (2BP01), and goes with CASCADE, which is told.
-//! - P2. What is named together is dropped together: one is never in the way of another.
+//! - P1. An object's parts, such as a column's indexes, checks, foreign keys and sequence, are
+//!   dropped silently. Other dependents block the drop (2BP01), or are dropped with a notice under
+//!   CASCADE.
+//! - P2. Objects named in the same statement never block each other.
 
 use sql_catalog::descriptor::definition::{ObjectRef, Site, references};
 use sql_catalog::descriptor::foreign_key::ForeignKeyDescriptor;
@@ -23,17 +24,17 @@ use super::{Table, column_name, notice};
 use crate::catalog::{comments, links};
 use crate::work::Work;
 
-/// Lines of a detail; who reads more?
+/// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
 
-/// Something that can be dropped.
+/// A droppable object.
 #[derive(Clone)]
 pub(super) enum Thing {
     /// A schema, with its oid.
     Schema(String, u32),
     /// A table, a view, a sequence, a type.
     Relation(Table),
-    /// A part of one.
+    /// A part of a relation.
     Part(Table, Part),
 }
 
@@ -64,7 +65,7 @@ impl Thing {
         }
     }
 
-    /// It is another, or goes with it anyway.
+    /// Returns whether this is `other` or a part of it.
     fn is_within(&self, other: &Thing) -> bool {
         match (self, other) {
             (Thing::Schema(_, a), Thing::Schema(_, b)) => a == b,
@@ -77,7 +78,7 @@ impl Thing {
         }
     }
 
-    /// Its oid; of what has none of its own, its table's.
+    /// Returns the object's OID, or its table's if it has none.
     fn oid(&self) -> u32 {
         match self {
             Thing::Schema(_, oid)
@@ -88,7 +89,7 @@ impl Thing {
         }
     }
 
-    /// What PostgreSQL calls it, where names are looked up in these schemas.
+    /// Describes the object as PostgreSQL does under this search path.
     fn noun(&self, path: &[String]) -> String {
         let named = |table: &TableDescriptor, name: &str| match path.contains(&table.schema) {
             true => name.to_owned(),
@@ -143,7 +144,8 @@ impl Thing {
         }
     }
 
-    /// The same as something else depends on it: on the index of a constraint, say, and not on the constraint.
+    /// Describes the object as a dependency target, naming a constraint's index instead of the
+    /// constraint.
     fn noun_of_ground(&self, path: &[String]) -> String {
         match self {
             Thing::Part(table, Part::Index(id)) => {
@@ -163,7 +165,7 @@ fn trigger(table: &TableDescriptor, oid: u32) -> Option<&TriggerDescriptor> {
     table.triggers.iter().find(|trigger| trigger.oid == oid)
 }
 
-/// What goes because of something else, and whether that is worth a word.
+/// A dependent object and whether to report it.
 type Dependent = (Thing, bool);
 
 /// Returns whether a trigger names a column in UPDATE OF or in its condition.
@@ -177,7 +179,7 @@ pub(super) fn trigger_uses(
 }
 
 impl Work<'_> {
-    /// Drops things with all that goes with them (P1, P2).
+    /// Drops objects with their parts and dependents (P1, P2).
     pub(super) async fn drop_all(
         &mut self,
         named: Vec<Thing>,
@@ -190,7 +192,7 @@ impl Work<'_> {
         }
         let mut gone: Vec<Thing> = named.clone();
         let mut told: Vec<(Thing, String)> = Vec::new();
-        // The last that is named comes first, as in PostgreSQL's lists, and each is followed by what goes with it.
+        // As in PostgreSQL, list objects in reverse order, each followed by its dependents.
         for named in named.iter().rev() {
             let mut next = self.dependents_with_ground(named, &path).await?;
             while let Some((thing, ground)) = next.pop() {
@@ -202,7 +204,7 @@ impl Work<'_> {
                 gone.push(thing);
             }
         }
-        // What turned out to be a part of something else is not worth a word.
+        // Do not report parts of other dropped objects.
         let is_part = |thing: &Thing| {
             gone.iter().any(|known| thing.is_within(known) && !known.is_within(thing))
         };
@@ -235,7 +237,8 @@ impl Work<'_> {
         Ok(notices)
     }
 
-    /// 42501 unless a thing, or the schema that it is in, belongs to whoever drops it. What goes with it may be others'.
+    /// Fails with 42501 unless the current role owns the object or its schema. Dependents are not
+    /// checked.
     async fn check_may_drop(&mut self, thing: &Thing) -> SqlResult<()> {
         let Some(bound) = self.acting.bound.clone() else { return Ok(()) };
         let schema = match thing {
@@ -254,7 +257,7 @@ impl Work<'_> {
         }
     }
 
-    /// What depends on a thing, the first of them last; with what it depends on if that is worth a word.
+    /// Returns dependents in reverse order, with the dependency target for those to report.
     async fn dependents_with_ground(
         &mut self,
         thing: &Thing,
@@ -265,12 +268,12 @@ impl Work<'_> {
         Ok(found.map(|(thing, is_told)| (thing, is_told.then(|| ground.clone()))).collect())
     }
 
-    /// What depends on a thing: the oldest first, then what goes without a word.
+    /// Returns an object's dependents, oldest first, followed by its unreported parts.
     async fn dependents(&mut self, thing: &Thing) -> SqlResult<Vec<Dependent>> {
         let mut found: Vec<Dependent> = match thing {
             Thing::Schema(name, _) => {
                 let all = self.tables_of_schema(name).await?;
-                // Sequences of columns go with those.
+                // Owned sequences are dropped with their columns.
                 let is_told = |table: &Table| table.sequence().is_none_or(|s| s.owner.is_none());
                 let mut found = Vec::new();
                 for table in all {
@@ -332,7 +335,7 @@ impl Work<'_> {
         self.open.catalog.table_by_id(&mut self.open.txn, id).await
     }
 
-    /// The foreign keys that refer to a table by columns that are wanted.
+    /// Returns the foreign keys whose referenced columns match `wanted`.
     async fn referring(
         &mut self,
         table: &Table,
@@ -341,7 +344,7 @@ impl Work<'_> {
         let mut found = Vec::new();
         for reference in table.references.iter().filter(|one| wanted(&one.columns)) {
             let from = self.relation(reference.table).await?;
-            // Of a partition it is the whole that is referred to.
+            // On a partition, the key may reference the parent table.
             let is_own = |from: &Table| {
                 foreign_key(from, reference.oid).is_none_or(|key| key.target == table.id)
             };
@@ -352,7 +355,8 @@ impl Work<'_> {
         Ok(found)
     }
 
-    /// What calls a function: views, defaults, checks and what is computed. Other functions look for it when they run.
+    /// Returns the definitions that call a function. Function bodies resolve calls at run time and
+    /// are not included.
     pub(super) async fn callers(&mut self, group: &Table, oid: u32) -> SqlResult<Vec<Dependent>> {
         super::definition::upgrade_users(self, group.routine_name()).await?;
         let own = Callable { group: group.id.0, oid };
@@ -377,7 +381,7 @@ impl Work<'_> {
     async fn dependents_of_relation(&mut self, table: &Table) -> SqlResult<Vec<Dependent>> {
         let mut found = self.referring(table, |_| true).await?;
         for child in &table.family.children {
-            // Partitions are parts; what inherits only depends.
+            // Partitions are parts; inheritance children are dependents.
             let is_told = !table.is_partitioned();
             let child = self.relation(child.table).await?;
             found.extend(child.map(|child| (Thing::Relation(child), is_told)));
@@ -412,7 +416,7 @@ impl Work<'_> {
         if let Some(ty) = table.user_type() {
             for (user, columns) in self.users_of_type(ty).await? {
                 if user.is_type() {
-                    // The two types of a range go together.
+                    // A range type and its multirange are dropped together.
                     let is_other = user.user_type().and_then(|user| user.ty().as_range())
                         == ty.ty().as_range()
                         && ty.ty().as_range().is_some();
@@ -457,7 +461,7 @@ impl Work<'_> {
             let view = self.relation(view).await?.filter(reads);
             found.extend(view.map(|view| (Thing::Relation(view), true)));
         }
-        // What is computed from the column: others, or the expressions of indexes.
+        // Find generated columns and index expressions that read the column.
         let mut computed = vec![id];
         for column in &table.columns {
             let Some(text) = &column.generated else { continue };
@@ -492,7 +496,7 @@ impl Work<'_> {
         Ok(found)
     }
 
-    /// Removes things, those first that others could be part of.
+    /// Removes objects: foreign keys first, then other parts, then relations.
     pub(super) async fn remove_all(&mut self, gone: &[Thing]) -> SqlResult<()> {
         let goes = |table: TableId| {
             gone.iter().any(|thing| matches!(thing, Thing::Relation(gone) if gone.id == table))
@@ -543,7 +547,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// A table that is dropped is none any more that others know above or below them.
+    /// Unlinks a dropped table from its parents and children.
     async fn leave_family(
         &mut self,
         table: &Table,
@@ -574,7 +578,7 @@ impl Work<'_> {
         match part {
             Part::Index(id) if old.maintained().all(|index| index.id != *id) => return Ok(()),
             Part::Index(id) => return self.remove_index(&old, *id).await,
-            // Both sides of it have gone before.
+            // Both sides were already removed.
             Part::ForeignKey(_) => return Ok(()),
             Part::Column(id) => {
                 table.columns.retain(|column| column.id != *id);
@@ -590,7 +594,8 @@ impl Work<'_> {
                 }
                 _ => {
                     if let Some(at) = table.checks.iter().position(|check| check.name == *name) {
-                        // A check's OID is its position, so later checks and their comments move up.
+                        // A check's OID is its position, so later checks and their comments move
+                        // up.
                         let oids: Vec<u32> = (at..table.checks.len())
                             .map(|at| system::check_oid(&old, at))
                             .collect();
@@ -621,7 +626,8 @@ impl Work<'_> {
         self.put_table(&old, table)
     }
 
-    /// 2BP01 for the sequence of an identity column that stays, and for a trigger that a partition has because of another.
+    /// Fails with 2BP01 for a surviving identity column's sequence or a partition's inherited
+    /// trigger.
     async fn check_not_required(&mut self, thing: &Thing, named: &[Thing]) -> SqlResult<()> {
         if let Thing::Part(table, Part::Trigger(oid)) = thing
             && let Some(part) = trigger(table, *oid)
@@ -678,7 +684,7 @@ fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
     sites.map(|(site, _)| (thing(site), true)).collect()
 }
 
-/// The columns that an expression over a table's rows reads, in the order in which it does.
+/// Returns the columns that an expression reads, in order of first use.
 pub(super) fn columns_in(expr: &Expr, table: &TableDescriptor) -> Vec<ColumnId> {
     let mut found = Vec::new();
     expr.any(&mut |part| {
@@ -693,7 +699,7 @@ pub(super) fn columns_in(expr: &Expr, table: &TableDescriptor) -> Vec<ColumnId> 
     found
 }
 
-/// `f(integer,text)`.
+/// Formats a signature such as `f(integer,text)`.
 pub(super) fn shown(name: &str, routine: &RoutineDescriptor) -> String {
     let types = routine.inputs().map(|input| input.ty.name()).collect::<Vec<_>>();
     format!("{name}({})", types.join(","))

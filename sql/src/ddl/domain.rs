@@ -32,7 +32,7 @@ impl Run for AlterDomain {
     }
 }
 
-/// A name for a condition that no other has.
+/// Generates an unused check name.
 fn free_name(domain: &str, checks: &[DomainCheck]) -> String {
     let suffixes = (0..).map(|number| match number {
         0 => "_check".to_owned(),
@@ -108,13 +108,13 @@ impl Work<'_> {
         }
     }
 
-    /// Its conditions mean something.
+    /// Verifies that the domain's checks bind.
     async fn check_domain(&mut self, ty: UserType) -> SqlResult<()> {
         let name = format!("{}.{}", quote(ty.schema()), quote(ty.name()));
         self.bind_only(&format!("select null::{name}")).await
     }
 
-    /// A default as it is kept: one of the type.
+    /// Type-checks a default and returns its stored form.
     async fn domain_default(
         &mut self,
         default: Option<&str>,
@@ -150,7 +150,7 @@ impl Work<'_> {
         let old = self.begin_change(found.id).await?;
         let mut ty = before.clone();
         let place = |name: &str| before.checks.iter().position(|check| *check.name == *name);
-        // What values of before must satisfy from now on.
+        // The check that existing values must satisfy.
         let mut demanded: Option<DomainCheck> = None;
         match &alter.action {
             AlterDomainAction::Owner(to) => {
@@ -210,7 +210,8 @@ impl Work<'_> {
         Ok(Vec::new())
     }
 
-    /// 23514 or 23502 if there is a value that a domain does not take any more. Its users' gates are closed.
+    /// Fails with 23514 or 23502 if a stored value violates the domain. Dependents' gates must be
+    /// closed.
     async fn check_values(
         &mut self,
         ty: UserType,
@@ -256,7 +257,7 @@ impl Work<'_> {
     }
 }
 
-/// True iff a type is a domain, or one over it.
+/// Returns whether `ty` is the domain `oid` or is based on it.
 fn is_over(ty: SqlType, oid: u32) -> bool {
     match ty {
         _ if ty.oid() == oid => true,

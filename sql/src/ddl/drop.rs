@@ -29,7 +29,7 @@ impl Run for Truncate {
 }
 
 impl Work<'_> {
-    /// The relations of these names are dropped, all of one kind.
+    /// Drops the named relations, which must be of `kind`.
     pub(super) async fn drop_relations(
         &mut self,
         drop: &Drop,
@@ -59,7 +59,7 @@ impl Work<'_> {
         Ok((format!("DROP {}", kind.keyword()), notices))
     }
 
-    /// TRUNCATE. The tables stay as they are, so no gate is needed: it is a deletion of all rows.
+    /// Runs TRUNCATE as a deletion of all rows. The descriptors do not change.
     async fn truncate(&mut self, truncate: &Truncate) -> SqlResult<Done> {
         let mut tables: Vec<Table> = Vec::new();
         for (name, only) in &truncate.tables {
@@ -120,7 +120,7 @@ impl Work<'_> {
         Ok(("TRUNCATE TABLE".into(), notices))
     }
 
-    /// 42809 if what has the name is something else.
+    /// Fails with 42809 if the named object has another kind.
     pub(super) async fn check_kind(&mut self, name: &Name, wanted: ObjectKind) -> SqlResult<()> {
         let Some(Object { kind, .. }) = self.find_object(name).await? else { return Ok(()) };
         if kind == wanted {

@@ -1,4 +1,4 @@
-//! DROP OPERATOR: there are only those that everybody has.
+//! DROP OPERATOR. Only built-in operators exist.
 
 use sql_catalog::function::ParamType;
 use sql_parse::DropOperator;

@@ -12,7 +12,7 @@ use crate::work::Work;
 
 /// Longest label, in bytes.
 const LABEL_MAX: usize = 63;
-/// Labels that a type may have: whoever has the type has them all.
+/// Maximum labels per enum. Every copy of the type holds them all.
 const LABELS_MAX: usize = 10_000;
 
 impl Run for CreateType {
@@ -59,7 +59,7 @@ impl Work<'_> {
                 return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, text));
             }
         }
-        // Behind the type and its arrays' type come its labels.
+        // Label OIDs follow those of the type and its array type.
         let make = |oid: u32, schema: &str| {
             let labels = labels.iter().zip(places(labels.len())).zip(oid + 2..);
             let labels = labels.map(|((text, place), oid)| Label {

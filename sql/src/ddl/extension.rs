@@ -1,4 +1,5 @@
-//! CREATE and DROP EXTENSION: what is built in can be asked for, as migrations do, and is always there.
+//! CREATE and DROP EXTENSION. Built-in extensions are always installed, and migrations may request
+//! them.
 
 use sql_catalog::system::EXTENSIONS;
 use sql_parse::{CreateExtension, DropExtension};

@@ -1,4 +1,4 @@
-//! Foreign keys: made, validated, and taken away, on both of their sides.
+//! Creates, validates and drops foreign keys, updating both tables.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use super::{Table, about, column, column_name, duplicate_constraint, quote, quot
 use crate::catalog::jobs::Task;
 use crate::work::Work;
 
-/// What is said of when a constraint is checked.
+/// Converts a DEFERRABLE clause.
 pub(super) fn deferral_of(said: Option<DeferrableInitial>) -> Deferral {
     match said {
         None => Deferral::Never,
@@ -58,7 +58,7 @@ fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_FOREIGN_KEY, text)
 }
 
-/// The columns that are referred to, with the oid of the index that makes them a key.
+/// Returns the referenced columns and the OID of their unique index.
 fn referred(target: &TableDescriptor, names: &[String]) -> SqlResult<(Vec<ColumnId>, u32)> {
     let name = &target.name;
     let deferrable = |what: &str| {
@@ -96,7 +96,7 @@ fn referred(target: &TableDescriptor, names: &[String]) -> SqlResult<(Vec<Column
     }
 }
 
-/// 42P16 for a table whose rows refer to others that may go before them.
+/// Fails with 42P16 if the two tables have incompatible persistence.
 fn check_persistence(table: &TableDescriptor, target: &TableDescriptor) -> SqlResult<()> {
     let text = match (table.persistence, target.persistence) {
         (Persistence::Temporary(_), Persistence::Temporary(_))
@@ -115,7 +115,7 @@ fn check_persistence(table: &TableDescriptor, target: &TableDescriptor) -> SqlRe
     Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text))
 }
 
-/// Types whose values are compared with each other by operators of one family.
+/// Returns the type's cross-type operator family, or zero.
 fn family(ty: SqlType) -> u8 {
     match ty {
         SqlType::Int2 | SqlType::Int4 | SqlType::Int8 => 1,
@@ -125,7 +125,7 @@ fn family(ty: SqlType) -> u8 {
     }
 }
 
-/// A column of one type may refer to one of another: they can be compared by the operators of the latter's index.
+/// Returns whether the index operators of `to` can compare it with `from`.
 fn may_refer(from: SqlType, to: SqlType) -> bool {
     let is_implicit = || {
         let cast = sql_functions::registry().cast(from.base(), to.base());
@@ -166,7 +166,7 @@ fn check_types(
 }
 
 impl Work<'_> {
-    /// Adds a foreign key. Rows that are there are looked at, unless the table is new.
+    /// Adds a foreign key and validates existing rows, unless the table is new.
     pub(super) async fn add_foreign_key(
         &mut self,
         table: TableId,
@@ -246,7 +246,7 @@ impl Work<'_> {
             let table = self.follow_change(old.id).await?;
             self.check_foreign_key(&table, &key).await?;
         }
-        // Rows go to the partitions of the other table: they have to know of it too.
+        // The referenced rows live in partitions, which also need the back-reference.
         let is_partitioned = self.follow_change(target_id).await?.is_partitioned();
         if !is_partitioned {
             return Ok(());
@@ -257,7 +257,7 @@ impl Work<'_> {
         Box::pin(work.fit_write_rules_below(target_id)).await
     }
 
-    /// The table that a foreign key refers to comes to know of it.
+    /// Adds the back-reference to the referenced table.
     pub(super) async fn enter_reference(
         &mut self,
         table: TableId,
@@ -273,12 +273,13 @@ impl Work<'_> {
         self.put_table(&old, target)
     }
 
-    /// Where either table has partitions, the key has parts that would all have to follow the job.
+    /// Returns whether to validate in a job. Excludes partitioned tables, whose per-partition keys
+    /// would all have to track it.
     async fn is_validated_by_a_job(&mut self, table: &Table, target: &Table) -> SqlResult<bool> {
         Ok(!table.is_partitioned() && !target.is_partitioned() && self.is_for_a_job(table).await?)
     }
 
-    /// 23503 if a row refers to nothing.
+    /// Fails with 23503 if a row references a missing key.
     pub(super) async fn check_foreign_key(
         &mut self,
         table: &Table,
@@ -336,8 +337,8 @@ impl Work<'_> {
         Err(error.about(about(table, None, Some(name))))
     }
 
-    /// 23503 unless the foreign keys that a column is part of still hold, on either side, now that its values are others: in a
-    /// table and those below it.
+    /// Revalidates the foreign keys on either side of a converted column, including in descendants
+    /// (23503).
     pub(super) async fn check_keys_with(&mut self, table: TableId, name: &str) -> SqlResult<()> {
         for table in self.with_tables_below(table).await? {
             let Ok(id) = column(&table, name).map(|column| column.id) else { continue };
@@ -371,7 +372,7 @@ impl Work<'_> {
         Ok(tables)
     }
 
-    /// Takes a foreign key away, on both sides as far as they stay.
+    /// Removes a foreign key from those of its tables that are not being dropped.
     pub(super) async fn remove_foreign_key(
         &mut self,
         table: TableId,
@@ -383,7 +384,7 @@ impl Work<'_> {
             table.foreign_keys.iter().find(|key| key.oid == oid).map(|key| key.target)
         });
         let Some(target) = key else { return Ok(()) };
-        // Its parts in partitions go with it, and so does what partitions know of it.
+        // Remove its copies and back-references from partitions.
         for part in self.tables_below(table).await?.into_iter().filter(|id| !goes(*id)) {
             let old = self.follow_change(part).await?;
             let mut part = (*old).clone();
@@ -452,10 +453,10 @@ impl Work<'_> {
     }
 }
 
-/// The tables that must be emptied with others, because their rows refer to them.
+/// Foreign key support for TRUNCATE.
 impl Work<'_> {
-    /// All tables that refer to these, directly or not, in the order in which they are found. Where one is partitioned its rows are
-    /// its partitions'.
+    /// Returns the tables that transitively reference `tables`, with their partitions, in discovery
+    /// order.
     pub(super) async fn referring_tables(&mut self, tables: &[Table]) -> SqlResult<Vec<Table>> {
         let mut all: Vec<Table> = tables.to_vec();
         let mut at = 0;

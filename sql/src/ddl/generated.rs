@@ -1,4 +1,4 @@
-//! Columns whose values a sequence gives: serial types, identity, and what ALTER COLUMN does about the latter.
+//! Serial and identity columns, and ALTER COLUMN's identity actions.
 
 use sql_catalog::descriptor::sequence::{SequenceOwner, bounds_of, relations_in};
 use sql_catalog::descriptor::{ColumnId, Identity, TableDescriptor, TableId};
@@ -23,12 +23,12 @@ fn not_ready(table: &TableDescriptor, column: &str, what: &str) -> SqlError {
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)
 }
 
-/// The default of a column whose values a sequence gives.
+/// Returns the default expression of a sequence-backed column.
 fn next_value(sequence: TableId) -> String {
     format!("nextval('{}'::regclass)", sequence.0)
 }
 
-/// What a column's definition says twice, or against itself.
+/// Rejects duplicate or conflicting clauses in a column definition.
 pub(super) fn check_spec(table: &TableDescriptor, spec: &sql_parse::ColumnSpec) -> SqlResult<()> {
     let place = format!("column \"{}\" of table \"{}\"", spec.name, table.name);
     let identities = spec.generated.iter().filter(|g| matches!(g, Generated::Identity { .. }));
@@ -57,7 +57,7 @@ pub(super) fn check_spec(table: &TableDescriptor, spec: &sql_parse::ColumnSpec) 
 }
 
 impl Work<'_> {
-    /// Gives the last column of a table its sequence, if its definition says so. The table is not written yet.
+    /// Creates a new column's sequence, if it needs one. Does not write the table.
     pub(super) async fn generate(
         &mut self,
         table: &mut TableDescriptor,
@@ -242,7 +242,7 @@ impl Work<'_> {
     }
 }
 
-/// 22023 unless a sequence gives values of the type.
+/// Fails with 22023 unless sequences support the type.
 pub(super) fn check_identity_type(ty: SqlType) -> SqlResult<()> {
     if bounds_of(ty).is_some() {
         return Ok(());
@@ -261,7 +261,7 @@ pub(super) fn sequence_in(default: Option<&str>) -> SqlResult<TableId> {
     found.map(TableId).ok_or_else(|| SqlError::internal("an identity without a sequence"))
 }
 
-/// 42601 for what would change the default of an identity column, or take away what it stands for.
+/// Fails with 42601 for an identity column, whose default and NOT NULL cannot be changed.
 pub(super) fn check_no_identity(
     table: &TableDescriptor,
     name: &str,

@@ -80,7 +80,7 @@ impl Run for DefaultPrivileges {
     }
 }
 
-/// Changes what new objects have of a role, in a schema or anywhere.
+/// Changes a role's default privileges, globally or in one schema.
 fn change_default(
     roles: &mut Roles,
     role: u32,
@@ -110,7 +110,7 @@ fn change_default(
     Ok(())
 }
 
-/// How privileges are given or taken back, and whose they are.
+/// The grantees and options of a GRANT or REVOKE.
 struct Giving {
     roles: Vec<u32>,
     revokes: bool,
@@ -141,7 +141,7 @@ impl Giving {
         Ok(())
     }
 
-    /// The same by whoever says it, as far as that may give it on; `is_all`: as much as there is was asked for.
+    /// Applies the change within the current role's grant options. `is_all` means ALL PRIVILEGES.
     fn apply_as(
         &self,
         acting: &Acting,
@@ -179,13 +179,13 @@ impl Giving {
     }
 }
 
-/// The privileges of a statement that are on the whole of something.
+/// Returns the requested privileges that have no column list.
 fn wanted(specs: &[PrivilegeSpec], kind: Securable) -> SqlResult<Privileges> {
     let whole = specs.iter().filter(|spec| spec.columns.is_empty());
     whole.map(|spec| privilege(spec, kind)).try_fold(Privileges::NONE, |all, one| Ok(all.and(one?)))
 }
 
-/// A privilege by its word, if there is such a one on things of a kind.
+/// Parses a privilege keyword and checks that it applies to `kind`.
 fn privilege(spec: &PrivilegeSpec, kind: Securable) -> SqlResult<Privileges> {
     if spec.word == "ALL" {
         return Ok(kind.all());
@@ -196,7 +196,7 @@ fn privilege(spec: &PrivilegeSpec, kind: Securable) -> SqlResult<Privileges> {
     })?;
     if !kind.all().has(found) {
         let noun = match kind {
-            // What some relations have.
+            // USAGE is valid for some relations.
             Securable::Table if found != Privileges::USAGE => "relation",
             kind => kind.noun(),
         };
@@ -382,13 +382,13 @@ impl Work<'_> {
             let rights = &mut new.rights.own;
             let wanted = (whole, is_all(specs));
             let told = giving.apply_as(&acting, rights, kind, &old.name, wanted);
-            // As what it is, not as any relation.
+            // Name the specific relation kind in the error.
             notices.extend(told.map_err(|error| match error.state {
                 SqlState::INSUFFICIENT_PRIVILEGE => denied_for(&old),
                 _ => error,
             })?);
             if giving.revokes {
-                // Who has lost them on the table has lost them on its columns.
+                // Revoking on the table also revokes on its columns.
                 let of_columns = whole.among(Securable::Column.all());
                 for part in new.rights.parts.values_mut() {
                     part.owner = old.rights.own.owner;

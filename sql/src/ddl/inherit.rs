@@ -1,8 +1,9 @@
-//! Tables that inherit from others: what they have of them, and changes that are theirs too.
+//! Table inheritance and the propagation of changes to descendants.
 //!
-//! - H1. A table has every column and every check of those that it inherits from, by the same names; NO INHERIT excepts a check.
-//!   What is there only for that goes when it goes there.
-//! - H2. So a change of a column is made to all tables below, or refused; what a table inherits it cannot change by itself.
+//! - H1. A table has all its parents' columns and checks under the same names, except NO INHERIT
+//!   checks. Purely inherited ones are dropped with the parent's.
+//! - H2. A column change therefore applies to all descendants or fails. A child cannot alter
+//!   inherited definitions.
 
 use sql_catalog::descriptor::family::Child;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId, TableKind};
@@ -15,20 +16,21 @@ use sql_values::types::SqlType;
 use super::{Table, column, notice, wrong_type};
 use crate::work::Work;
 
-/// What a new table has, some of it of others.
+/// A new table's definition, merged with its parents'.
 pub(super) struct Inherited {
     pub(super) parents: Vec<Table>,
     pub(super) columns: Vec<ColumnSpec>,
     pub(super) constraints: Vec<ConstraintSpec>,
-    /// Columns that the table does not have by itself.
+    /// Columns that are inherited and not declared locally.
     pub(super) only: Vec<String>,
-    /// Checks likewise.
+    /// Checks that are inherited and not declared locally.
     pub(super) checks: Vec<String>,
     pub(super) notices: Vec<Notice>,
 }
 
 impl Inherited {
-    /// The same of a partition, whose columns are its parent's. Keys of the parent are declared at once, since rows lie by them.
+    /// Merges a partition's definition with its parent's. Declares the primary key now, because it
+    /// determines the row layout.
     pub(super) fn below(self, parent: &Table, columns: Vec<ColumnSpec>) -> Inherited {
         let only = columns.iter().map(|column| column.name.clone()).collect();
         let mut constraints: Vec<ConstraintSpec> = checks_of(parent).collect();
@@ -50,7 +52,7 @@ fn mismatch(text: String) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
-/// 42P07.
+/// Returns the circular inheritance error (42P07).
 pub(super) fn circular(parent: &str, child: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_TABLE, "circular inheritance not allowed")
         .detail(format!("\"{parent}\" is already a child of \"{child}\"."))
@@ -65,7 +67,7 @@ fn visible(table: &TableDescriptor) -> impl Iterator<Item = &ColumnDescriptor> {
     table.columns.iter().filter(|column| !column.hidden)
 }
 
-/// A column as a table below has it. An identity is the table's own.
+/// Returns a column's definition for a child. Identity is not inherited.
 fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
     ColumnSpec {
         name: column.name.clone(),
@@ -81,12 +83,12 @@ fn spec_of(column: &ColumnDescriptor) -> ColumnSpec {
     }
 }
 
-/// The columns of a table as one below has them.
+/// Returns the columns that children inherit.
 pub(super) fn columns_of(table: &TableDescriptor) -> Vec<ColumnSpec> {
     visible(table).map(spec_of).collect()
 }
 
-/// The checks of a table that those below have too.
+/// Returns the checks that children inherit.
 pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = ConstraintSpec> + '_ {
     table.checks.iter().filter(|check| !check.no_inherit).map(|check| ConstraintSpec {
         name: Some(check.name.clone()),
@@ -101,7 +103,7 @@ pub(super) fn checks_of(table: &TableDescriptor) -> impl Iterator<Item = Constra
     })
 }
 
-/// 42804 unless a table has what one below another must have (H1).
+/// Fails with 42804 unless `child` has the columns and checks of `parent` (H1).
 pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> SqlResult<()> {
     if let Some(trigger) =
         child.triggers.iter().find(|trigger| trigger.is_row && trigger.has_tables())
@@ -126,7 +128,7 @@ pub(super) fn check_fits(parent: &TableDescriptor, child: &TableDescriptor) -> S
             let text = format!("column \"{name}\" in child table must be marked NOT NULL");
             return Err(mismatch(text));
         }
-        // What is computed may be read among what is written, and not the other way round.
+        // A generated column may inherit from a plain one, but not the reverse.
         if above.generated.is_some() && own.generated.is_none() {
             let text = format!("column \"{name}\" in child table must be a generated column");
             return Err(mismatch(text));
@@ -176,7 +178,7 @@ impl Work<'_> {
             let text = "cannot create partitioned table as inheritance child";
             return Err(invalid(text.into()));
         }
-        // Those of which parents have different defaults.
+        // Columns whose parents have conflicting defaults.
         let mut torn: Vec<String> = Vec::new();
         for name in &create.inherits {
             let parent = self.stored_table(name).await?;
@@ -284,7 +286,7 @@ impl Work<'_> {
         Ok(all)
     }
 
-    /// A table inherits from others, which come to know it. It has what it must have.
+    /// Links a parent and an already compatible child.
     pub(super) async fn enter_child(&mut self, parent: TableId, child: TableId) -> SqlResult<()> {
         let old = self.begin_change(parent).await?;
         let mut table = (*old).clone();
@@ -298,7 +300,7 @@ impl Work<'_> {
         self.put_table(&old, table)
     }
 
-    /// INHERIT.
+    /// Runs ALTER TABLE INHERIT.
     pub(super) async fn inherit(&mut self, child: &Table, name: &Name) -> SqlResult<()> {
         check_may_change(child)?;
         let parent = self.stored_table(name).await?;
@@ -314,7 +316,7 @@ impl Work<'_> {
         self.enter_child(parent.id, child.id).await
     }
 
-    /// NO INHERIT: what the table has of the other stays, and is its own.
+    /// Runs NO INHERIT. Inherited columns and checks become local.
     pub(super) async fn disinherit(&mut self, child: &Table, name: &Name) -> SqlResult<()> {
         check_may_change(child)?;
         let parent = self.stored_table(name).await?;
@@ -332,7 +334,7 @@ impl Work<'_> {
         self.leave_parents(child.id, &[parent.id]).await
     }
 
-    /// Some tables are none any more that another inherits from.
+    /// Removes `gone` from a table's parents.
     pub(super) async fn leave_parents(
         &mut self,
         child: TableId,
@@ -354,7 +356,7 @@ impl Work<'_> {
         self.put_table(&old, table)
     }
 
-    /// The tables that one inherits from.
+    /// Returns a table's parents.
     pub(super) async fn parents(&mut self, table: &TableDescriptor) -> SqlResult<Vec<Table>> {
         let mut found = Vec::new();
         for id in &table.family.parents {
@@ -363,7 +365,7 @@ impl Work<'_> {
         Ok(found)
     }
 
-    /// All tables below another, each once, those nearer to it first.
+    /// Returns a table's distinct descendants, breadth-first.
     pub(super) async fn tables_below(&mut self, table: TableId) -> SqlResult<Vec<TableId>> {
         let mut all = vec![table];
         let mut at = 0;
@@ -380,7 +382,7 @@ impl Work<'_> {
         Ok(all)
     }
 
-    /// 42P16 for a change that a table cannot have by itself, or not without those below (H2).
+    /// Fails with 42P16 if an action alters an inherited definition or must include children (H2).
     pub(super) async fn check_family(
         &mut self,
         table: &Table,
@@ -501,7 +503,7 @@ impl Work<'_> {
         Ok(false)
     }
 
-    /// A change of a table, made to all below it as well. `old` is what the table was before.
+    /// Propagates an action to all descendants. `old` is the table before the action.
     pub(super) async fn alter_below(
         &mut self,
         old: &Table,
@@ -514,7 +516,7 @@ impl Work<'_> {
             };
             Box::pin(self.alter_below(&changed, action, notices)).await?;
         }
-        // What a table has only for those above it, it has by now.
+        // The descendants have their inherited columns by now.
         match action {
             AlterAction::AddConstraint(ConstraintSpec {
                 kind: ConstraintKind::Check { .. },
@@ -530,7 +532,7 @@ impl Work<'_> {
         }
     }
 
-    /// The same of a table directly below. Gives what that was before, if it has changed.
+    /// Applies an action to a direct child. Returns its old descriptor if it changed.
     async fn change_below(
         &mut self,
         above: &Table,

@@ -1,4 +1,4 @@
-//! Which changes leave a job behind (`catalog::jobs`), and PAUSE JOB, RESUME JOB, CANCEL JOB.
+//! Job creation (`catalog::jobs`), PAUSE JOB, RESUME JOB and CANCEL JOB.
 
 use sql_catalog::descriptor::{CheckDescriptor, TableDescriptor, TableId};
 use sql_exec::OrSql;
@@ -12,7 +12,7 @@ use crate::catalog::jobs::{self, Job, NamedCheck, Status, Task};
 use crate::work::Work;
 use crate::work::authority::denied;
 
-/// Bytes of a statement that SHOW JOBS has.
+/// Maximum bytes of statement text in SHOW JOBS.
 const MAX_DESCRIPTION: usize = 1_024;
 
 impl Run for PauseJob {
@@ -69,13 +69,13 @@ pub(super) fn of_check(check: &CheckDescriptor) -> Task {
 }
 
 impl Work<'_> {
-    /// What a change has to do to a table's rows is left to a job: they are many, and nothing else in the transaction counts on it.
+    /// Returns whether to use a job: the table is large and the statement is its own transaction.
     pub(super) async fn is_for_a_job(&mut self, table: &TableDescriptor) -> SqlResult<bool> {
         Ok(self.open.alone && !table.is_temporary() && self.has_many_rows(table).await?)
     }
 
-    /// Leaves a job about a table, or its index, constraint or column of a name, which the statement waits for when it has been committed. If it `adds` that,
-    /// a job that fails takes it away again.
+    /// Creates a job for a table or its named index, constraint or column. The statement waits for
+    /// it after committing. If `adds`, a failed job drops the object.
     pub(super) async fn leave_job(
         &mut self,
         table: &TableDescriptor,
@@ -115,9 +115,9 @@ impl Work<'_> {
         jobs::put(&mut self.open.txn, &job).or_sql()
     }
 
-    /// 55006 while a constraint of a table is being validated, or it is in a transition: what the job finds has to be about the table as it is.
+    /// Fails with 55006 during a validation or transition, which needs a stable table definition.
     pub(super) async fn check_none_is_validated(&mut self, table: TableId) -> SqlResult<()> {
-        // Its statement has asked, or is that job's own.
+        // The statement has already checked, or belongs to that job.
         if self.rehearsal(table).is_some() {
             return Ok(());
         }
@@ -134,8 +134,8 @@ impl Work<'_> {
             .hint("Wait for its end, or use CANCEL JOB."))
     }
 
-    /// Changes where a job stands; false from `change` is that it cannot be so from there. Its runner is one no more (J2 of `catalog::jobs`), and if it needs
-    /// another, that is on this node.
+    /// Changes a job's status; `change` returns false if that is not allowed. Fences the current
+    /// runner (J2 of `catalog::jobs`). Any new runner starts on this node.
     async fn steer(
         &mut self,
         id: u64,

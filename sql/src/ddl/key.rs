@@ -1,4 +1,4 @@
-//! What a key may consist of, be it of an index, a constraint or partitions.
+//! Validation of index, constraint and partition keys.
 
 use sql_catalog::descriptor::family::KeyOf;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor};
@@ -7,10 +7,10 @@ use sql_values::types::SqlType;
 
 use super::{column_name, undefined_object};
 
-/// Key columns of an index.
+/// Maximum key columns per index.
 pub(super) const MAX_KEY: usize = 32;
 
-/// 42704 for a type whose values have no order: no index can have them.
+/// Fails with 42704 for an unordered type, which cannot be indexed.
 pub(super) fn check_ordered(ty: SqlType) -> SqlResult<()> {
     if ty.is_ordered() {
         return Ok(());
@@ -22,7 +22,7 @@ pub(super) fn check_ordered(ty: SqlType) -> SqlResult<()> {
     ))
 }
 
-/// The ids behind an index's column names.
+/// Resolves key column names to IDs.
 pub(super) fn key_columns<'n>(
     table: &TableDescriptor,
     columns: impl Iterator<Item = (&'n str, bool)>,
@@ -48,7 +48,7 @@ pub(super) fn key_columns<'n>(
     Ok(key)
 }
 
-/// 0A000 for a unique key that does not tell partitions apart: each has its own index.
+/// Fails with 0A000 unless a unique key covers the partition key, as indexes are per partition.
 pub(super) fn check_covers(
     table: &TableDescriptor,
     key: &[(ColumnId, bool)],

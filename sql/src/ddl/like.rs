@@ -1,4 +1,4 @@
-//! CREATE TABLE (LIKE …): what a new table has of others.
+//! CREATE TABLE (LIKE …).
 
 use sql_catalog::descriptor::family::Family;
 use sql_catalog::descriptor::rights::Privileges;
@@ -16,7 +16,7 @@ use super::{Table, column_name};
 use crate::catalog::comments::{self, Comment};
 use crate::work::{Work, undefined};
 
-/// A relation that a table is made like, and what is like there.
+/// A source relation and its LIKE clause.
 pub(super) type Model<'l> = (Table, &'l Like);
 
 fn options_of(sequence: &SequenceDescriptor) -> Vec<SequenceOption> {
@@ -46,7 +46,7 @@ fn constraint(name: Option<&str>, kind: ConstraintKind) -> ConstraintSpec {
     }
 }
 
-/// A key as another table declares it; its name is found anew.
+/// Copies a key constraint without its name.
 pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> ConstraintSpec {
     let columns = index.key.iter().map(|(id, _)| column_name(table, *id).to_owned()).collect();
     let kind = match index.primary {
@@ -70,7 +70,7 @@ pub(super) fn key_of(table: &TableDescriptor, index: &IndexDescriptor) -> Constr
 }
 
 impl Work<'_> {
-    /// The columns and constraints of a new table, with those that it has of others in their places.
+    /// Returns a new table's columns and constraints with LIKE clauses expanded in place.
     pub(super) async fn with_likes<'l>(
         &mut self,
         create: &'l CreateTable,
@@ -154,7 +154,7 @@ impl Work<'_> {
         })
     }
 
-    /// Gives a table that has been made what it has of others besides columns and constraints: indexes, and comments.
+    /// Copies indexes and comments from the LIKE sources to the new table.
     pub(super) async fn follow_models(
         &mut self,
         id: TableId,
@@ -183,7 +183,7 @@ impl Work<'_> {
         let open = &mut *self.open;
         let table = open.catalog.table_by_id(&mut open.txn, id).await?;
         let table = table.ok_or_else(|| SqlError::internal("a table that was just made"))?;
-        // Its definition says all of it; but for the name, which is found anew.
+        // Recreate the index from its SQL definition, under a generated name.
         let (schema, name) = (table.schema.clone(), table.name.clone());
         let there = TableDescriptor { schema, name, family: Family::default(), ..source.clone() };
         let nameless = IndexDescriptor { name: "i".into(), ..index.clone() };

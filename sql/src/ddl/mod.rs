@@ -1,15 +1,16 @@
-//! Changes of the schema: CREATE, DROP, ALTER, TRUNCATE. Each is an `impl Run`, in a file; which there are,
-//! [`sql_parse::changes`] lists: one that nobody runs does not compile.
+//! Schema changes: CREATE, DROP, ALTER and TRUNCATE. Each statement listed in
+//! [`sql_parse::changes`] must implement `Run`, or the crate does not compile.
 //!
-//! A change is part of its transaction: it is visible there at once, and gone if that is rolled back. What is dropped is
-//! deleted behind the commit, in the background (`catalog::debris`); a column that is added with a constant default
-//! touches no row, nor does an integer that gets wider; where a table has many rows, a job goes through them while others write (`backfill`,
-//! `transition`), if the change is a statement by itself. In a block that is done in the block's transaction, and bounded by what a
-//! transaction may write: beyond, 54000.
+//! Changes are transactional: immediately visible to their transaction and undone on rollback.
+//! Dropped data is deleted in the background after the commit (`catalog::debris`). Adding a column
+//! with a constant default or widening an integer touches no row. A standalone statement on a large
+//! table processes rows online, in a job (`backfill`, `transition`). In a transaction block, the
+//! block does that work and fails with 54000 beyond the transaction write limit.
 //!
-//! - D1. A table that this transaction did not create is changed only behind its closed gate (`catalog::lease`).
-//! - D2. Rows are read after the gate, so none that was written by the old descriptor is missed.
-//! - D3. Every expression that goes into a descriptor has been bound against the table that it is for.
+//! - D1. A transaction changes a table only while holding its gate (`catalog::lease`), unless it
+//!   created the table.
+//! - D2. Rows are read after the gate shuts, so no write under the old descriptor is missed.
+//! - D3. Every expression stored in a descriptor has been bound against its table.
 
 mod action_order;
 mod aggregate;
@@ -71,26 +72,26 @@ use sql_values::types::{Datum, SqlType, TextFormat, cut_bytes};
 
 use crate::work::{Work, quote, quoted};
 
-/// Columns of a table.
+/// Maximum columns per table.
 const MAX_COLUMNS: usize = 1_600;
 /// Longest name, in bytes.
 const MAX_NAME: usize = 63;
 
-/// What a change reports: the tag and the notices.
+/// A command tag and notices.
 pub(crate) type Done = (String, Vec<Notice>);
 
 /// A change of the schema.
 trait Run {
-    /// What it is called: in errors, and what a client is told when it is done.
+    /// The statement's name in errors and command tags.
     const NAME: &str;
 
-    /// A relation that is not there has its place in the text: where it belongs to a query, or to a table's definition.
+    /// Whether undefined-relation errors keep their position, as in queries and table definitions.
     const SHOWS_PLACES: bool = false;
 
-    /// Runs it. The session may write.
+    /// Runs the statement. The caller has checked that the session may write.
     async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done>;
 
-    /// It is no part of a transaction of several statements: then by what name.
+    /// Returns the name for errors if the statement cannot run in a transaction block.
     fn runs_alone(&self) -> Option<&'static str> {
         None
     }
@@ -108,7 +109,8 @@ macro_rules! dispatch {
                         work.check_not_read_only(name_of(statement))?;
                         work.enter().await?;
                     }
-                    // Made in a frame of its own, which ends: that of all changes would have room for each of them.
+                    // Box the future in a separate frame, or this one would reserve space for every
+                    // statement type.
                     fn boxed<'w>(
                         statement: &'w sql_parse::$statement,
                         work: &'w mut Work<'_>,
@@ -130,7 +132,7 @@ macro_rules! dispatch {
 
 sql_parse::changes!(dispatch);
 
-/// True iff other schemas exist after it.
+/// Returns whether the statement changes the set of schemas.
 pub(crate) fn changes_schemas(change: &Change) -> bool {
     matches!(change, Change::CreateSchema(_) | Change::DropSchema(_) | Change::AlterSchema(_))
 }
@@ -145,7 +147,7 @@ fn name_of<R: Run>(_: &R) -> &'static str {
 }
 
 impl Work<'_> {
-    /// Finds out who makes the change, and whose what it makes will be.
+    /// Resolves the current role, which will own new objects.
     async fn enter(&mut self) -> SqlResult<()> {
         self.acting = self.acting().await?;
         let roles = self.roles().await?;
@@ -153,13 +155,13 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The next version of a table becomes what this transaction sees.
+    /// Writes a table's next version in this transaction.
     fn put_table(&mut self, old: &TableDescriptor, new: TableDescriptor) -> SqlResult<()> {
         transition::check_none_is_under_way(old, &new)?;
         self.open.catalog.update(&mut self.open.txn, old, new)
     }
 
-    /// Defaults and checks mean something (D3).
+    /// Verifies that defaults and checks bind (D3).
     async fn check_expressions(&mut self, table: &TableDescriptor) -> SqlResult<()> {
         let is_closed = |view: &ViewDescriptor| view.written.is_empty();
         if table.view.as_ref().is_some_and(is_closed) && !table.has_instead(Event::Insert) {
@@ -169,7 +171,7 @@ impl Work<'_> {
         self.bind_only(&format!("insert into {target} default values")).await
     }
 
-    /// A name for an index or constraint that nothing has yet: `table_column_suffix`, then with numbers.
+    /// Generates an unused name of the form `table_column_suffix`, numbered if necessary.
     async fn free_name(
         &mut self,
         table: &TableDescriptor,
@@ -244,7 +246,7 @@ fn column<'t>(table: &'t TableDescriptor, name: &str) -> SqlResult<&'t ColumnDes
     })
 }
 
-/// The name of a column that is there.
+/// Returns an existing column's name.
 fn column_name(table: &TableDescriptor, id: ColumnId) -> &str {
     table.position(id).map_or("", |at| table.columns[at].name.as_str())
 }
@@ -263,7 +265,7 @@ fn shown_key(
     format!("Key ({})=({})", names.join(", "), shown.join(", "))
 }
 
-/// 42809 for what is done to tables alone.
+/// Returns error 42809 for an operation that only tables support.
 fn not_supported_for(relation: &TableDescriptor, text: String) -> SqlError {
     let kind = relation.object_kind().keyword().to_lowercase();
     let detail = format!("This operation is not supported for {kind}s.");
@@ -279,13 +281,13 @@ fn check_conflict(table: &Table, name: &str, kind: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
-/// 42710.
+/// Returns the duplicate constraint error (42710).
 fn duplicate_constraint(table: &TableDescriptor, name: &str) -> SqlError {
     let text = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
     SqlError::new(SqlState::DUPLICATE_OBJECT, text)
 }
 
-/// 42704.
+/// Returns the undefined constraint error (42704).
 fn no_constraint(table: &TableDescriptor, name: &str) -> SqlError {
     let name_of_table = &table.name;
     undefined_object(format!(
@@ -301,7 +303,7 @@ fn wrong_type(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
 }
 
-/// No table has a column of it.
+/// Returns whether `ty` is a pseudo-type, which columns cannot have.
 fn is_pseudo(ty: SqlType) -> bool {
     matches!(ty, SqlType::Unknown | SqlType::Record | SqlType::Void | SqlType::Trigger)
         || ty.element().unwrap_or(ty) == SqlType::CString

@@ -1,11 +1,14 @@
-//! What a table lacks for its next form: worked out from its descriptors before and after an ALTER TABLE, and from the notes of the rehearsal
-//! between them. Nothing is read or written here; `transition` acts on it.
+//! Plans an online ALTER TABLE from the old and new descriptors and the notes of a dry run
+//! (`Rehearsal`). A *carrier* is a shadow column that holds a column's future values. This module
+//! does no I/O; `transition` executes the plan.
 //!
 //! ```text
 //!  before   t (a int primary key, b text), index on (b)
 //!           ALTER TABLE t ALTER a TYPE uuid USING f(a), ADD CHECK (b <> '')
-//!  during   t (a, b, carrier 0 = f(a), mark), building: rows by (carrier 0), (b) telling carrier 0; will hold: b <> '', carrier 0 not NULL
-//!  after    t (a uuid primary key, stored as carrier 0; b), the two indexes under the numbers that they were built with
+//!  during   t (a, b, carrier 0 = f(a), mark)
+//!           building: primary index on (carrier 0), index on (b) pointing to it
+//!           to validate: b <> '', carrier 0 not NULL
+//!  after    t (a uuid primary key, stored as carrier 0; b); the built indexes keep their IDs
 //! ```
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferentialAction};
@@ -19,25 +22,26 @@ use sql_values::types::SqlType;
 use super::MAX_COLUMNS;
 use crate::work::rehearsal::{Origin, Rehearsal, carrier_name};
 
-/// A table on its way, and how it arrives.
+/// The plan for a transition.
 pub(super) struct NextForm {
-    /// The table of before with its carriers, what is being built, and its transition.
+    /// The old descriptor plus shadow columns, indexes being built and transition state.
     pub(super) during: TableDescriptor,
     /// The foreign keys that writers obey meanwhile. They have no oids of their own yet.
     pub(super) foreign_keys: Vec<ForeignKeyDescriptor>,
-    /// For each index that is built, the place of the one that it becomes; none if it is there to find duplicates.
+    /// For each built index, its position in the final descriptor; `None` if it only detects
+    /// duplicates.
     pub(super) becomes: Vec<Option<usize>>,
-    /// Columns, and the carriers that have their values.
+    /// Pairs of a column and its shadow column.
     pub(super) moved: Vec<(ColumnId, ColumnId)>,
 }
 
-/// What it takes to bring rows from one form to another.
+/// How to migrate rows to the new schema.
 pub(super) enum Way {
-    /// They have it.
+    /// The rows already conform.
     Nothing,
-    /// A job.
+    /// Online, in a job.
     Job(Box<NextForm>),
-    /// Nobody else may write meanwhile.
+    /// Offline, with other writers blocked.
     Alone,
 }
 
@@ -47,11 +51,11 @@ struct Planner<'p> {
     notes: &'p Rehearsal,
     form: NextForm,
     transition: Transition,
-    /// Rows that are there lack a value.
+    /// Existing rows need a backfill.
     lacks_values: bool,
 }
 
-/// The way from `before` to `after`. `mark` is one that no row has.
+/// Plans the migration from `before` to `after`. No row may have `mark` yet.
 pub(super) fn way(
     before: &TableDescriptor,
     after: &TableDescriptor,
@@ -76,7 +80,7 @@ pub(super) fn way(
     planner.carry_hidden()?;
     planner.build_indexes();
     planner.demand_not_null();
-    // A column that comes and goes in one statement would leave its sequence behind.
+    // A column added and dropped in one statement would leak its sequence.
     let stay = notes.values.iter().all(|value| after.position(value.column.id).is_some());
     if notes.is_beyond_jobs || !stay || !planner.demand_checks()? || !planner.demand_foreign_keys()
     {
@@ -105,13 +109,14 @@ pub(super) fn way(
 }
 
 impl Planner<'_> {
-    /// The column that has meanwhile what one of the next form will have.
+    /// Returns the column that holds the future values of `id` during the transition.
     fn source(&self, id: ColumnId) -> ColumnId {
         let moved = self.form.moved.iter().find(|(own, _)| *own == id);
         moved.map_or(id, |(_, carrier)| *carrier)
     }
 
-    /// Adds a carrier for a column: under that one's number if it is new, and else under one of its own.
+    /// Adds a shadow column, which uses the column's own ID if that is new and a fresh ID
+    /// otherwise.
     fn carry(&mut self, column: &ColumnDescriptor, shown: &str, text: String) -> ColumnId {
         let during = &mut self.form.during;
         let mut id = column.id;
@@ -137,18 +142,18 @@ impl Planner<'_> {
         self.form.moved.extend((column != carrier).then_some((column, carrier)));
     }
 
-    /// What the statement says that columns get.
+    /// Adds shadow columns for the values that the statement assigns.
     fn carry_values(&mut self) {
         for value in &self.notes.values {
             let carrier = self.carry(&value.column, &value.column.name, value.text.clone());
-            // Of these two the carriers are only there to be read by expressions.
+            // For these origins, the shadow column exists only for expressions to read.
             if !matches!(value.origin, Origin::Constant | Origin::Same) {
                 self.move_to(value.column.id, carrier);
             }
         }
     }
 
-    /// A hidden key that is new, and what indexes compute from columns that have other values.
+    /// Adds shadow columns for a new hidden key and for index expressions over changed columns.
     fn carry_hidden(&mut self) -> SqlResult<()> {
         let moved = self.form.moved.iter().filter_map(|(own, _)| self.notes.values_of(*own).next());
         let changed: Vec<String> = moved.map(|(at, _)| carrier_name(at)).collect();
@@ -172,7 +177,7 @@ impl Planner<'_> {
         index.key.iter().map(|(id, descending)| (self.source(*id), *descending)).collect()
     }
 
-    /// True iff there is no index with the keys that this one will have.
+    /// Returns whether no existing index has this index's future keys.
     fn lacks(&self, index: &IndexDescriptor) -> bool {
         let is_it = |known: &IndexDescriptor| {
             known.key == self.key(index) && known.buckets == index.buckets
@@ -180,7 +185,8 @@ impl Planner<'_> {
         !self.before.index(index.id).is_some_and(is_it)
     }
 
-    /// Those that are lacking; all of them if the rows' own is, since their entries tell its keys.
+    /// Plans the missing indexes, or all if the primary index changes, since entries contain its
+    /// key.
     fn build_indexes(&mut self) {
         let moves_rows = self.after.primary().is_some_and(|primary| self.lacks(primary));
         self.transition.moves_rows = moves_rows;
@@ -189,7 +195,7 @@ impl Planner<'_> {
             if is_lacking || moves_rows {
                 self.build(index, index.unique, Some(at));
             }
-            // The entries of a deferrable one do not tell whether a key is there twice.
+            // A deferrable index does not detect duplicates by itself.
             if is_lacking && index.deferral != Deferral::Never {
                 self.build(index, true, None);
             }
@@ -222,7 +228,7 @@ impl Planner<'_> {
         }
     }
 
-    /// False if a check reads a column that changes, and not by its name: as part of the whole row.
+    /// Plans check validation. Returns false if a whole-row reference reads a changing column.
     fn demand_checks(&mut self) -> SqlResult<bool> {
         for check in
             self.after.checks.iter().filter(|check| self.notes.checks.contains(&check.name))
@@ -238,7 +244,7 @@ impl Planner<'_> {
         Ok(true)
     }
 
-    /// True iff every value of these columns equals what it was.
+    /// Returns whether the change preserves the values of these columns.
     fn stay_equal(&self, columns: &[ColumnId]) -> bool {
         let mut values = columns.iter().flat_map(|id| self.notes.values_of(*id));
         values.all(|(_, value)| matches!(value.origin, Origin::Same | Origin::Equal))
@@ -252,11 +258,12 @@ impl Planner<'_> {
         })
     }
 
-    /// False if what is referred to changes, or becomes a key only now: nobody could look it up meanwhile.
+    /// Plans foreign key validation. Returns false if a referenced key changes or is new, because
+    /// writers could not look it up during the transition.
     fn demand_foreign_keys(&mut self) -> bool {
         let (before, after) = (self.before, self.after);
         let is_noted = |table, oid| self.notes.foreign_keys.contains(&(table, oid));
-        // Partitions have keys of their own for the one that is known here.
+        // Partitions have their own copies of the foreign key recorded here.
         let is_referred = self.notes.foreign_keys.iter().any(|(table, _)| *table != after.id);
         let mut references =
             after.references.iter().filter(|known| is_referred || is_noted(known.table, known.oid));
@@ -279,7 +286,7 @@ impl Planner<'_> {
             }
             self.form.foreign_keys.push(ForeignKeyDescriptor {
                 columns: key.columns.iter().map(|id| self.source(*id)).collect(),
-                // No row is changed for what may yet come to nothing.
+                // Run no referential actions for a change that may still be reverted.
                 on_delete: ReferentialAction::NoAction,
                 on_update: ReferentialAction::NoAction,
                 set_columns: Vec::new(),
@@ -292,7 +299,7 @@ impl Planner<'_> {
     }
 }
 
-/// True iff an expression has the name of a carrier.
+/// Returns whether an expression mentions a shadow column.
 fn reads(text: &str, carrier: &str) -> bool {
     text.contains(&format!("\"{carrier}\""))
 }

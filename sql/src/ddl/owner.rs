@@ -1,4 +1,4 @@
-//! Whose things are: OWNER TO, REASSIGN OWNED, DROP OWNED; and what was said of schemas.
+//! OWNER TO, REASSIGN OWNED, DROP OWNED and schema privileges.
 
 use std::sync::Arc;
 
@@ -81,7 +81,7 @@ impl Run for DropOwned {
                 let Some(table) = open.catalog.table_by_id(&mut open.txn, id).await? else {
                     continue;
                 };
-                // A column's sequence goes with it.
+                // An owned sequence is dropped with its column.
                 if table.sequence().is_some_and(|sequence| sequence.owner.is_some()) {
                     continue;
                 }
@@ -110,13 +110,13 @@ impl Run for DropOwned {
     }
 }
 
-/// What a role had of a relation and its columns another one has.
+/// Transfers the owner's privileges on a relation and its columns.
 fn give_table(rights: &mut TableRights, to: u32) {
     rights.own.give_to(to);
     rights.parts.values_mut().for_each(|part| part.give_to(to));
 }
 
-/// Takes everything away that a role was given, or has given.
+/// Removes all grants to or by `role`.
 fn forget(rights: &mut Rights, role: u32) {
     if let Some(grants) = &mut rights.grants {
         grants.retain(|grant| grant.grantee != role && grant.grantor != role);
@@ -142,7 +142,7 @@ impl Work<'_> {
         self.role_named(roles, &name)
     }
 
-    /// 42501 unless whoever runs the statement may be another role.
+    /// Fails with 42501 unless the current role may become `role`.
     pub(super) async fn check_may_become(&mut self, role: u32, spec: &RoleSpec) -> SqlResult<()> {
         match &self.acting.bound {
             Some(bound) if !bound.may_become(role) => {
@@ -156,7 +156,8 @@ impl Work<'_> {
         }
     }
 
-    /// The relations, types and functions that a role owns: these by their descriptor and their oid.
+    /// Returns a role's relations, types and functions by descriptor ID, plus the OID for
+    /// functions.
     async fn things_of(&mut self, role: u32) -> SqlResult<Vec<(TableId, Option<u32>)>> {
         self.open.catalog.load_whole(&mut self.open.txn).await?;
         let known = self.open.catalog.known().filter(|table| table.id != ROLES);
@@ -173,7 +174,7 @@ impl Work<'_> {
         Ok(found)
     }
 
-    /// Nobody knows any more what a role was given.
+    /// Revokes all of a role's grants.
     async fn forget_grants(&mut self, role: u32) -> SqlResult<()> {
         self.open.catalog.load_whole(&mut self.open.txn).await?;
         let named = self.open.catalog.known().filter(|table| table.rights.names(role));
@@ -198,7 +199,7 @@ impl Work<'_> {
         .await
     }
 
-    /// OWNER TO of a relation or a type: the sequences of a table's columns go along.
+    /// Changes the owner of a relation or type, including owned sequences.
     pub(super) async fn give_to(&mut self, table: TableId, to: &RoleSpec) -> SqlResult<()> {
         let old = self.begin_change(table).await?;
         let role = self.new_owner(&old.schema, to).await?;
@@ -214,7 +215,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The role that is to own something in a schema; 42501 if it may not.
+    /// Resolves the new owner of an object in `schema`. Fails with 42501 if not permitted.
     pub(super) async fn new_owner(&mut self, schema: &str, to: &RoleSpec) -> SqlResult<u32> {
         let role = self.role_of(to).await?;
         self.check_may_become(role, to).await?;
@@ -233,19 +234,19 @@ impl Work<'_> {
         Ok(role)
     }
 
-    /// The rights of a function that is made now.
+    /// Returns the owner and default privileges of a new function.
     pub(super) fn rights_of_new_routine(&self, schema: &str) -> Rights {
         self.open.catalog.rights_of_new(schema, Securable::Routine)
     }
 
-    /// Whose a schema is, and what others may there.
+    /// Returns a schema's owner and ACL.
     pub(super) async fn rights_of_schema(&mut self, name: &str) -> SqlResult<Rights> {
         let table = self.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles.as_ref());
         Ok(roles.map_or_else(|| Roles::default().schema(name), |roles| roles.schema(name)))
     }
 
-    /// Nothing is said any more of a schema that is gone.
+    /// Removes a dropped schema's ACL and default privileges.
     pub(super) async fn forget_schema(&mut self, name: &str) -> SqlResult<()> {
         let table = self.roles().await?;
         let roles = table.as_ref().and_then(|table| table.roles.as_ref());
@@ -265,13 +266,13 @@ impl Work<'_> {
         .await
     }
 
-    /// Changes who there is, or what they may do in schemas and with the database.
+    /// Updates the roles descriptor, which also holds schema and database privileges.
     pub(super) async fn change_roles<T>(
         &mut self,
         change: impl FnOnce(&mut Roles) -> SqlResult<T>,
     ) -> SqlResult<T> {
         if self.roles().await?.is_none() {
-            // What is changed of nobody may leave everything as it is.
+            // Create the descriptor only if the change has an effect.
             let here = Database::new(self.engine.database, self.database);
             let nobody = Roles::default().seen_from(&here);
             let mut roles = nobody.clone();

@@ -1,7 +1,8 @@
-//! Partitions: how a table is divided, what each part holds, and how parts come and go.
+//! Partition keys, bounds, ATTACH and DETACH.
 //!
-//! A partition is a table of its own, with its own keys. The table that it is a part of names it with its bound
-//! (`sql_catalog::descriptor::family`). Indexes and foreign keys of that table are made on every partition (`ddl::parts`).
+//! A partition is a table with its own key span. Its parent's descriptor records its bound
+//! (`sql_catalog::descriptor::family`). The parent's indexes and foreign keys are created on every
+//! partition (`ddl::parts`).
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ fn invalid_object(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
-/// 42P17 for a bound that another partition stands in the way of.
+/// Fails with 42P17 if a bound conflicts with another partition.
 fn check_apart(
     table: &TableDescriptor,
     names: &[(TableId, String)],
@@ -85,7 +86,7 @@ fn check_apart(
 }
 
 impl Work<'_> {
-    /// What PARTITION BY says of a table.
+    /// Binds a PARTITION BY clause.
     pub(super) async fn partitioning_of(
         &mut self,
         table: &TableDescriptor,
@@ -171,7 +172,7 @@ impl Work<'_> {
         Ok(KeyPart { of, ty: expr.ty() })
     }
 
-    /// The columns that a table is divided by, or that the expressions are over that it is.
+    /// Returns the columns that the partition key uses, including in expressions.
     pub(super) async fn columns_of_key(&mut self, table: &Table) -> SqlResult<Vec<ColumnId>> {
         let mut found = Vec::new();
         for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
@@ -264,7 +265,7 @@ impl Work<'_> {
         Ok(found)
     }
 
-    /// What a bound says, for a partition of this name. Others hold nothing of it.
+    /// Evaluates a partition's bound and checks it for overlap.
     pub(super) async fn bound_for(
         &mut self,
         table: &Table,
@@ -341,7 +342,7 @@ impl Work<'_> {
         Ok(bound)
     }
 
-    /// The columns of a new partition: its parent's, with what the statement says of them.
+    /// Merges the parent's columns with a new partition's column options.
     pub(super) async fn columns_of_partition(
         &mut self,
         create: &CreateTable,
@@ -367,7 +368,7 @@ impl Work<'_> {
         Ok((parent, columns))
     }
 
-    /// A table that is there becomes a partition: the parent's descriptor names it, and it has what the parent has.
+    /// Registers an existing table as a partition and gives it the parent's definitions.
     pub(super) async fn enter_partition(
         &mut self,
         parent: TableId,
@@ -375,7 +376,7 @@ impl Work<'_> {
         bound: Bound,
     ) -> SqlResult<()> {
         let old = self.begin_change(parent).await?;
-        // What the default partition has and this one would hold is in the way.
+        // The default partition must hold no row within the new bound.
         if let Some(default) = old.family.default_partition()
             && let Some(condition) = partition::condition(&old, &bound)
         {
@@ -481,7 +482,7 @@ impl Work<'_> {
         self.enter_partition(parent.id, child.id, bound).await
     }
 
-    /// DETACH PARTITION: it stays as a table, with all that it has.
+    /// Runs DETACH PARTITION, which leaves a standalone table.
     pub(super) async fn detach(&mut self, parent: &Table, name: &Name) -> SqlResult<()> {
         let child = self.stored_table(name).await?;
         if parent.family.bound_of(child.id).is_none() {

@@ -1,9 +1,9 @@
-//! What a table has, all below it have: checks; and of a partitioned one indexes, foreign keys and triggers, of which each
-//! partition has its own part.
+//! Propagates checks to descendants, and indexes, foreign keys and triggers to partitions.
 //!
-//! - A1. A part names what it is a part of (`parent`). It goes with that, and not by itself.
-//! - A2. A foreign key of a partitioned table is known to the table that it refers to once: what refers is looked for by way of
-//!   the partitioned table. One that refers to a partitioned table is known to every partition, since rows go there.
+//! - A1. A partition's copy names its `parent` and can be dropped only with it.
+//! - A2. A foreign key from a partitioned table has one back-reference, and referencing rows are
+//!   found through the parent. A key to a partitioned table has one in every partition, where the
+//!   rows live.
 
 use sql_catalog::descriptor::foreign_key::{ForeignKeyDescriptor, ReferenceDescriptor};
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor, TableId};
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::work::Work;
 
-/// Columns of one table as they are in another.
+/// Maps column IDs to their counterparts in another table.
 pub(super) fn there(
     from: &TableDescriptor,
     ids: &[ColumnId],
@@ -30,14 +30,14 @@ pub(super) fn there(
     ids.iter().map(one).collect()
 }
 
-/// An index of a partition could be a part of another's.
+/// Returns whether a partition's index matches an index of its parent.
 fn is_like(
     above: &TableDescriptor,
     whole: &IndexDescriptor,
     below: &TableDescriptor,
     part: &IndexDescriptor,
 ) -> bool {
-    // Several indexes of one expression have a hidden column each: which one it is does not matter.
+    // Indexes on the same expression have separate, equivalent hidden columns.
     let same_key =
         |((of_whole, way), (of_part, own_way)): (&(ColumnId, bool), &(ColumnId, bool))| {
             let places = above.position(*of_whole).zip(below.position(*of_part));
@@ -61,13 +61,13 @@ fn is_like(
 }
 
 impl Work<'_> {
-    /// Gives all tables below another what they lack of it.
+    /// Adds missing inherited definitions to all descendants.
     pub(super) async fn fit_below(
         &mut self,
         id: TableId,
         notices: &mut Vec<Notice>,
     ) -> SqlResult<()> {
-        // Together they are one change.
+        // The descendants must change atomically.
         self.open.alone = false;
         let above = self.begin_change(id).await?;
         for child in &above.family.children {
@@ -154,7 +154,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Gives a partition its parts of the indexes above; those that it has already are taken.
+    /// Gives a partition its parent's indexes, adopting matching ones.
     async fn fit_indexes(&mut self, above: &Table, id: TableId) -> SqlResult<()> {
         for whole in above.indexes.iter().filter(|index| !index.name.is_empty()) {
             let below = self.begin_change(id).await?;
@@ -232,7 +232,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// A partition's own foreign key becomes its part of one above, if it says the same.
+    /// Attaches a partition's equivalent foreign key to the parent's key.
     async fn adopt_foreign_key(
         &mut self,
         above: &Table,
@@ -265,7 +265,7 @@ impl Work<'_> {
             }
             self.put_table(&old, table)?;
         }
-        // Those that are referred to know the whole alone.
+        // Referenced tables record only the parent's key.
         let targets = self.tables_below(whole.target).await?;
         for id in [whole.target].into_iter().chain(targets) {
             let old = self.begin_change(id).await?;
@@ -276,7 +276,7 @@ impl Work<'_> {
         Ok(true)
     }
 
-    /// A table is no partition any more: its parts of foreign keys become its own.
+    /// Makes a detached partition's foreign keys independent.
     pub(super) async fn part_keys(&mut self, id: TableId) -> SqlResult<()> {
         let old = self.begin_change(id).await?;
         let mut table = (*old).clone();
@@ -286,7 +286,7 @@ impl Work<'_> {
                 own.push((root, key.clone()));
             }
         }
-        // References to the whole are none to it.
+        // References to the former parent no longer apply.
         let mut refers = Vec::new();
         for reference in &table.references {
             let from = self.open.catalog.table_by_id(&mut self.open.txn, reference.table).await?;
@@ -318,7 +318,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23503 for a partition that goes while rows refer to its rows by way of the whole.
+    /// Fails with 23503 if a departing partition's rows are referenced through its parent.
     pub(super) async fn check_not_referred(&mut self, part: &Table) -> SqlResult<()> {
         for reference in &part.references {
             let from = self.open.catalog.table_by_id(&mut self.open.txn, reference.table).await?;
@@ -391,7 +391,7 @@ impl Work<'_> {
     }
 }
 
-/// 42809 unless a table can be emptied by itself.
+/// Fails with 42809 for TRUNCATE ONLY on a partitioned table.
 pub(super) fn check_only(table: &TableDescriptor, only: bool) -> SqlResult<()> {
     if only && table.is_partitioned() {
         return Err(wrong_type("cannot truncate only a partitioned table").hint(

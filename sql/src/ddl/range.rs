@@ -1,4 +1,4 @@
-//! CREATE TYPE … AS RANGE: two types, of ranges and of their multiranges, which go together.
+//! CREATE TYPE … AS RANGE, which creates a range type and its multirange.
 
 use std::borrow::Cow;
 
@@ -11,11 +11,11 @@ use sql_values::types::{Identity, RangeType, SqlType, UserType};
 use super::types::type_exists;
 use crate::work::Work;
 
-/// Oids of a type of ranges: its own, its arrays', the same of multiranges, and those of the functions that make values
+/// OIDs per range type: the range, the multirange, their arrays and their constructors
 /// (`sql_planner::bind`).
 const OIDS: u32 = 9;
 
-/// The name that multiranges get by themselves.
+/// Returns the default multirange name.
 fn multirange_name(name: &str) -> String {
     match name.contains("range") {
         true => name.replacen("range", "multirange", 1),
@@ -85,7 +85,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 42883 for a function that does not say how far two values are from each other.
+    /// Fails with 42883 unless a matching `subtype_diff` function exists.
     async fn check_difference(&mut self, name: &Name, subtype: SqlType) -> SqlResult<()> {
         let wanted = [ParamType::Exact(subtype); 2];
         let known = sql_functions::registry().functions(&name.name);

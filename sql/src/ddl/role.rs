@@ -12,9 +12,9 @@ use crate::catalog::level::Level;
 use crate::work::Work;
 use crate::work::authority::{denied, noun};
 
-/// Roles that there may be: every session that is bound by privileges holds them all.
+/// Maximum number of roles. Every session subject to privilege checks loads them all.
 const MAX_ROLES: usize = 10_000;
-/// Lines of a detail; who reads more?
+/// Maximum lines in an error detail.
 const MAX_LINES: usize = 100;
 
 impl Run for CreateRole {
@@ -199,7 +199,7 @@ fn exists(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists"))
 }
 
-/// 42939 for a name that is the system's.
+/// Fails with 42939 for a reserved name.
 fn check_name(name: &str) -> SqlResult<()> {
     if name.starts_with("pg_") {
         let text = format!("role name \"{name}\" is reserved");
@@ -214,7 +214,7 @@ fn check_name(name: &str) -> SqlResult<()> {
 }
 
 impl Work<'_> {
-    /// Whoever runs the statement has been allowed something whatever it was granted.
+    /// Returns whether the current role is a superuser or has a role attribute.
     pub(super) async fn has_option(
         &mut self,
         option: impl Fn(&RoleOptions) -> bool,
@@ -250,7 +250,7 @@ impl Work<'_> {
         }
     }
 
-    /// What is in the way of dropping a role, as PostgreSQL says it.
+    /// Lists the dependencies that block DROP ROLE, in PostgreSQL's wording.
     async fn uses_of_role(&mut self, role: u32) -> SqlResult<Vec<String>> {
         self.open.catalog.load_whole(&mut self.open.txn).await?;
         let path = self.settings.present().search_path.clone();
@@ -314,7 +314,7 @@ impl Work<'_> {
         Ok(lines)
     }
 
-    /// Makes roles members of others, or no longer.
+    /// Grants or revokes role memberships.
     pub(super) async fn change_members(
         &mut self,
         of: &[u32],

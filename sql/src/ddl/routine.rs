@@ -1,7 +1,8 @@
 //! CREATE, ALTER and DROP of functions and procedures.
 //!
-//! A function's statements are kept as they are written, and bound whenever it runs; they are bound once before, for their errors, unless
-//! `check_function_bodies` is off. What its types, its defaults and the tables of its result are is bound for good.
+//! A body is stored as written and bound at run time. It is also bound at creation to report
+//! errors, unless `check_function_bodies` is off. Types, defaults and result tables are bound
+//! permanently.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +71,7 @@ fn word(kind: RoutineKind) -> &'static str {
     }
 }
 
-/// 42P13.
+/// Returns an invalid function definition error (42P13).
 pub(super) fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_FUNCTION_DEFINITION, text)
 }
@@ -85,7 +86,7 @@ fn mode(way: Way) -> ParameterMode {
     }
 }
 
-/// 42P13 for parameters that cannot stand together.
+/// Fails with 42P13 for an invalid parameter list.
 fn check_parameters(parameters: &[Parameter]) -> SqlResult<()> {
     let (mut has_default, mut is_closed) = (false, false);
     for (at, parameter) in parameters.iter().enumerate() {
@@ -127,7 +128,7 @@ fn check_parameters(parameters: &[Parameter]) -> SqlResult<()> {
     Ok(())
 }
 
-/// The type that a parameter has, or one that it may have.
+/// Returns a parameter's type, or a sample type if it is polymorphic.
 fn example(ty: ParamType) -> SqlType {
     let of = |made: Option<SqlType>| made.unwrap_or(SqlType::Int4);
     match ty {
@@ -139,7 +140,7 @@ fn example(ty: ParamType) -> SqlType {
     }
 }
 
-/// What a function gives by what is said of it.
+/// Derives the result type from RETURNS and the output parameters.
 fn result_of(
     create: &CreateRoutine,
     said: Option<ParamType>,
@@ -163,7 +164,7 @@ fn result_of(
     }
 }
 
-/// 42P13 for a function that no trigger could call, and for one that takes what only triggers have.
+/// Fails with 42P13 for an invalid trigger function or a parameter of type `trigger`.
 fn check_trigger(language: Language, parameters: &[Parameter], result: ParamType) -> SqlResult<()> {
     let trigger = ParamType::Exact(SqlType::Trigger);
     if parameters.iter().any(|parameter| parameter.ty == trigger) {
@@ -183,7 +184,7 @@ fn check_trigger(language: Language, parameters: &[Parameter], result: ParamType
     }
 }
 
-/// 42P13 for a result whose type no argument says.
+/// Fails with 42P13 if no argument determines a polymorphic result.
 fn check_polymorphic(parameters: &[Parameter], result: ParamType) -> SqlResult<()> {
     let outputs = parameters.iter().filter(|parameter| parameter.mode.is_output());
     for ty in outputs.map(|output| output.ty).chain([result]) {
@@ -208,7 +209,7 @@ impl Work<'_> {
             ));
         }
         let Some(named) = &spec.named else {
-            // Some of those that stand for several are types, too.
+            // Some polymorphic types also parse as ordinary types.
             let several = ParamType::named(&spec.ty.typname());
             return Ok(several.unwrap_or(ParamType::Exact(spec.ty.with_typmod(-1))));
         };
@@ -329,7 +330,7 @@ impl Work<'_> {
         self.add_routine(&schema, name, create.replace, routine).await
     }
 
-    /// Gives a function its place among those of its name.
+    /// Adds a function to the overloads of its name.
     pub(super) async fn add_routine(
         &mut self,
         schema: &str,
@@ -373,7 +374,7 @@ impl Work<'_> {
         self.put_table(&old, table)
     }
 
-    /// The rights of a function that is made, if there is something to say of them.
+    /// Returns a new function's privileges, unless they are the defaults.
     fn parts_of_new(&self, schema: &str, oid: u32) -> BTreeMap<u32, Rights> {
         let rights = self.rights_of_new_routine(schema);
         [(oid, rights)].into_iter().filter(|(_, own)| *own != Rights::default()).collect()
@@ -440,7 +441,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Binds a function's statements, for their errors, and finds out whether they write.
+    /// Binds a function body to report errors and determine whether it writes.
     async fn check_body(&mut self, name: &str, routine: &mut RoutineDescriptor) -> SqlResult<()> {
         let is_off = self.settings.get("check_function_bodies").as_deref() == Some("off");
         if routine.language == Language::Procedural {
@@ -454,7 +455,7 @@ impl Work<'_> {
         }
         let is_exact = |input: &Parameter| matches!(input.ty, ParamType::Exact(_));
         if !routine.inputs().all(is_exact) {
-            // Its errors depend on whoever calls it. Only whether it writes is found out, by an example.
+            // Errors depend on the argument types. Use sample types only to detect writes.
             let types: Vec<SqlType> = routine.inputs().map(|input| example(input.ty)).collect();
             let before = self.arguments.replace(arguments_of(name, routine));
             let mut writes = false;
@@ -540,7 +541,7 @@ impl Work<'_> {
         Ok(writes)
     }
 
-    /// The function that a statement names: the descriptor that has it, and its oid. None if there is none.
+    /// Resolves a function to its descriptor and OID.
     pub(super) async fn find_routine(
         &mut self,
         kind: RoutineKind,
@@ -592,7 +593,7 @@ impl Work<'_> {
         Ok(None)
     }
 
-    /// 42883 for a function that is not there.
+    /// Returns the undefined function error (42883).
     pub(super) async fn no_routine(&mut self, kind: RoutineKind, wanted: &RoutineName) -> SqlError {
         let Name { schema, name, .. } = &wanted.name;
         let name = match schema {
@@ -654,7 +655,7 @@ impl Work<'_> {
             return Ok(());
         }
         self.check_may_create(&schema).await?;
-        // It moves to those of its new name.
+        // Move the function to the descriptor for its new name.
         let routine = table.routines.remove(at);
         let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
         let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
@@ -700,7 +701,7 @@ impl Work<'_> {
         self.follow_move(Callable { group: old.id.0, oid }, id).await
     }
 
-    /// Triggers and aggregates know their functions by their groups: one has come to another.
+    /// Updates triggers and aggregates after their function moves to another descriptor.
     async fn follow_move(&mut self, moved: Callable, group: u32) -> SqlResult<()> {
         let followed = |table: &TableDescriptor| {
             let mut table = table.clone();
@@ -746,7 +747,7 @@ impl Work<'_> {
 const NO_ROWS: &str =
     "Function's final statement must be SELECT or INSERT/UPDATE/DELETE RETURNING.";
 
-/// 42P13 for a function that cannot take another's place: who calls that one expects something else.
+/// Fails with 42P13 if a replacement is incompatible with existing callers.
 fn check_may_replace(
     name: &str,
     old: &RoutineDescriptor,

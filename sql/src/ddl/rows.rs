@@ -1,4 +1,4 @@
-//! What changes of the schema do to rows in their own transactions. In a rehearsal none of it is done (`transition`).
+//! Row work done within a schema change's own transaction. A dry run skips it (`transition`).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use super::{Table, about, column_name, quote, quoted, shown_key};
 use crate::catalog::level::Level;
 use crate::work::Work;
 
-/// Rows that are indexed in the change's own transaction.
+/// Maximum rows indexed without a job.
 const FEW: usize = 100;
 /// The oid of `uuidv7`.
 const ROW_ID: u32 = 15_520;
@@ -50,7 +50,7 @@ impl Work<'_> {
         self.clear(row::index_span(table.place(), index.id)).await
     }
 
-    /// More than are worth more than one transaction.
+    /// Returns whether the table is large enough to justify a job.
     pub(super) async fn has_many_rows(&mut self, table: &TableDescriptor) -> SqlResult<bool> {
         self.has_more_rows_than(table, FEW).await
     }
@@ -76,7 +76,7 @@ impl Work<'_> {
         self.clear(row::table_span(table.place())).await
     }
 
-    /// Some rows of a table, and where the next ones begin.
+    /// Reads a batch of rows and returns the resume key.
     async fn some_rows(
         &mut self,
         table: &TableDescriptor,
@@ -93,7 +93,7 @@ impl Work<'_> {
         Ok((rows.collect::<SqlResult<_>>()?, next))
     }
 
-    /// Gives a new index its entries.
+    /// Backfills a new index.
     pub(super) async fn backfill(
         &mut self,
         table: &TableDescriptor,
@@ -117,7 +117,7 @@ impl Work<'_> {
         }
     }
 
-    /// 23505 if a key is there twice, of an index whose entries do not tell.
+    /// Fails with 23505 on duplicates in an index whose entries do not enforce uniqueness.
     pub(super) async fn check_unique(
         &mut self,
         table: &TableDescriptor,
@@ -140,8 +140,8 @@ impl Work<'_> {
         }
     }
 
-    /// Writes the entries of some rows into an index that is being built. What has an exclusive key already is one of the
-    /// same build.
+    /// Writes entries to an index being built. An existing unique key is a duplicate from this
+    /// build.
     async fn add_entries(
         &mut self,
         table: &TableDescriptor,
@@ -176,7 +176,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// What the columns of a table's next form are in a row of the present one: the same, but for a hidden key that is new.
+    /// Returns expressions that copy each column from the old row and generate any new hidden key.
     pub(super) fn values_of_rows(
         &self,
         old: &TableDescriptor,
@@ -191,11 +191,11 @@ impl Work<'_> {
         Ok(new.columns.iter().map(value).collect())
     }
 
-    /// Moves every row from one form of a table to another, whose columns are these expressions over the old ones. The
-    /// first column that has NULL and may not is an error.
+    /// Rewrites every row using `values`, expressions over the old columns. Fails on a NOT NULL
+    /// violation.
     ///
-    /// The new rows lie among the old ones, and a new key may be another row's old one. So all old rows go before the
-    /// first new one comes, and the old ones are read as they were before either.
+    /// Old and new rows share a span, and their keys may collide. All old rows are therefore
+    /// deleted first, and read from a snapshot that precedes the deletion.
     pub(super) async fn rewrite(
         &mut self,
         old: &Table,
@@ -226,7 +226,7 @@ impl Work<'_> {
         for index in &old.indexes {
             self.clear_index(old, index).await?;
         }
-        // What is buffered would hide the old rows.
+        // Buffered writes would hide the old rows.
         self.open.txn.write_through([]).await.or_sql()?;
         let scan = Node::Scan(node::Scan {
             table: old.clone(),
@@ -241,7 +241,7 @@ impl Work<'_> {
         });
         let plan = Plan::of(Node::Project(node::Project { input: Box::new(scan), exprs: values }));
         let mut execution = Execution::new(&plan, &self.memory());
-        // A function that a value calls ends what its caller's statement was to see.
+        // A called function resets the statement's snapshot, so restore it for each batch.
         let before = self.open.txn.suspend();
         loop {
             self.open.txn.resume(before);
@@ -258,7 +258,7 @@ impl Work<'_> {
     }
 }
 
-/// 55006 while an index gets its entries, which goes through the rows as they lie: they must not move, nor change their values.
+/// Fails with 55006 during an index backfill, which a rewrite of the rows would invalidate.
 pub(super) fn check_none_is_built(table: &TableDescriptor) -> SqlResult<()> {
     if table.building.is_empty() {
         return Ok(());
@@ -267,7 +267,7 @@ pub(super) fn check_none_is_built(table: &TableDescriptor) -> SqlResult<()> {
     Err(SqlError::new(SqlState::OBJECT_IN_USE, text))
 }
 
-/// 23502 for rows that are there.
+/// Fails with 23502 if an existing row violates NOT NULL.
 fn check_not_null(table: &TableDescriptor, row: &Row) -> SqlResult<()> {
     for (column, value) in table.columns.iter().zip(row) {
         if column.not_null && value.is_null() {
@@ -277,13 +277,13 @@ fn check_not_null(table: &TableDescriptor, row: &Row) -> SqlResult<()> {
     Ok(())
 }
 
-/// 23502 for rows that are there.
+/// Returns error 23502 for existing NULL values.
 pub(super) fn contains_null(table: &TableDescriptor, column: &str) -> SqlError {
     let text = format!("column \"{column}\" of relation \"{}\" contains null values", table.name);
     SqlError::new(SqlState::NOT_NULL_VIOLATION, text).about(about(table, Some(column), None))
 }
 
-/// 23505 for rows that are there.
+/// Returns error 23505 for existing duplicates.
 pub(super) fn duplicated(
     table: &TableDescriptor,
     index: &IndexDescriptor,

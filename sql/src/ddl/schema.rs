@@ -1,4 +1,4 @@
-//! Schemas: names that begin with one are all that it consists of.
+//! CREATE, ALTER and DROP SCHEMA. A schema is only a name prefix.
 
 use futures::future::BoxFuture;
 use sql_catalog::descriptor::TableDescriptor;
@@ -49,7 +49,7 @@ impl Run for CreateSchema {
             .await?;
         }
         let mut notices = Vec::new();
-        // Whatever is made of others comes after them.
+        // Create objects before their dependents.
         let mut elements: Vec<&Change> = self.elements.iter().collect();
         elements.sort_by_key(|element| match element {
             Change::CreateSequence(_) => 0,
@@ -65,7 +65,7 @@ impl Run for CreateSchema {
     }
 }
 
-/// A change that names what it makes by its schema.
+/// Qualifies the name of a CREATE SCHEMA element.
 fn within(change: &Change, schema: &str) -> SqlResult<Change> {
     let mut change = change.clone();
     let name = match &mut change {
@@ -162,7 +162,7 @@ impl Run for AlterSchema {
     }
 }
 
-/// 3F000.
+/// Returns the unknown schema error (3F000).
 pub(super) fn no_schema(name: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))
 }
@@ -180,7 +180,7 @@ impl Work<'_> {
         })
     }
 
-    /// 42501 unless whoever runs the statement may make schemas.
+    /// Fails with 42501 unless the current role may create schemas.
     pub(super) async fn check_may_create_schemas(&mut self) -> SqlResult<()> {
         let Some(bound) = self.acting.bound.clone() else { return Ok(()) };
         let table = self.roles().await?;
@@ -192,7 +192,7 @@ impl Work<'_> {
         Err(denied(format!("permission denied for database {}", self.database)))
     }
 
-    /// 42P06 if there is a schema of this name; an error if there may be none.
+    /// Returns error 42P06 as a value if the schema exists. Fails for a reserved name.
     async fn check_new_schema(&mut self, name: &str) -> SqlResult<Option<SqlError>> {
         let open = &mut *self.open;
         if open.catalog.schema(&mut open.txn, name).await?.is_some() {
@@ -207,7 +207,7 @@ impl Work<'_> {
         Ok(None)
     }
 
-    /// Everything of a schema that has a descriptor.
+    /// Returns all descriptors in a schema.
     pub(super) async fn tables_of_schema(&mut self, schema: &str) -> SqlResult<Vec<Table>> {
         let mut tables = self.open.catalog.relations(&mut self.open.txn, schema).await?;
         tables.sort_by_key(|table| table.id);
@@ -226,7 +226,7 @@ impl Work<'_> {
         if old.is_relation() { self.renew_rows(&old).await } else { Ok(()) }
     }
 
-    /// SET SCHEMA: what goes with a table moves with it.
+    /// Runs SET SCHEMA, which also moves the objects that the table owns.
     pub(super) async fn set_schema(&mut self, old: &Table, schema: &str) -> SqlResult<()> {
         let open = &mut *self.open;
         if open.catalog.schema(&mut open.txn, schema).await?.is_none() {

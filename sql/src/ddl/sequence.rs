@@ -82,7 +82,7 @@ impl Work<'_> {
         Ok(id)
     }
 
-    /// What OWNED BY says: none if nothing, none in it for NONE.
+    /// Resolves OWNED BY: `None` if absent, `Some(None)` for NONE.
     async fn owner_in(
         &mut self,
         options: &[SequenceOption],
@@ -124,7 +124,7 @@ impl Work<'_> {
         Ok(Some(Some(SequenceOwner { table: table.id, column, identity: false })))
     }
 
-    /// The sequence of a name.
+    /// Looks up a sequence by name.
     async fn sequence_named(&mut self, name: &Name) -> SqlResult<Option<Table>> {
         match self.find_table(name).await? {
             Some(table) if table.sequence().is_some() => Ok(Some(table)),
@@ -185,7 +185,7 @@ impl Work<'_> {
         self.put_table(&old, table)
     }
 
-    /// A sequence that is being changed, and where it stands.
+    /// Shuts a sequence's gate and locks its state.
     async fn begin_change_of_sequence(&mut self, id: TableId) -> SqlResult<(Table, Stored)> {
         let old = self.begin_change(id).await?;
         let stored =
@@ -194,7 +194,7 @@ impl Work<'_> {
         Ok((old, stored))
     }
 
-    /// Changes what a sequence is, and where it stands if RESTART says so.
+    /// Alters a sequence's definition and, with RESTART, its state.
     pub(super) async fn change_sequence(
         &mut self,
         id: TableId,
@@ -221,7 +221,7 @@ impl Work<'_> {
         self.put_table(&old, table)
     }
 
-    /// TRUNCATE … RESTART IDENTITY. Its descriptor gets another version, for sessions that have kept values of it.
+    /// Runs TRUNCATE … RESTART IDENTITY. The new descriptor version invalidates cached values.
     pub(super) async fn restart_sequence(&mut self, id: TableId) -> SqlResult<()> {
         self.change_sequence(id, &[SequenceOption::Restart(None)]).await
     }
@@ -231,7 +231,7 @@ fn invalid(text: String) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text)
 }
 
-/// What a sequence is with these options, and where it stands then: a new one, or one that there is.
+/// Applies options to a new or existing sequence. Returns its definition and state.
 pub(super) fn described(
     options: &[SequenceOption],
     old: Option<(SequenceDescriptor, SequenceState)>,
@@ -239,7 +239,7 @@ pub(super) fn described(
 ) -> SqlResult<(SequenceDescriptor, SequenceState)> {
     let before = old.map(|(sequence, _)| sequence);
     let (mut reset_min, mut reset_max) = (old.is_none(), old.is_none());
-    // Those that were the old type's become the new one's, whichever way it counts.
+    // Bounds at the old type's limits move to the new type's, in either direction.
     let (mut type_min, mut type_max) = (false, false);
     let mut sequence = before.unwrap_or(SequenceDescriptor {
         ty,

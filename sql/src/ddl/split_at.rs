@@ -1,4 +1,4 @@
-//! ALTER TABLE and ALTER INDEX ... SPLIT AT: new boundaries between ranges. That changes no table, and no rollback takes it back.
+//! ALTER TABLE and ALTER INDEX ... SPLIT AT. Splits change no descriptor and are not rolled back.
 
 use sql_exec::row;
 use sql_parse::SplitAt;
@@ -7,7 +7,7 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::{Done, Run};
 use crate::work::Work;
 
-/// Boundaries that one statement makes.
+/// Maximum split points per statement.
 const ROWS_MAX: usize = 1_000;
 
 impl Run for SplitAt {

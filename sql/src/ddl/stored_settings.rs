@@ -105,8 +105,8 @@ async fn reset_all(
     changed.await
 }
 
-/// Resolves a role whose defaults the current user may change: its own or, with CREATEROLE, those of
-/// any role that is not a superuser.
+/// Resolves a role whose defaults the current user may change: itself or, with CREATEROLE, any
+/// non-superuser.
 async fn alterable_role(work: &mut Work<'_>, spec: &RoleSpec) -> SqlResult<u32> {
     let role = work.role_of(spec).await?;
     if role == DATABASE_OWNER {

@@ -1,4 +1,4 @@
-//! How long relations last: temporary ones, where they go and when; and what is called unlogged.
+//! Temporary and unlogged relations.
 
 use sql_catalog::descriptor::rights::{Privileges, Securable};
 use sql_catalog::descriptor::{OnCommit, Persistence, TableDescriptor};
@@ -11,7 +11,7 @@ use crate::catalog::links;
 use crate::work::Work;
 use crate::work::authority::denied;
 
-/// How long a relation lasts, as a descriptor says it.
+/// Converts parsed persistence to its descriptor form.
 pub(super) fn persistence_of(lasting: Lasting) -> Persistence {
     match lasting {
         Lasting::Permanent => Persistence::Permanent,
@@ -42,7 +42,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The session's schema for what is temporary, in which the transaction is about to make something.
+    /// Prepares to create an object in the session's temporary schema, and returns its name.
     pub(super) async fn enter_temporary(&mut self) -> SqlResult<String> {
         if let Some(bound) = self.acting.bound.clone()
             && let Some(table) = self.roles().await?
@@ -59,7 +59,7 @@ impl Work<'_> {
         Ok(schema.name().to_string())
     }
 
-    /// Before the commit: does what ON COMMIT says of the temporary tables that the transaction has made or written to.
+    /// Runs ON COMMIT actions for the temporary tables that the transaction created or wrote.
     pub(crate) async fn end_temporary(&mut self) -> SqlResult<()> {
         let mut doomed = Vec::new();
         for id in std::mem::take(&mut self.open.temporary) {

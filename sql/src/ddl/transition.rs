@@ -1,24 +1,29 @@
-//! ALTER TABLE of many rows beside writers, whatever its actions are: new keys, columns, types and constraints, all of them or none.
+//! Atomic online ALTER TABLE for large tables: new keys, columns, types and constraints.
 //!
 //! ```text
-//!  the statement: is *rehearsed*: it runs, leaves the rows alone, and is taken back. What it has made of the table says what they lack (`next_form`)
-//!                 version n + 1   the table as it was, in *transition*: who writes a row gives it that too, hidden, and obeys both forms
-//!        the job: the rows that are there, some at a time (`backfill`)
-//!                 version n + 2   the statement runs once more, and stays: its columns and indexes are those that were made meanwhile
+//!  statement: dry run         skips the rows and rolls back; `next_form` plans from the result
+//!             version n + 1   *transition*: readers see the old schema; writers obey both
+//!                             schemas and maintain the hidden new data
+//!        job: processes existing rows in batches (`backfill`)
+//!             version n + 2   the statement runs again and adopts the new columns and indexes
 //! ```
 //!
-//! So an action has one implementation, which is also that of small tables and of blocks. A column keeps its number through a change of its type,
-//! and an index its oid, so whatever speaks of them goes on doing so. Two versions of a table are never in use together
-//! (`catalog::lease`), so the states between of F1's online schema change (Rae et al., 2013) are not needed.
+//! Each action thus has one implementation, shared with small tables and transaction blocks.
+//! Columns keep their numbers and indexes their OIDs, so references stay valid. Two table versions
+//! are never in use together (`catalog::lease`), so the intermediate states of F1's online schema
+//! change (Rae et al., 2013) are unnecessary.
 //!
-//! - F1. During a transition nothing else of its table changes (55006). What else the statement depends on may: so at the end it has to ask for the
-//!   same as at the beginning, or the job fails.
-//! - F2. A carrier has the same whoever computes it, but for chance. A default is computed once for a row: who writes it again keeps what it has.
-//! - F3. A row has its carriers and all of its entries in what is being built, or none of them, and its mark says which. Whoever writes it gives
-//!   it all, under its lock: so a row cannot get behind the job's back unmarked, and nobody removes an entry that is another row's.
+//! - F1. No other change to the table is allowed during a transition (55006). The statement's other
+//!   dependencies may change, so the job fails unless the final run yields the original plan.
+//! - F2. A shadow column (`Carrier`) has the same value in any session, apart from randomness. A
+//!   default is computed once per row and kept by later writes.
+//! - F3. A row has either all of its shadow values and new index entries or none, as its mark
+//!   records. A writer adds them all under the row lock, so no unmarked row moves behind the scan
+//!   and no writer deletes another row's entry.
 //!
-//! Not done here, but in the statement's transaction: tables that others inherit from, or with an index that is being built; a conversion that asks
-//! the session for more than its time zone; other values for a column that a foreign key refers to, and a foreign key to a key of the same statement.
+//! These cases run in the statement's transaction instead: tables with children or an index build,
+//! conversions that depend on session state beyond the time zone, new values for a referenced
+//! column, and foreign keys to a key added by the same statement.
 
 use std::sync::Arc;
 
@@ -37,7 +42,7 @@ use crate::catalog::jobs::{Alteration, Task};
 use crate::work::Work;
 use crate::work::rehearsal::{Origin, Rehearsal};
 
-/// 55006 if this is another change of a table than the end of its transition. By F1.
+/// Fails with 55006 for any change during a transition, except ending it (F1).
 pub(super) fn check_none_is_under_way(
     old: &TableDescriptor,
     new: &TableDescriptor,
@@ -49,12 +54,13 @@ pub(super) fn check_none_is_under_way(
     Err(SqlError::new(SqlState::OBJECT_IN_USE, text).hint("Wait for its job, or use CANCEL JOB."))
 }
 
-/// True iff a column is there for the transition alone.
+/// Returns whether a column exists only for the transition.
 fn is_passing(table: &TableDescriptor, column: ColumnId) -> bool {
     column == MARK || table.layout.carrier(column).is_some()
 }
 
-/// True iff rows that were brought to a table's next form are as another plan wants them (F1). Names, numbers of indexes and oids may be others.
+/// Returns whether the completed backfill satisfies `form` (F1), ignoring names, index IDs and
+/// OIDs.
 fn is_as_planned(table: &TableDescriptor, form: &NextForm) -> bool {
     let (Some(done), Some(wanted)) = (&table.layout.transition, &form.during.layout.transition)
     else {
@@ -75,7 +81,8 @@ fn is_as_planned(table: &TableDescriptor, form: &NextForm) -> bool {
 }
 
 impl Work<'_> {
-    /// Runs ALTER TABLE so that no row is gone through while the table waits. None if that cannot be, or is not worth it: then nothing is done.
+    /// Runs ALTER TABLE online. Returns `None`, with no effect, if that is impossible or not
+    /// worthwhile.
     pub(super) async fn alter_by_transition(
         &mut self,
         old: &Table,
@@ -87,7 +94,7 @@ impl Work<'_> {
         }
         let begun = self.open.txn.savepoint().or_sql()?;
         let (notices, notes, after) = self.rehearse(old, alter, Vec::new()).await?;
-        // Versions only grow, so no earlier transition has left this one in a row.
+        // Versions only increase, so no earlier transition used this mark.
         let way = way(
             old,
             &after,
@@ -108,7 +115,8 @@ impl Work<'_> {
         Ok(Some(notices))
     }
 
-    /// Takes a statement's actions, and leaves the rows alone. Gives what it says, what it would have done to them, and the table afterwards.
+    /// Runs the actions without touching rows. Returns the notices, skipped work and new
+    /// descriptor.
     async fn rehearse(
         &mut self,
         old: &Table,
@@ -137,7 +145,7 @@ impl Work<'_> {
             else {
                 continue;
             };
-            // The sequence of the rehearsal has gone with that.
+            // The dry run's sequence was rolled back.
             let mut alone =
                 TableDescriptor { columns: vec![value.column.clone()], ..during.clone() };
             self.generate(&mut alone, spec).await?;
@@ -163,7 +171,7 @@ impl Work<'_> {
         self.put_table(&old, during)
     }
 
-    /// What was asked of the ranges of an index is asked of those of the one that will take its place.
+    /// Copies each index's zone configuration to its replacement.
     async fn keep_zones(&mut self, table: &TableDescriptor) -> SqlResult<()> {
         let span = |id| row::index_span(table.place(), id);
         for index in &table.building {
@@ -176,7 +184,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Nobody writes for the next form any more. Carriers are still there, and so are the entries that were built.
+    /// Stops writes for the new schema, keeping shadow columns and built entries.
     async fn end_transition(&mut self, during: &Table) -> SqlResult<Table> {
         let mut table = (**during).clone();
         table.building.clear();
@@ -188,7 +196,7 @@ impl Work<'_> {
         self.follow_change(during.id).await
     }
 
-    /// All rows have the next form: the statement runs.
+    /// Runs the statement again once all rows are migrated.
     pub(super) async fn complete_transition(
         &mut self,
         during: &Table,
@@ -229,7 +237,7 @@ impl Work<'_> {
         }
     }
 
-    /// The table that the statement has made finds its values in carriers, and its entries where they were built.
+    /// Points the final descriptor at the shadow columns and built indexes.
     fn arrive(&mut self, during: &Table, after: &Table, form: &NextForm) -> SqlResult<()> {
         let mut table = Arc::unwrap_or_clone(after.clone());
         table.next_column = during.next_column;
@@ -247,7 +255,7 @@ impl Work<'_> {
         self.put_table(after, table)
     }
 
-    /// The table stays as it was: what was made for its next form goes.
+    /// Drops the transition's columns and indexes, restoring the old schema.
     pub(super) async fn revert_transition(&mut self, during: &Table) -> SqlResult<()> {
         if during.layout.transition.is_none() {
             return Ok(());

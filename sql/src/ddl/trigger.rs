@@ -63,12 +63,12 @@ fn invalid(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text)
 }
 
-/// 42704.
+/// Returns the undefined trigger error (42704).
 pub(super) fn no_trigger(table: &TableDescriptor, name: &str) -> SqlError {
     undefined_object(format!("trigger \"{name}\" for table \"{}\" does not exist", table.name))
 }
 
-/// 42809 for a trigger that what it is on cannot have.
+/// Fails with 42809 if the relation kind does not support the trigger.
 fn check_kind(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> {
     let name = &table.name;
     let wrong = |is: &str, detail: &str| {
@@ -99,7 +99,7 @@ fn check_kind(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> 
     }
 }
 
-/// An error for parts of a trigger that do not go together.
+/// Rejects incompatible trigger clauses.
 fn check_parts(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> {
     if create.is_constraint && create.replace {
         return Err(unsupported("CREATE OR REPLACE CONSTRAINT TRIGGER is not supported"));
@@ -119,7 +119,7 @@ fn check_parts(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()>
     Err(unsupported(refused))
 }
 
-/// The same of REFERENCING.
+/// Validates the REFERENCING clause.
 fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<()> {
     let all = &create.referencing;
     if all.is_empty() {
@@ -188,7 +188,7 @@ fn check_referencing(table: &TableDescriptor, create: &CreateTrigger) -> SqlResu
     }
 }
 
-/// An error for a condition that reads what there is not.
+/// Rejects a WHEN condition that reads unavailable values.
 fn check_condition(table: &TableDescriptor, create: &CreateTrigger, when: &Expr) -> SqlResult<()> {
     let width = table.columns.len();
     let slots = when.slots();
@@ -229,7 +229,7 @@ fn events_of(words: &[&'static str]) -> Events {
 }
 
 impl Work<'_> {
-    /// What a statement about triggers names.
+    /// Resolves the table of a trigger statement.
     async fn triggered(&mut self, name: &sql_parse::Name, is_new: bool) -> SqlResult<Table> {
         let table = self.find_table(name).await?;
         let table = table.ok_or_else(|| SqlError { position: None, ..undefined(name) })?;
@@ -242,7 +242,7 @@ impl Work<'_> {
         }
     }
 
-    /// What a trigger calls.
+    /// Resolves a trigger's function.
     async fn trigger_function(&mut self, name: &sql_parse::Name) -> SqlResult<Callable> {
         let wanted = RoutineName { name: name.clone(), parameters: Some(Vec::new()) };
         let found = self.find_routine(RoutineKind::Function, &wanted).await?;
@@ -349,7 +349,7 @@ impl Work<'_> {
         }
     }
 
-    /// The trigger that a new one takes the place of; 42710 if it may not.
+    /// Returns the trigger to replace, or fails with 42710 if replacement is not allowed.
     fn replaced(&self, table: &TableDescriptor, create: &CreateTrigger) -> SqlResult<Option<u32>> {
         let Some(known) = table.trigger(&create.name) else { return Ok(None) };
         let what = format!("trigger \"{}\" for relation \"{}\"", create.name, table.name);
@@ -362,7 +362,7 @@ impl Work<'_> {
         Err(SqlError::new(SqlState::DUPLICATE_OBJECT, refused))
     }
 
-    /// The triggers of partitions that are parts of one go.
+    /// Drops a trigger's copies from partitions.
     async fn drop_parts(&mut self, above: TableId, oid: u32) -> SqlResult<()> {
         let Some(above) = self.open.catalog.table_by_id(&mut self.open.txn, above).await? else {
             return Ok(());
@@ -381,7 +381,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// A table that is no partition any more has none of the triggers above.
+    /// Removes a detached partition's inherited triggers.
     pub(super) async fn part_triggers(&mut self, id: TableId) -> SqlResult<()> {
         let old = self.begin_change(id).await?;
         let gone: Vec<u32> =
@@ -395,7 +395,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Gives a partition its parts of the triggers above.
+    /// Copies the parent's row triggers to a partition.
     pub(super) async fn fit_triggers(&mut self, above: &Table, id: TableId) -> SqlResult<()> {
         for whole in above.triggers.iter().filter(|trigger| trigger.is_row) {
             let old = self.begin_change(id).await?;
@@ -418,7 +418,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The trigger that one is a part of, with the table that has it.
+    /// Returns the names of the parent trigger and its table.
     pub(super) async fn above(
         &mut self,
         table: &TableDescriptor,
@@ -456,7 +456,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// ENABLE and DISABLE TRIGGER: of a table, and of its partitions unless that is said.
+    /// Runs ENABLE or DISABLE TRIGGER, including on partitions unless `only`.
     pub(super) async fn enable_triggers(
         &mut self,
         old: &Table,

@@ -1,8 +1,8 @@
-//! Types that users make, whatever they are made of.
+//! Operations common to all user-defined types.
 //!
-//! A type has a descriptor, a name and leases like a table. Each column of such a type has a copy of what the type consists of, so that
-//! who reads the table's descriptor knows it, and so has each type that is made of it: a change of the type changes all that use it, in
-//! the same transaction and behind their gates.
+//! Like a table, a type has a descriptor, a name and leases. Columns and dependent types embed its
+//! definition, so their descriptors are self-contained. Changing a type updates all dependents in
+//! one transaction, holding their gates.
 
 use sql_catalog::descriptor::definition::ObjectRef;
 use sql_catalog::descriptor::family::{Bound, Edge, Partitioning};
@@ -43,12 +43,13 @@ pub(super) fn undefined_type(name: &Name) -> SqlError {
     undefined_object(format!("type \"{qualified}\" does not exist"))
 }
 
-/// 42710.
+/// Returns the duplicate type error (42710).
 pub(super) fn type_exists(name: &str) -> SqlError {
     SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{name}\" already exists"))
 }
 
-/// 0A000 if an index has values of a composite type that is to have another field: its keys would be others.
+/// Fails with 0A000 if an index key contains the composite type, as a new field would change the
+/// keys.
 pub(super) fn check_in_no_key(table: &TableDescriptor, oid: u32) -> SqlResult<()> {
     let ty = |id| table.position(id).map(|at| table.columns[at].ty);
     let mut indexes = table.maintained();
@@ -76,7 +77,7 @@ impl Work<'_> {
                     let text = format!("\"{}\" is not a domain", name.name);
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
                 }
-                // Behind its gate no table comes to use it.
+                // The gate prevents new uses of the type.
                 Some(found) => doomed.push(Thing::Relation(self.begin_change(found.id).await?)),
                 None if drop.if_exists => {
                     let text = format!("type \"{}\" does not exist, skipping", name.name);
@@ -93,7 +94,7 @@ impl Work<'_> {
         Ok(notices)
     }
 
-    /// The type of a name that a user made.
+    /// Looks up a user-defined type.
     pub(super) async fn find_type(&mut self, name: &Name) -> SqlResult<Option<Table>> {
         name.within(self.database)?;
         let schemas = self.schemas_for(name).await?;
@@ -106,7 +107,7 @@ impl Work<'_> {
         Ok(None)
     }
 
-    /// A column whose type is found out if a user made it.
+    /// Resolves a column's user-defined type and collation.
     pub(super) async fn typed(&mut self, spec: &ColumnSpec) -> SqlResult<ColumnSpec> {
         let mut spec = spec.clone();
         if let Some(named) = spec.named.take() {
@@ -116,7 +117,7 @@ impl Work<'_> {
         Ok(spec)
     }
 
-    /// The type of a name that only the catalog knows.
+    /// Resolves a type name through the catalog.
     pub(crate) async fn type_named(&mut self, named: &NamedType) -> SqlResult<SqlType> {
         let found = self.find_type(&named.name).await?;
         let ty = found.and_then(|found| found.user_type()).map(UserType::ty);
@@ -130,7 +131,7 @@ impl Work<'_> {
         ty.ok_or_else(|| SqlError { position: None, ..named.undefined() })
     }
 
-    /// Makes a type of what `make` says with its oid. The type of its arrays has the next one.
+    /// Creates the type that `make` builds from a new OID. Its array type gets the next OID.
     pub(super) async fn create_made(
         &mut self,
         name: &Name,
@@ -195,14 +196,14 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 0A000 if a column has rows of a table for its values.
+    /// Fails with 0A000 if a column uses the table's row type.
     pub(super) async fn check_rows_unused(&mut self, table: &Table) -> SqlResult<()> {
         let oid = system::row_type(table);
         for user in links::views(&mut self.open.txn, table.place()).await? {
             let open = &mut *self.open;
             let user = open.catalog.table_by_id(&mut open.txn, user).await?;
             let Some(user) = user.filter(|user| user.view.is_none()) else { continue };
-            // PostgreSQL names one of arrays of them first.
+            // PostgreSQL reports an array column first.
             let columns = user.columns.iter().filter(|column| column.ty.holds(oid));
             let first = columns.min_by_key(|column| !matches!(column.ty, SqlType::Array(_)));
             if let Some(column) = first {
@@ -212,7 +213,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The rows of a table have become others: so have the values of columns that are such rows.
+    /// Updates the columns that use a changed table's row type.
     pub(super) async fn renew_rows(&mut self, before: &Table) -> SqlResult<()> {
         let users = links::views(&mut self.open.txn, before.place()).await?;
         if users.is_empty() {
@@ -226,7 +227,7 @@ impl Work<'_> {
         let (SqlType::Composite(old), SqlType::Composite(new)) = (old, new) else {
             return Err(SqlError::internal("rows that are of no composite type"));
         };
-        // They are one type to each other, whatever their fields are: what is the same is kept once.
+        // Type equality ignores fields, but identical definitions are interned.
         if std::ptr::eq(old, new) {
             return Ok(());
         }
@@ -258,7 +259,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The columns that have a type, with their tables; and other types that are made of it.
+    /// Returns the tables, columns and other types that use a type.
     pub(super) async fn users_of_type(
         &mut self,
         ty: UserType,

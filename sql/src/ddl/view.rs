@@ -1,4 +1,4 @@
-//! Views, materialized ones too, and tables that are made of a query.
+//! Views, materialized views and CREATE TABLE AS.
 
 use std::sync::Arc;
 
@@ -73,7 +73,7 @@ impl Run for Refresh {
             let text = format!("\"{}\" is not a materialized view", found.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
-        // While it is written it is a table like others.
+        // Treat the view as an ordinary table while filling it.
         let old = work.begin_change(found.id).await?;
         let Some(definition) = old.view.clone() else {
             return Err(SqlError::internal("a view without a query"));
@@ -90,10 +90,10 @@ impl Run for Refresh {
     }
 }
 
-/// A column of something that is made of a query.
+/// A column derived from a query.
 type Column = (String, SqlType);
 
-/// The columns of a query, the first of them under other names.
+/// Returns a query's columns, renaming the leading ones to `names`.
 fn named(described: &Described, names: &[String], too_many: &str) -> SqlResult<Vec<Column>> {
     if names.len() > described.columns.len() {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, too_many));
@@ -106,7 +106,7 @@ fn named(described: &Described, names: &[String], too_many: &str) -> SqlResult<V
     Ok(described.columns.iter().enumerate().map(column).collect())
 }
 
-/// 42701 for a name that is there twice; 42P16 for a type that no column can have.
+/// Fails with 42701 for a duplicate name or 42P16 for a pseudo-type.
 fn check_columns(columns: &[Column]) -> SqlResult<()> {
     for (at, (name, ty)) in columns.iter().enumerate() {
         if columns[..at].iter().any(|(known, _)| known == name) {
@@ -121,7 +121,7 @@ fn check_columns(columns: &[Column]) -> SqlResult<()> {
     Ok(())
 }
 
-/// 42P16 unless a view's new columns are its old ones with others behind them.
+/// Fails with 42P16 unless the old columns are a prefix of the new ones.
 fn check_replaced(old: &TableDescriptor, columns: &[Column]) -> SqlResult<()> {
     let wrong = |text: String| Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, text));
     if columns.len() < old.columns.len() {
@@ -159,7 +159,7 @@ fn descriptors(columns: &[Column]) -> Vec<ColumnDescriptor> {
 }
 
 impl Work<'_> {
-    /// What a query that gets a name gives, and what it is made of.
+    /// Returns a defining query's columns and dependencies.
     async fn describe(&mut self, query: &Parsed) -> SqlResult<Described> {
         let Statement::Query(query) = &query.statement else {
             return Err(SqlError::internal("one query was expected"));
@@ -178,7 +178,7 @@ impl Work<'_> {
         self.bind_with(&[], bind).await
     }
 
-    /// The notice that a relation exists already; 42P07 if that is not asked for.
+    /// If the relation exists, returns a notice when `skips` and otherwise fails with 42P07.
     async fn skip_existing(
         &mut self,
         name: &Name,
@@ -245,14 +245,14 @@ impl Work<'_> {
         }
         let old = self.begin_change(table).await?;
         check_replaced(&old, &columns)?;
-        // Those of before keep their defaults.
+        // Existing columns keep their defaults.
         let added = descriptors(&columns).into_iter().skip(old.columns.len());
         let table = (*old).clone().with_columns(old.columns.iter().cloned().chain(added).collect());
         self.put_table(&old, TableDescriptor { view: Some(view), ..table })?;
         Ok((tag(), notices))
     }
 
-    /// What can be done through a view; 0A000 if nothing, and it demands something of new rows.
+    /// Determines a view's updatability. Fails with 0A000 for CHECK OPTION on a read-only view.
     async fn writable(&mut self, view: &Table) -> SqlResult<Writable> {
         let writable =
             self.bind_with(&[], |environment| sql_planner::writable(view, environment)).await?;

@@ -1,5 +1,5 @@
-//! ALTER ... CONFIGURE ZONE: what is asked of the ranges of some keys. That changes no table, and holds from the commit on; what
-//! has to move for it does so in its time.
+//! ALTER ... CONFIGURE ZONE. A zone configuration takes effect at commit and changes no descriptor.
+//! Rebalancing follows asynchronously.
 
 use std::ops::Range;
 
@@ -17,17 +17,17 @@ use crate::catalog::comments::{self, Comment, PG_CLASS, PG_DATABASE};
 use crate::catalog::zone::{PARAMETERS, invalid};
 use crate::work::{Work, quote, quoted};
 
-/// Some keys that can have a rule of their own.
+/// A key span that can have its own zone configuration.
 pub(crate) struct Zone {
-    /// What it is called, as ALTER names it.
+    /// The zone's name in ALTER syntax.
     pub(crate) name: String,
     /// The keys.
     pub(crate) span: Range<Bytes>,
-    /// Where the spans begin that it lies in, the widest first.
+    /// Start keys of the enclosing zones, widest first.
     around: Vec<Bytes>,
     /// The OIDs of the object's catalog and of the object.
     object: Option<(u32, u32)>,
-    /// The table, if it is about one.
+    /// The zone's table, if any.
     pub(crate) table: Option<Table>,
 }
 
@@ -147,7 +147,7 @@ pub(super) async fn apply_index_options(work: &mut Work<'_>, id: TableId) -> Sql
     Ok(())
 }
 
-/// 22023 for a number of voters that makes no sense.
+/// Fails with 22023 if the voter count is even or exceeds the replica count.
 fn check_voters(terms: &Terms) -> SqlResult<()> {
     let (what, voters) = match terms.voters {
         Some(voters) if voters > terms.replicas => {
@@ -166,7 +166,7 @@ fn check_voters(terms: &Terms) -> SqlResult<()> {
 }
 
 impl Work<'_> {
-    /// Whose ranges are meant.
+    /// Resolves a statement's target zone.
     pub(crate) async fn zone(&mut self, of: &RangesOf) -> SqlResult<Zone> {
         let (all, data) = (Bytes::new(), Bytes::from(row::database_prefix(self.engine.database)));
         let end = Bytes::from_static(&[0xff]);
@@ -208,12 +208,12 @@ impl Work<'_> {
         })
     }
 
-    /// What is said of the span that begins here.
+    /// Reads the configuration of the zone that begins at `start`.
     pub(crate) async fn rule(&mut self, start: &Bytes) -> SqlResult<Option<Rule>> {
         self.open.txn.rule(start).await.or_sql()
     }
 
-    /// What is asked of the keys around some, and so of them unless they have a rule.
+    /// Returns the configuration inherited from enclosing zones.
     pub(crate) async fn terms_around(&mut self, zone: &Zone) -> SqlResult<Terms> {
         let mut terms = (*self.engine.db.terms()).clone();
         for start in &zone.around {
@@ -224,7 +224,7 @@ impl Work<'_> {
         Ok(terms)
     }
 
-    /// What of this the cluster cannot give now, as far as anybody can say.
+    /// Describes the requirements that the known nodes cannot satisfy.
     pub(crate) async fn unmet(&self, terms: &Terms) -> Option<String> {
         let nodes = self.engine.db.nodes().await.ok()?;
         let places: Vec<_> =

@@ -1,4 +1,5 @@
-//! A node's part in notifications: writes what its transactions say, follows what all say, and removes what is old.
+//! A node's notification service: writes local notifications, follows the cluster's and deletes old
+//! ones.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -17,20 +18,20 @@ use super::log::Log;
 use super::notes::Notes;
 use crate::catalog::{codec, keys};
 
-/// Longest that a commit may take that says something (N3 of `notify`).
+/// Commit time limit for a notifying transaction (N3 of `notify`).
 pub(super) const COMMIT_MAX: Duration = Duration::from_secs(10);
-/// How long rows are kept, and the pause between two looks for older ones.
+/// Row retention, and the interval between sweeps.
 const KEPT: Duration = Duration::from_secs(60);
-/// For how long a node finds rows that were removed, in seconds: one that was cut off for longer ends its listeners (N5 of `notify`).
+/// GC TTL of deleted rows. A node partitioned for longer terminates its listeners (N5 of `notify`).
 const GARBAGE_SECONDS: u64 = 600;
 /// Rows that are removed by one transaction.
 const REMOVED: usize = 500;
-/// Bytes of a row, about.
+/// Target row size in bytes.
 const ROW_BYTES: usize = 1 << 20;
 /// Pause after a failure.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// What a transaction has said, or a part of it.
+/// Some or all of a transaction's notifications.
 #[derive(Clone, PartialEq, Message)]
 struct Row {
     #[prost(int32, tag = "1")]
@@ -47,7 +48,7 @@ struct Said {
     payload: String,
 }
 
-/// What all sessions of a node share of notifications.
+/// Notification state shared by a node's sessions.
 pub(crate) struct Hub {
     db: Db,
     env: Env,
@@ -57,16 +58,16 @@ pub(crate) struct Hub {
 #[derive(Default)]
 struct State {
     log: Log,
-    /// A feed is followed.
+    /// The change feed task is running.
     follows: bool,
-    /// Old rows are looked for.
+    /// The sweep task is running.
     sweeps: bool,
-    /// When this node last had to do with rows.
+    /// When this node last used notifications.
     used: Duration,
 }
 
 impl Hub {
-    /// Nobody listens yet.
+    /// Creates a hub without listeners.
     pub(crate) fn new(db: Db, env: Env) -> Arc<Hub> {
         Arc::new(Hub { db, env, state: Mutex::default() })
     }
@@ -76,24 +77,24 @@ impl Hub {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What sessions are told goes through here.
+    /// Runs `work` with the delivery log locked.
     pub(super) fn log<T>(&self, work: impl FnOnce(&mut Log) -> T) -> T {
         work(&mut self.state().log)
     }
 
-    /// Which part is full of the room for what sessions still have to be told.
+    /// Returns the fraction of the delivery queue in use.
     pub(crate) fn fullness(&self) -> f64 {
         self.log(|log| log.fullness())
     }
 
-    /// A listener, and what wakes it.
+    /// Registers a listener and returns its ID and wakeup signal.
     pub(super) fn enter(&self) -> (u64, Arc<Notify>) {
         let wake = Arc::<Notify>::default();
         (self.log(|log| log.enter(wake.clone())), wake)
     }
 
-    /// A listener is given all of these channels that is committed after this has returned, and nothing that was committed before it
-    /// was called (N2 of `notify`).
+    /// Subscribes to channels. The listener receives every notification committed after this
+    /// returns, and none committed before the call (N2 of `notify`).
     pub(super) async fn listen(
         self: &Arc<Self>,
         id: u64,
@@ -113,7 +114,7 @@ impl Hub {
         if self.env.mutation(Mutant::ListensTooLate) {
             return Ok(());
         }
-        // A read: who commits later does so above it.
+        // This read pushes later commits above `since`.
         let (start, end) = span_from(since);
         let from = since.prev().unwrap_or(since);
         let mut feed = self.db.subscribe(start..end, from, FeedOptions::default());
@@ -123,7 +124,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Writes what a transaction says, which is about to commit (N1 of `notify`).
+    /// Writes notifications in their transaction, just before its commit (N1 of `notify`).
     pub(super) async fn write(
         self: &Arc<Self>,
         txn: &mut Txn,
@@ -146,7 +147,7 @@ impl Hub {
             }
         }
         if part > 0 {
-            // Behind whoever was heard of, however long ago the transaction has begun.
+            // Commit after all notifications received so far, however old the transaction is.
             txn.commit_after(now);
             txn.commit_before(CommitDeadline::new(now.saturating_add(COMMIT_MAX)));
             self.keep_clean();
@@ -154,7 +155,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Tells the node's sessions what is said anywhere, as long as one listens.
+    /// Feeds the cluster's notifications into the log while it has listeners.
     async fn follow(self: Arc<Self>, from: Timestamp) {
         let (start, end) = span_from(from);
         let mut feed = self.db.subscribe(start..end, from, FeedOptions::default());
@@ -164,7 +165,7 @@ impl Hub {
                 let mut state = self.state();
                 match &portion {
                     Ok(portion) => state.log.hear(notifications(portion), portion.resolved),
-                    // Some of it is gone, and nobody knows whose.
+                    // Notifications were garbage-collected, and any listener may have missed some.
                     Err(TxnError::TooOld) => state.log.lose_all(),
                     Err(error) => tracing::debug!(%error, "notifications are late"),
                 }
@@ -180,7 +181,7 @@ impl Hub {
         }
     }
 
-    /// Rows are written or read here: sees to it that old ones go.
+    /// Records activity and starts the sweep task if needed.
     fn keep_clean(self: &Arc<Self>) {
         let mut state = self.state();
         state.used = self.env.clock.monotonic();
@@ -189,14 +190,14 @@ impl Hub {
         }
     }
 
-    /// Removes old rows, whoever wrote them, until none can be left of this node's.
+    /// Deletes old rows from all nodes, until none of this node's can remain.
     async fn sweep(self: Arc<Self>) {
         let mut is_bounded = false;
         loop {
             is_bounded = is_bounded || self.bound_garbage().await.is_ok();
             self.env.clock.sleep(KEPT).await;
             let began = self.env.clock.monotonic();
-            // Without an answer there is the next time.
+            // The next sweep retries on failure.
             let is_clean = self.remove().await.is_ok();
             let mut state = self.state();
             if is_clean && state.log.is_empty() && state.used + KEPT + COMMIT_MAX < began {
@@ -206,7 +207,7 @@ impl Hub {
         }
     }
 
-    /// Sees to it that what was removed is garbage sooner than the catalog's past, by a rule of its own. An operator may have made another.
+    /// Gives notifications a shorter GC TTL than the catalog, unless an operator has set one.
     async fn bound_garbage(&self) -> Result<(), TxnError> {
         self.db
             .run(TxnOptions::default(), |txn| {
@@ -242,12 +243,12 @@ impl Hub {
     }
 }
 
-/// The rows that may be committed after a time.
+/// Returns the span of rows that can commit after `ts`.
 fn span_from(ts: Timestamp) -> (bytes::Bytes, bytes::Bytes) {
     keys::notes_since(ts.saturating_sub(COMMIT_MAX).wall_ms())
 }
 
-/// What the rows of a portion say. Who removes them says nothing.
+/// Decodes a feed batch, ignoring deletions.
 fn notifications(portion: &Portion) -> impl Iterator<Item = (Timestamp, Notification)> {
     let said = |change: &Change| {
         let ts = Timestamp::from_raw(change.ts);

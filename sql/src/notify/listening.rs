@@ -1,4 +1,4 @@
-//! The channels on which a session listens, and what it is to be told.
+//! A session's channel subscriptions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,12 +14,12 @@ use super::Notification;
 use super::hub::Hub;
 use super::notes::Notes;
 
-/// Channels of a session.
+/// Maximum channels per session.
 const CHANNELS_MAX: usize = 10_000;
-/// Longest that a session waits for what it has said itself (N4 of `notify`).
+/// Maximum wait for a session's own notifications (N4 of `notify`).
 const OWN: Duration = Duration::from_secs(1);
 
-/// A session's place in the node's log, as long as it listens.
+/// A listening session's registration in the node's log.
 struct Ear {
     hub: Arc<Hub>,
     id: u64,
@@ -32,19 +32,19 @@ impl Drop for Ear {
     }
 }
 
-/// On what a session listens.
+/// A session's subscriptions.
 #[derive(Default)]
 pub(crate) struct Listening {
     database: DatabaseId,
     ear: Option<Ear>,
     channels: BTreeSet<String>,
-    /// On what it will listen if the transaction commits that is about to. It hears already.
+    /// The channels after the pending commit. They are already subscribed.
     planned: Option<BTreeSet<String>>,
-    /// When it has said something last that it may hear itself.
+    /// Commit timestamp of the session's last notification to itself.
     said: Option<Timestamp>,
 }
 
-/// What the cluster knows a database's channel by. No name has a zero byte.
+/// Returns a channel's cluster-wide name. Names never contain a zero byte.
 fn in_cluster(database: DatabaseId, channel: &str) -> String {
     match database {
         DatabaseId::FIRST => channel.to_owned(),
@@ -53,17 +53,17 @@ fn in_cluster(database: DatabaseId, channel: &str) -> String {
 }
 
 impl Listening {
-    /// On nothing yet, of a session in a database: each has channels of its own.
+    /// Creates an empty subscription set. Channels are per database.
     pub(crate) fn new(database: DatabaseId) -> Self {
         Listening { database, ..Listening::default() }
     }
 
-    /// The channels, in their order.
+    /// Returns the subscribed channels.
     pub(crate) fn channels(&self) -> &BTreeSet<String> {
         &self.channels
     }
 
-    /// A transaction is about to commit: writes what it says, and hears what is said from here on on its new channels.
+    /// Before a commit, writes its notifications and subscribes to its new channels.
     pub(crate) async fn prepare(
         &mut self,
         hub: &Arc<Hub>,
@@ -89,7 +89,7 @@ impl Listening {
         hub.write(txn, pid, notes, named).await
     }
 
-    /// The transaction has committed, then: what it has said is to be heard before the client goes on, if the session listens.
+    /// Records a commit whose notifications the session itself must await.
     pub(crate) fn committed(&mut self, ts: Timestamp, notes: &Notes) {
         let planned = self.planned.as_ref().unwrap_or(&self.channels);
         if notes.said().any(|said| planned.contains(&said.0)) {
@@ -97,7 +97,7 @@ impl Listening {
         }
     }
 
-    /// The transaction has ended, so or so.
+    /// Applies or discards the transaction's subscription changes.
     pub(crate) fn end(&mut self, committed: bool) {
         let Some(planned) = self.planned.take() else { return };
         let (stay, go) = match committed {
@@ -114,7 +114,7 @@ impl Listening {
         }
     }
 
-    /// Why the session has to end, if something would be missing for it (N5 of `notify`).
+    /// Returns a termination error if the session missed notifications (N5 of `notify`).
     pub(crate) fn lost(&self) -> Option<SqlError> {
         let ear = self.ear.as_ref()?;
         if ear.hub.log(|log| log.has(ear.id)) {
@@ -126,7 +126,7 @@ impl Listening {
         Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
     }
 
-    /// Waits until what the session has said itself was heard, too.
+    /// Waits for the session's own notifications to arrive.
     pub(crate) async fn settled(&mut self, clock: &Clock) {
         let (Some(said), Some(ear)) = (self.said.take(), &self.ear) else { return };
         let heard = async {
@@ -134,11 +134,11 @@ impl Listening {
                 ear.wake.notified().await;
             }
         };
-        // If not in time, then later.
+        // After a timeout, they are delivered later.
         let _ = clock.timeout(OWN, heard).await;
     }
 
-    /// The next that the client is to be told.
+    /// Returns the next notification for the client.
     pub(crate) fn next(&self) -> Option<Notification> {
         let ear = self.ear.as_ref()?;
         let mut next = ear.hub.log(|log| log.next(ear.id))?;
@@ -146,7 +146,7 @@ impl Listening {
         Some(next)
     }
 
-    /// Told when there may be more; none if the session does not listen.
+    /// Returns the wakeup signal, if the session is listening.
     pub(crate) fn wake(&self) -> Option<Arc<Notify>> {
         self.ear.as_ref().map(|ear| ear.wake.clone())
     }

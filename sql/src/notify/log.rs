@@ -1,5 +1,5 @@
-//! What a node has heard, as long as one of its sessions still has to be told; and who listens on what. Each notification is kept
-//! once, however many listen.
+//! A node's subscriptions and undelivered notifications. Each notification is stored once for all
+//! listeners.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use txn::Timestamp;
 
 use super::Notification;
 
-/// Bytes that are kept. Who still has to be told of the oldest when there are more is lost (N5 of `notify`).
+/// Log size limit. Beyond it, the slowest listeners are evicted (N5 of `notify`).
 const KEPT_BYTES: usize = 64 << 20;
 
 /// A notification, and when it was committed.
@@ -19,31 +19,31 @@ struct Heard {
 }
 
 struct Listener {
-    /// What stands before this was looked at.
+    /// The next log position to examine.
     next: u64,
-    /// Told when there is something to look at.
+    /// Signalled when a notification is available.
     wake: Arc<Notify>,
-    /// It is told, too, when everything up to here was heard.
+    /// Also signal when the resolved timestamp reaches this.
     awaits: Option<Timestamp>,
 }
 
-/// What was heard.
+/// The log of received notifications.
 #[derive(Default)]
 pub(super) struct Log {
     heard: VecDeque<Heard>,
-    /// The number of the first of them.
+    /// Position of the first retained entry.
     first: u64,
     bytes: usize,
     listeners: BTreeMap<u64, Listener>,
     last_listener: u64,
-    /// Since when who listens on what.
+    /// Subscription timestamps, by channel and listener.
     channels: BTreeMap<String, BTreeMap<u64, Timestamp>>,
-    /// Everything up to here was heard.
+    /// All notifications up to this timestamp have arrived.
     resolved: Timestamp,
 }
 
 impl Log {
-    /// A listener without a channel.
+    /// Registers a listener with no channels.
     pub(super) fn enter(&mut self, wake: Arc<Notify>) -> u64 {
         self.last_listener += 1;
         let listener = Listener { next: self.end(), wake, awaits: None };
@@ -51,7 +51,7 @@ impl Log {
         self.last_listener
     }
 
-    /// A listener is no more.
+    /// Unregisters a listener.
     pub(super) fn leave(&mut self, id: u64) {
         if let Some(listener) = self.listeners.remove(&id) {
             listener.wake.notify_one();
@@ -63,7 +63,7 @@ impl Log {
         self.forget();
     }
 
-    /// True iff it has not left, and was not lost.
+    /// Returns whether a listener is still registered.
     pub(super) fn has(&self, id: u64) -> bool {
         self.listeners.contains_key(&id)
     }
@@ -76,14 +76,14 @@ impl Log {
         self.resolved
     }
 
-    /// It is given what is committed on a channel later than this.
+    /// Subscribes a listener to commits on `channel` after `since`.
     pub(super) fn listen(&mut self, id: u64, channel: &str, since: Timestamp) {
         if self.has(id) {
             self.channels.entry(channel.to_owned()).or_default().entry(id).or_insert(since);
         }
     }
 
-    /// It is given nothing more of a channel.
+    /// Unsubscribes a listener from `channel`.
     pub(super) fn unlisten(&mut self, id: u64, channel: &str) {
         if let Some(listeners) = self.channels.get_mut(channel) {
             listeners.remove(&id);
@@ -102,7 +102,7 @@ impl Log {
         since.is_some_and(|since| *since < heard.ts)
     }
 
-    /// Takes what was heard, in its order, and up to when that is all.
+    /// Appends ordered notifications and advances the resolved timestamp.
     pub(super) fn hear(
         &mut self,
         notifications: impl Iterator<Item = (Timestamp, Notification)>,
@@ -133,7 +133,7 @@ impl Log {
         }
     }
 
-    /// Forgets what everybody was told, and loses who would have to be told of too much.
+    /// Discards delivered entries and evicts listeners that are too far behind.
     fn forget(&mut self) {
         loop {
             let least = self.listeners.values().map(|listener| listener.next).min();
@@ -151,7 +151,7 @@ impl Log {
         }
     }
 
-    /// Something would be missing for them.
+    /// Evicts listeners that would miss notifications.
     fn lose(&mut self, is_lost: impl Fn(&Listener) -> bool) {
         for (_, listener) in self.listeners.extract_if(.., |_, listener| is_lost(listener)) {
             listener.wake.notify_one();
@@ -163,13 +163,13 @@ impl Log {
         });
     }
 
-    /// The same for all.
+    /// Evicts all listeners.
     pub(super) fn lose_all(&mut self) {
         self.lose(|_| true);
         self.forget();
     }
 
-    /// The next that a listener is to be told.
+    /// Returns a listener's next notification.
     pub(super) fn next(&mut self, id: u64) -> Option<Notification> {
         let mut next = self.listeners.get(&id)?.next;
         let mut found = None;
@@ -186,7 +186,7 @@ impl Log {
         found
     }
 
-    /// True iff everything up to a time was heard, or never will be by this listener; if not, it is told when it was.
+    /// Returns true if `ts` is resolved or the listener is gone. Otherwise schedules a wakeup.
     pub(super) fn has_heard(&mut self, id: u64, ts: Timestamp) -> bool {
         match self.listeners.get_mut(&id) {
             Some(listener) if self.resolved < ts => {
@@ -197,7 +197,7 @@ impl Log {
         }
     }
 
-    /// Which part of what may be kept is.
+    /// Returns the fraction of the size limit in use.
     pub(super) fn fullness(&self) -> f64 {
         self.bytes as f64 / KEPT_BYTES as f64
     }

@@ -1,25 +1,26 @@
-//! LISTEN and NOTIFY, between the sessions of all nodes.
+//! Cluster-wide LISTEN and NOTIFY.
 //!
-//! Promise: whoever listens on a channel is given each notification of it once, in the order of the commits, which is the same for
-//! all; if its transaction was committed, and never else. It does not matter on which nodes the two are.
+//! A listener on any node receives each committed notification on its channels exactly once, and no
+//! uncommitted one. All listeners see the same commit order.
 //!
 //! ```text
-//!  NOTIFY, pg_notify ─▶ notes (of the transaction) ─ commit ─▶ rows of the system range
-//!                                                              │ a feed of each node on which somebody listens
-//!  client ◀─ between its transactions ◀─ listening (of the session) ◀─ log (of the node)
+//!  NOTIFY, pg_notify ─▶ notes (per transaction) ─ commit ─▶ rows in the system range
+//!                                                              │ one feed per listening node
+//!  client ◀─ between transactions ◀─ listening (per session) ◀─ log (per node)
 //! ```
 //!
-//! - N1. What is said is written by the transaction that says it, so that it is there if and only if that has committed.
-//! - N2. A session that begins to listen first sees to it that nothing is committed any more up to then: what comes later is given
-//!   to it, however long ago its transaction began.
-//! - N3. A row's key has the time at which its commit began, and the commit happens within [`hub::COMMIT_MAX`] of that. So a node reads
-//!   the rows of the last seconds, and not all that there are.
-//! - N4. A client is told of what its session has said itself before it hears that it can go on, as by PostgreSQL: psql and others look then,
-//!   and not again until they have asked something else.
-//! - N5. Who falls so far behind that something would be left out is ended instead.
+//! - N1. The notifying transaction writes the notification, so it exists exactly if that commits.
+//! - N2. LISTEN first prevents further commits at or below its timestamp. The session receives all
+//!   later commits, however old their transactions are.
+//! - N3. A row's key holds the time its commit began, and the commit completes within
+//!   [`hub::COMMIT_MAX`]. Nodes therefore scan only recent rows.
+//! - N4. As in PostgreSQL, a client receives its own notifications before ReadyForQuery. Clients
+//!   such as psql do not check again until the next query.
+//! - N5. A session that falls far enough behind to miss a notification is terminated.
 //!
-//! Rows go after a minute ([`hub`]). What they were is kept for ten more, so that a node that was cut off for longer finds them: they are a
-//! range of their own, whose garbage goes sooner than the catalog's.
+//! Rows are deleted after a minute ([`hub`]). Their MVCC history is kept for ten more, so a
+//! partitioned node can catch up. They have their own range, with a shorter GC TTL than the
+//! catalog.
 
 mod hub;
 mod listening;
@@ -30,19 +31,19 @@ pub(crate) use hub::Hub;
 pub(crate) use listening::Listening;
 pub(crate) use notes::Notes;
 
-/// What a session is told.
+/// A notification delivered to a session.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Notification {
-    /// The number of the connection that has said it.
+    /// The sender's connection ID.
     pub pid: i32,
-    /// On which channel.
+    /// The channel name.
     pub channel: String,
-    /// What it says.
+    /// The payload text.
     pub payload: String,
 }
 
 impl Notification {
-    /// About the bytes that it takes.
+    /// Returns the approximate size in memory.
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.channel.len() + self.payload.len()
     }

@@ -1,4 +1,4 @@
-//! What a transaction says, and on what its session listens from then on: both count when it commits.
+//! A transaction's NOTIFY, LISTEN and UNLISTEN actions, which take effect at commit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -6,24 +6,24 @@ use std::sync::Arc;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::{Memory, Reservation};
 
-/// A channel's name is shorter, in bytes, as all names are.
+/// Exclusive limit on a channel name's bytes, as for all names.
 const CHANNEL_BYTES: usize = 64;
-/// What is said is shorter.
+/// Exclusive limit on a payload's bytes.
 const PAYLOAD_BYTES: usize = 8_000;
-/// What a step takes beside its texts: it is in a list, and in a set.
+/// Overhead per action for its list and set entries.
 const STEP_BYTES: usize = 160;
 
-/// A channel, and what is said on it.
+/// A channel and payload.
 pub(super) type Said = Arc<(String, String)>;
 
 enum Step {
     Say(Said),
     Listen(String),
-    /// None is all.
+    /// `None` means all channels.
     Unlisten(Option<String>),
 }
 
-/// What a transaction says, in its order; each thing once.
+/// A transaction's actions in order, with duplicate notifications removed.
 #[derive(Default)]
 pub(crate) struct Notes {
     steps: Vec<Step>,
@@ -31,7 +31,7 @@ pub(crate) struct Notes {
     held: Option<Reservation>,
 }
 
-/// 22023 if it cannot be said.
+/// Fails with 22023 for an invalid channel or payload length.
 fn check(channel: &str, payload: &str) -> SqlResult<()> {
     let text = match (channel.len(), payload.len()) {
         (0, _) => "channel name cannot be empty",
@@ -50,7 +50,7 @@ impl Notes {
         Ok(())
     }
 
-    /// Says something, unless the transaction has said the same already.
+    /// Queues a notification unless it is a duplicate.
     pub(crate) fn say(
         &mut self,
         memory: &Memory,
@@ -67,28 +67,28 @@ impl Notes {
         Ok(())
     }
 
-    /// Says what others have said.
+    /// Queues the notifications from `others`.
     pub(crate) fn join(&mut self, memory: &Memory, others: &Notes) -> SqlResult<()> {
         let mut said = others.said();
         said.try_for_each(|said| self.say(memory, said.0.clone(), said.1.clone()))
     }
 
-    /// The session listens on a channel.
+    /// Queues a LISTEN.
     pub(crate) fn listen(&mut self, memory: &Memory, channel: String) -> SqlResult<()> {
         self.push(memory, Step::Listen(channel))
     }
 
-    /// The session listens on a channel no more; none is all.
+    /// Queues an UNLISTEN. `None` means all channels.
     pub(crate) fn unlisten(&mut self, memory: &Memory, channel: Option<String>) -> SqlResult<()> {
         self.push(memory, Step::Unlisten(channel))
     }
 
-    /// How many steps there are: a place to go back to.
+    /// Returns the action count, for use as a savepoint.
     pub(crate) fn len(&self) -> usize {
         self.steps.len()
     }
 
-    /// Goes back to where there were so many steps.
+    /// Rolls back to the first `len` actions.
     pub(crate) fn truncate(&mut self, len: usize) {
         for step in self.steps.drain(len.min(self.steps.len())..) {
             if let Step::Say(said) = &step {
@@ -100,12 +100,12 @@ impl Notes {
         }
     }
 
-    /// True iff nothing is said, and nobody listens on anything else than before.
+    /// Returns whether no action is queued.
     pub(crate) fn is_empty(&self) -> bool {
         self.steps.is_empty()
     }
 
-    /// All that is said.
+    /// Returns the queued notifications.
     pub(super) fn said(&self) -> impl Iterator<Item = &Said> {
         self.steps.iter().filter_map(|step| match step {
             Step::Say(said) => Some(said),
@@ -113,7 +113,7 @@ impl Notes {
         })
     }
 
-    /// On what the session listens when the transaction has committed, if it listened on these before.
+    /// Applies the queued subscription changes to `before`.
     pub(super) fn channels(&self, before: &BTreeSet<String>) -> BTreeSet<String> {
         let mut channels = before.clone();
         for step in &self.steps {

@@ -1,4 +1,4 @@
-//! A sink between a statement and the client's.
+//! A result sink that buffers rows.
 
 use futures::future::BoxFuture;
 use sql_exec::sink::{Notice, ResultSink};
@@ -8,7 +8,7 @@ use sql_values::types::{Datum, TextStyle};
 
 use super::kept::{KEPT_BYTES_MAX, Kept};
 
-/// Keeps the rows of a statement that are asked for in portions, as another sink is to show them.
+/// Buffers a statement's rows for a client that fetches them in batches.
 pub(super) struct Buffer<'a> {
     pub(super) sink: &'a mut dyn ResultSink,
     pub(super) rows: Kept,
@@ -17,7 +17,7 @@ pub(super) struct Buffer<'a> {
 
 impl ResultSink for Buffer<'_> {
     fn columns(&mut self, columns: &[OutputColumn]) -> SqlResult<()> {
-        // It knows from then on which of them are binary.
+        // The client's sink uses this call to determine which columns are binary.
         self.sink.columns(columns)
     }
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {

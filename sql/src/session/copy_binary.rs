@@ -1,14 +1,14 @@
-//! COPY's binary form: a header, rows as a count of values with each one's length before it, and a mark at the end.
+//! COPY's binary format: a header, rows of a field count and length-prefixed values, and a trailer.
 
 use bytes::{Buf, BufMut, BytesMut};
 use sql_exec::Row;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
 
-/// What every such text begins with.
+/// The file signature.
 const SIGNATURE: &[u8] = b"PGCOPY\n\xff\r\n\0";
 
-/// About how much larger values are than their bytes: elements of arrays are.
+/// Estimated ratio of decoded to encoded size, based on array elements.
 pub(super) const GROWTH: usize = 8;
 
 fn wrong(text: impl Into<String>) -> SqlError {
@@ -23,7 +23,7 @@ pub(super) fn header() -> BytesMut {
     out
 }
 
-/// A row.
+/// Encodes a row.
 pub(super) fn row(row: &[Datum], types: &[SqlType]) -> BytesMut {
     let mut out = BytesMut::new();
     out.put_i16(row.len() as i16);
@@ -41,24 +41,24 @@ pub(super) fn row(row: &[Datum], types: &[SqlType]) -> BytesMut {
     out
 }
 
-/// The mark at the end.
+/// Encodes the trailer.
 pub(super) fn end() -> BytesMut {
     let mut out = BytesMut::new();
     out.put_i16(-1);
     out
 }
 
-/// What comes next in the data.
+/// The result of decoding the next item.
 pub(super) enum Next {
-    /// Not all of it is there yet.
+    /// More input is needed.
     Part,
     /// A row, and how many bytes it has.
     Row(Row, usize),
-    /// The end.
+    /// The trailer.
     End,
 }
 
-/// The bytes of the header, if it is there.
+/// Returns the header's length, or `None` if it is incomplete.
 pub(super) fn read_header(data: &[u8]) -> SqlResult<Option<usize>> {
     let part = data.len().min(SIGNATURE.len());
     if data[..part] != SIGNATURE[..part] {
@@ -76,7 +76,7 @@ pub(super) fn read_header(data: &[u8]) -> SqlResult<Option<usize>> {
     Ok((length <= data.len()).then_some(length))
 }
 
-/// Reads a row of these types, after its bytes are counted.
+/// Decodes a row after accounting for its memory through `count`.
 pub(super) fn read_row(
     data: &[u8],
     types: &[SqlType],

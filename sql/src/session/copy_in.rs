@@ -1,10 +1,10 @@
-//! COPY FROM STDIN: data as it comes, cut into lines, each a row of an INSERT.
+//! COPY FROM STDIN: splits incoming data into lines and inserts them as rows.
 //!
-//! Rows are inserted in portions of a bounded size while the data arrives, however it is cut into messages, all in the
-//! statement's transaction; the first line that does not fit names itself in the error. COPY is never run again by
-//! itself: its data is gone.
+//! Rows are inserted in bounded batches in the statement's transaction, regardless of message
+//! boundaries. Errors identify the first invalid line. COPY is never retried, because its data is
+//! not retained.
 //!
-//! - C1. Each line up to the end of the data is a row by the time that the client hears how many there were.
+//! - C1. Every line is inserted before the client receives the row count.
 
 mod decode;
 mod diagnosis;
@@ -44,11 +44,11 @@ pub(super) struct CopyIn {
     /// Its columns' names and types.
     names: Vec<String>,
     types: Vec<SqlType>,
-    /// Of each column, whether the text of NULL is data, and whether it is NULL in quotes as well.
+    /// FORCE_NOT_NULL and FORCE_NULL flags per column.
     never_null: Vec<bool>,
     null_in_quotes: Vec<bool>,
     plan: Arc<Plan>,
-    /// WHERE: a query that has a row iff the values that are its parameters are taken.
+    /// The WHERE clause, as a query that returns a row if its parameters qualify.
     condition: Option<Arc<Plan>>,
     dialect: Dialect,
     format: TextFormat,
@@ -57,17 +57,17 @@ pub(super) struct CopyIn {
     /// The first row began with a byte order mark, which became part of its first value.
     stored_bom: bool,
     line: u64,
-    /// Read and not yet inserted: the rows and their lines, and the bytes of those.
+    /// Decoded rows awaiting insertion, with their source lines and total size.
     waiting: Vec<Row>,
     waiting_lines: Vec<Line>,
     waiting_bytes: usize,
     rows: u64,
-    /// Of the binary form, the header has been read.
+    /// The binary header has been read.
     has_header: bool,
     ended: bool,
     /// The implicit transaction ends with it.
     last: bool,
-    /// For the buffer, and for what its lines are read into.
+    /// Memory for the buffer and decoded rows.
     memory: Pool,
     held: Reservation,
     counted: usize,
@@ -84,7 +84,7 @@ fn quote_name(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
-/// Columns as SQL.
+/// Formats a quoted column list.
 pub(super) fn quote_names(names: &[String]) -> String {
     names.iter().map(|name| quote_name(name)).collect::<Vec<_>>().join(", ")
 }
@@ -124,7 +124,7 @@ impl Work<'_> {
         Ok((target, names, chosen.iter().map(|column| column.ty).collect()))
     }
 
-    /// The plan of a statement that a COPY is made of.
+    /// Plans one of COPY's internal statements.
     pub(super) async fn copy_plan(
         &mut self,
         text: &str,
@@ -138,7 +138,7 @@ impl Work<'_> {
         }
     }
 
-    /// Which of the columns an option is about.
+    /// Flags the columns that an option applies to.
     pub(super) async fn copy_columns(
         &mut self,
         table: Option<&parse::Name>,
@@ -152,7 +152,7 @@ impl Work<'_> {
             Some(CopyColumns::These(about)) => about,
         };
         if let Some(table) = table {
-            // For the errors of columns that are not there.
+            // Report unknown columns.
             self.copy_target(table, about).await?;
         }
         if let Some(missing) = about.iter().find(|column| !names.contains(column)) {
@@ -172,7 +172,7 @@ impl Work<'_> {
 }
 
 impl Session {
-    /// Makes ready for data.
+    /// Starts a COPY FROM.
     pub(super) async fn begin_copy(&mut self, copy: &Copy, mode: Mode<'_>) -> SqlResult<Step> {
         let dialect = Dialect::new(&copy.options, true)?;
         let CopySource::Table { name, columns } = &copy.source else {
@@ -188,7 +188,7 @@ impl Session {
         let null_in_quotes = work.copy_columns(Some(name), &names, "FORCE_NULL", about).await?;
         let slots: Vec<_> = (1..=types.len()).map(|number| format!("${number}")).collect();
         let columns = quote_names(&names);
-        // COPY's values count in identity columns too.
+        // COPY may supply values for identity columns.
         let overriding = "overriding system value";
         let text = match slots.join(", ") {
             row if row.is_empty() => format!("insert into {target} default values"),
@@ -246,14 +246,14 @@ impl Session {
         Ok(Step::CopyIn { format, columns })
     }
 
-    /// Data of the COPY that is under way.
+    /// Processes a chunk of COPY data.
     pub async fn copy_data(&mut self, data: &[u8]) -> SqlResult<()> {
         let result = self.take_data(data, false).await;
         result.map_err(|error| self.failed(error))
     }
 
     async fn take_data(&mut self, data: &[u8], end: bool) -> SqlResult<()> {
-        // S1: dropped here, the COPY is gone and its transaction fails with the cancellation.
+        // If this future is dropped, the COPY ends and cancellation fails the transaction (S1).
         let Some(mut copy) = self.copy.take() else {
             let text = "no COPY is under way";
             return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, text));
@@ -265,7 +265,7 @@ impl Session {
                 true => copy.read_rows(end),
                 false => copy.read_lines(end),
             };
-            // The lines before one that cannot be read come first.
+            // Insert the preceding lines before reporting an unreadable one.
             if end && self.engine.env.mutation(Mutant::CopyLosesItsEnd) {
                 copy.rows += std::mem::take(&mut copy.waiting).len() as u64;
             }
@@ -308,7 +308,7 @@ impl Session {
         work.settle_portion(&copy.plan).await
     }
 
-    /// The end of the data: finishes the COPY, and goes on with what follows it in the text.
+    /// Finishes the COPY and runs the query's remaining statements.
     pub async fn copy_done(&mut self, sink: &mut dyn ResultSink) -> SqlResult<Step> {
         match self.finish_copy(sink).await {
             Ok(()) => Box::pin(self.run_queue(sink)).await,
@@ -330,7 +330,7 @@ impl Session {
             sink.notice(SqlError::new(SqlState("01000"), text).hint(diagnosis::BOM_HINT))?;
         }
         if copy.rows == 0 {
-            // Triggers of the statement are fired without rows too.
+            // Statement triggers fire even without rows.
             let none = self.work()?.run_each(&copy.plan, &[]).await;
             none.map_err(|(_, error)| error)?;
         }
@@ -347,7 +347,7 @@ impl Session {
         Ok(())
     }
 
-    /// The client gives the COPY up. Returns what to report.
+    /// Aborts the COPY at the client's request. Returns the error to report.
     pub fn copy_fail(&mut self, why: SqlError) -> SqlError {
         self.queue = Script::empty();
         self.failed(why)

@@ -1,4 +1,4 @@
-//! COPY's lines: how values are written in them.
+//! COPY's text and CSV formats.
 
 use std::iter::Peekable;
 use std::str::Bytes;
@@ -8,10 +8,10 @@ use sql_values::encoding::Encoding;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::checked_text;
 
-/// How values are told apart.
+/// COPY format options.
 #[derive(Clone, Debug)]
 pub(super) struct Dialect {
-    /// No lines at all, but `copy_binary`'s form.
+    /// Use `copy_binary` instead of lines.
     pub(super) binary: bool,
     pub(super) csv: bool,
     pub(super) delimiter: char,
@@ -19,12 +19,12 @@ pub(super) struct Dialect {
     pub(super) quote: char,
     pub(super) escape: char,
     pub(super) header: CopyHeader,
-    /// In all that can be converted, a byte that looks like one of ASCII is one: lines are found before they are.
+    /// All supported encodings are ASCII-safe, so lines are split before conversion.
     pub(super) encoding: Encoding,
 }
 
 impl Dialect {
-    /// From COPY's options, of FROM or of TO.
+    /// Builds the format from COPY FROM or COPY TO options.
     pub(super) fn new(options: &CopyOptions, from: bool) -> SqlResult<Dialect> {
         let csv = match options.format.as_deref() {
             None | Some("text" | "binary") => false,

@@ -39,7 +39,7 @@ impl Session {
                     return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text)
                         .hint("Try the COPY (SELECT ...) TO variant."));
                 }
-                // Rows of tables below it are not its own.
+                // Exclude descendants' rows.
                 let text = format!("select {} from only {target}", quote_names(&names));
                 work.copy_plan(&text, &[]).await?
             }
@@ -80,7 +80,7 @@ struct Lines<'a> {
     dialect: Dialect,
     format: TextFormat,
     types: Vec<SqlType>,
-    /// Which columns have quotes whether they need them or not.
+    /// FORCE_QUOTE flags per column.
     quoted: Vec<bool>,
     rows: u64,
     /// The header of the binary format, until it has been sent.

@@ -1,9 +1,9 @@
-//! Cursors: DECLARE, FETCH, MOVE, and what becomes of them when a transaction writes, goes back or ends.
+//! DECLARE, FETCH and MOVE, and cursor handling on writes, rollbacks and commits.
 //!
-//! A cursor gives the rows that there were when it was declared. They are read as they are asked for, until the
-//! transaction writes: before that the rest is read ahead ([`Session::read_ahead`]). A cursor WITH HOLD is read to its end
-//! by the commit. What is kept has a bound for all cursors of a session ([`KEPT_BYTES_MAX`]): beyond it a cursor ends with
-//! 53200 where its rows end.
+//! A cursor returns the rows as of its declaration. It reads lazily, but buffers the rest before
+//! the transaction writes ([`Session::read_ahead`]) or, WITH HOLD, commits. A session's cursors
+//! share one buffer limit ([`KEPT_BYTES_MAX`]). A cursor that exceeds it fails with 53200 after its
+//! buffered rows.
 //!
 //! [`KEPT_BYTES_MAX`]: super::kept::KEPT_BYTES_MAX
 
@@ -64,7 +64,7 @@ impl Session {
         Ok("DECLARE CURSOR".into())
     }
 
-    /// FETCH and MOVE. A number of rows is the last step's, as in PostgreSQL.
+    /// Runs FETCH or MOVE. As in PostgreSQL, the row count covers only the last movement.
     pub(super) async fn fetch_cursor(
         &mut self,
         name: &str,
@@ -141,13 +141,13 @@ impl Session {
         }
     }
 
-    /// Before the transaction writes: reads the rows of open cursors, which must not see it. What goes wrong with a
-    /// cursor is told to whoever fetches from it.
+    /// Buffers open cursors before a write that they must not see. Their errors are deferred to
+    /// FETCH.
     pub(super) async fn read_ahead(&mut self) -> SqlResult<()> {
         self.read_ahead_but(None).await
     }
 
-    /// As [`Session::read_ahead`], but for one that is about to begin.
+    /// Like [`Session::read_ahead`], but skips the portal that is about to start.
     pub(super) async fn read_ahead_but(&mut self, but: Option<&str>) -> SqlResult<()> {
         let open = self.portals.iter().filter(|(name, portal)| {
             portal.is_open_query() && but.is_none_or(|but| but != name.as_str())
@@ -176,7 +176,7 @@ impl Session {
         Ok(())
     }
 
-    /// Before a commit: reads the rows of the cursors WITH HOLD that were declared in the transaction.
+    /// Buffers the transaction's new WITH HOLD cursors before its commit.
     pub(super) async fn read_held(&mut self) -> SqlResult<()> {
         let fresh = |portal: &Portal| portal.hold && !portal.held && !portal.is_broken();
         let found = self.portals.iter().filter(|(_, portal)| fresh(portal));
@@ -193,7 +193,7 @@ impl Session {
         Ok(())
     }
 
-    /// The transaction has ended: cursors that are held stay.
+    /// Closes all but held cursors at the end of a transaction.
     pub(super) fn end_cursors(&mut self, committed: bool) {
         for portal in self.portals.values_mut() {
             if committed && portal.hold && !portal.is_broken() {
@@ -203,12 +203,12 @@ impl Session {
         self.portals.retain(|_, portal| portal.held);
     }
 
-    /// ROLLBACK TO the savepoint of this place: what was declared since is gone.
+    /// Closes the cursors declared since a savepoint.
     pub(super) fn roll_back_cursors(&mut self, savepoint: usize) {
         self.portals.retain(|_, portal| portal.held || portal.depth <= savepoint);
     }
 
-    /// RELEASE of the savepoint of this place, and of those after it.
+    /// Moves the cursors of released savepoints to the enclosing level.
     pub(super) fn release_cursors(&mut self, savepoint: usize) {
         for portal in self.portals.values_mut() {
             portal.depth = portal.depth.min(savepoint);
@@ -217,7 +217,7 @@ impl Session {
 }
 
 impl Portal {
-    /// The present row once more, if it is on one.
+    /// Fetches the current row again, if any.
     fn present(&mut self, sink: Option<&mut dyn ResultSink>) -> SqlResult<u64> {
         if self.at == 0 || self.is_past_end() {
             return Ok(0);
@@ -231,7 +231,7 @@ impl Portal {
         }
     }
 
-    /// Goes back by so many rows, to before the first at most, and gives them, the nearest first.
+    /// Fetches up to `count` rows backward, nearest first.
     fn backward(&mut self, count: u64, mut sink: Option<&mut dyn ResultSink>) -> SqlResult<u64> {
         let (from, to) = (self.at, self.at.saturating_sub(count));
         if self.scroll == Scroll::Never {
@@ -249,9 +249,9 @@ impl Portal {
         Ok(given)
     }
 
-    /// 55000 if it cannot.
+    /// Moves back to row `number`, or fails with 55000.
     fn go_back_to(&mut self, number: u64) -> SqlResult<()> {
-        // On a row, that row must be there; before the first, all of them must.
+        // The target row must be buffered; a full rewind needs all rows.
         let is_kept = number > self.kept.before() || self.kept.before() == 0;
         if number < self.at && (self.scroll == Scroll::Never || !is_kept) {
             return Err(forward_only());
@@ -267,7 +267,7 @@ fn forward_only() -> SqlError {
         .hint("Declare it with SCROLL option to enable backward scan.")
 }
 
-/// 0A000 for a cursor that locks its rows, and cannot.
+/// Fails with 0A000 if the cursor's options exclude its locking clause.
 fn check_locks(declare: &DeclareCursor) -> SqlResult<()> {
     let Statement::Query(query) = &declare.query.statement else { return Ok(()) };
     let Some(lock) = bind::first_lock(query) else { return Ok(()) };

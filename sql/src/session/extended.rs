@@ -18,7 +18,7 @@ use crate::work::transaction::State;
 pub use parameters::Value;
 
 impl Session {
-    /// Prepares a statement. Types of zero are for the binder to find out.
+    /// Prepares a statement. The binder infers parameters whose type OID is zero.
     pub async fn parse(&mut self, name: &str, text: &str, oids: &[u32]) -> SqlResult<()> {
         self.in_text = false;
         let result = self.try_parse(name, text, oids).await;
@@ -81,14 +81,14 @@ impl Session {
         self.keep_portal(portal, bound)
     }
 
-    /// A portal lives in a transaction.
+    /// Opens the transaction that a portal needs, unless the block has failed.
     fn ensure_open_unless_failed(&mut self) {
         if !matches!(self.state, State::Failed(_)) {
             self.ensure_open();
         }
     }
 
-    /// Tells about a statement.
+    /// Describes a prepared statement.
     pub fn describe_statement(&mut self, name: &str) -> SqlResult<Description> {
         match self.statements.get(name) {
             Some(prepared) => Ok(prepared.description()),
@@ -96,7 +96,7 @@ impl Session {
         }
     }
 
-    /// Tells about a portal's columns; none if it gives no rows.
+    /// Returns a portal's columns, or `None` if it returns no rows.
     pub fn describe_portal(&mut self, name: &str) -> SqlResult<Option<Vec<OutputColumn>>> {
         match self.portals.get(name) {
             Some(portal) => Ok(portal.prepared.columns.clone()),
@@ -104,8 +104,8 @@ impl Session {
         }
     }
 
-    /// Runs a portal, to its end or for so many rows (zero is all). `last` says that the batch ends with it: the commit
-    /// of an implicit transaction belongs to the statement then, and is repeated with it.
+    /// Runs a portal for up to `max_rows` rows (zero means all). If it is `last` in its pipeline,
+    /// the implicit commit is part of the statement and is retried with it.
     pub async fn execute(
         &mut self,
         name: &str,
@@ -153,7 +153,7 @@ impl Session {
             sink.columns(columns)?;
         }
         let most = self.attempts();
-        // What it has given before it cannot give again.
+        // A portal that has returned rows cannot be retried.
         let was_begun = self.portals.get(name).is_some_and(|portal| portal.is_begun());
         self.begin_statement(Some(name)).await?;
         let mut attempt = 0;
@@ -177,7 +177,7 @@ impl Session {
             if let Some(columns) = &prepared.columns {
                 sink.columns(columns)?;
             }
-            // The portal went with its attempt.
+            // The failed attempt consumed the portal.
             self.keep_portal(name, Portal::new(prepared.clone(), params))?;
             self.pause(attempt).await;
         };
@@ -195,8 +195,8 @@ impl Session {
         Ok(Step::Done)
     }
 
-    /// Rows of a statement that is no query (FETCH, SHOW), so many at most: all of them are made when the first are asked
-    /// for, as in PostgreSQL.
+    /// Returns up to `max_rows` rows of a utility statement (FETCH, SHOW). As in PostgreSQL, the
+    /// first call computes them all.
     async fn execute_in_portions(
         &mut self,
         name: &str,
@@ -233,7 +233,7 @@ impl Session {
         Ok(Step::Done)
     }
 
-    /// Rows of a portal; its tag, if these were the last.
+    /// Sends a portal's rows and returns its tag if it finished.
     async fn attempt_portal(
         &mut self,
         name: &str,
@@ -314,7 +314,7 @@ impl Session {
         finished.map_err(|error| self.failed(error))
     }
 
-    /// Something went wrong outside of the session: everything up to Sync is skipped.
+    /// Records an error outside the session, after which messages are skipped until Sync.
     pub fn batch_failed(&mut self) {
         let error = SqlError::new(SqlState::PROTOCOL_VIOLATION, "the batch has failed");
         self.failed(error);

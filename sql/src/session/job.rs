@@ -1,11 +1,12 @@
-//! Who runs jobs (`catalog::jobs`): a session without a client, that takes one step after the other, each a transaction.
+//! Job runners (`catalog::jobs`): internal sessions that run a job one transaction at a time.
 //!
-//! The statement that has left a job runs it itself, and waits for its end if it comes to be another's. Every node looks now and then for
-//! jobs whose runners have died, and goes on where those were.
+//! The statement that creates a job runs it, or waits for it if another runner takes over. Every
+//! node periodically adopts jobs whose runners died and resumes from their checkpoints.
 //!
-//! - R1. A step that fails for what may pass (a conflict, a lock, a node that is away) is taken again, with fewer rows. Any other error
-//!   is the job's.
-//! - R2. A statement that is cancelled, or whose client is gone, cancels its job. If its node cannot say so any more, the job goes on.
+//! - R1. A step is retried with fewer rows after a transient error (conflict, lock, unavailable
+//!   node). Any other error fails the job.
+//! - R2. Cancelling the statement or disconnecting cancels the job. If the node cannot record that,
+//!   the job continues.
 
 mod upgrade;
 
@@ -24,21 +25,20 @@ use crate::catalog::databases;
 use crate::catalog::jobs::{self, Job, JobKey, Progress, Status};
 use crate::work::sinks::Collected;
 
-/// Rows of a step at the most. An index or a column locks them for as long as the step takes.
+/// Maximum rows per step. A backfill locks them for the whole step.
 const PORTION: usize = 500;
-/// Pause after a step that failed, and between two looks at a job that is another's.
+/// Retry delay, and polling interval for another runner's job.
 const AGAIN: Duration = Duration::from_millis(100);
-/// Steps that fail in a row before a runner leaves the job to whoever comes next.
+/// Consecutive failures after which a runner abandons the job to another.
 const MAX_FAILURES: u32 = 1_000;
-/// Attempts to say that a job is cancelled.
+/// Maximum attempts to record a cancellation.
 const MAX_TRIES: u32 = 100;
-/// Pause between two looks of a node for jobs without a runner.
+/// Interval between scans for orphaned jobs.
 const PATROL: Duration = Duration::from_secs(5);
-/// Jobs that a node takes over at a time.
+/// Maximum adopted jobs running on a node.
 const MAX_ADOPTED: usize = 4;
 
-/// Has a node take over the jobs whose runners have died, as long as its engine is there.
-/// Also starts the upgrade of old descriptors.
+/// Adopts orphaned jobs for the engine's lifetime, and starts the upgrade of old descriptors.
 pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     upgrade::spawn(engine);
     let (known, env) = (Arc::downgrade(engine), engine.env.clone());
@@ -48,7 +48,7 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
         loop {
             env.clock.pace(PATROL).await;
             let Some(engine) = known.upgrade() else { return };
-            // Without an answer there is the next time.
+            // The next scan retries on failure.
             let _ = jobs::inherit_builds(&engine.leases, engine.now()).await;
             let room = (MAX_ADOPTED + 1).saturating_sub(Arc::strong_count(&running));
             for key in jobs::orphans(&engine.db).await.unwrap_or_default().into_iter().take(room) {
@@ -64,23 +64,23 @@ pub fn resume_jobs(engine: &Arc<SqlEngine>) {
     engine.env.tasks.spawn("jobs", Box::pin(patrol));
 }
 
-/// A job that wants a runner if a commit succeeds.
+/// A job to run once its transaction commits.
 pub(super) struct Begun {
     engine: Arc<SqlEngine>,
     key: JobKey,
-    /// A statement waits for it: dropped, it is cancelled (R2).
+    /// A statement waits for the job, so dropping this cancels it (R2).
     is_awaited: bool,
 }
 
 impl Begun {
-    /// Those of a transaction that is about to commit.
+    /// Takes the jobs of a transaction that is about to commit.
     pub(super) fn all(engine: &Arc<SqlEngine>, jobs: &mut Vec<(JobKey, bool)>) -> Vec<Begun> {
         jobs.drain(..)
             .map(|(key, is_awaited)| Begun { engine: engine.clone(), key, is_awaited })
             .collect()
     }
 
-    /// Sees to it that the job is run. Of one that is awaited, says how it has ended.
+    /// Starts the job and, if it is awaited, returns its outcome.
     pub(super) async fn committed(mut self) -> SqlResult<()> {
         let (engine, key) = (self.engine.clone(), self.key);
         if !self.is_awaited {
@@ -124,7 +124,7 @@ impl Drop for Begun {
     }
 }
 
-/// Cancels a job whose runner was the statement that has been given up.
+/// Cancels the job of an abandoned statement.
 async fn cancel(engine: &SqlEngine, key: JobKey) -> Result<(), TxnError> {
     let mut txn = engine.db.begin(TxnOptions::default());
     let Some(mut job) = jobs::lock(&mut txn, key).await? else { return Ok(()) };
@@ -136,9 +136,9 @@ async fn cancel(engine: &SqlEngine, key: JobKey) -> Result<(), TxnError> {
     txn.commit().await.map(|_| ())
 }
 
-/// Runs a job if it waits for a runner: to its end, or until it is this one's no more.
+/// Adopts an orphaned job and runs it until it ends or this runner is replaced.
 fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, ()> {
-    // Boxed, because the commits of its steps are a session's, which may run jobs.
+    // Boxed because of recursion: steps commit through a session, which may run jobs.
     Box::pin(async move {
         let id = engine.env.rng.next_u64();
         let Ok(Some(job)) = jobs::adopt(&engine.leases, key, id).await else { return };
@@ -153,7 +153,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
     })
 }
 
-/// See R1.
+/// Returns whether an error is transient (R1).
 fn may_pass(error: &SqlError) -> bool {
     let passing = [
         SqlState::STATEMENT_COMPLETION_UNKNOWN,
@@ -164,7 +164,7 @@ fn may_pass(error: &SqlError) -> bool {
     error.asks_for_another_attempt() || passing.contains(&error.state)
 }
 
-/// Writes what has become of a job, if it is still its runner's (J2 of `catalog::jobs`).
+/// Stores the job if its runner still owns it (J2 of `catalog::jobs`).
 async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
     if jobs::lock(txn, job.key()).await.or_sql()?.is_none_or(|found| found.runner != job.runner) {
         return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, "the job is another's by now"));
@@ -172,15 +172,15 @@ async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
     jobs::put(txn, &Job { modified: now, ..job.clone() }).or_sql()
 }
 
-/// The same in a transaction of its own.
+/// Runs `record` in its own transaction.
 async fn record_alone(engine: &SqlEngine, job: &Job) -> SqlResult<()> {
     let mut txn = engine.db.begin(TxnOptions::default());
     record(&mut txn, job, engine.now()).await?;
     txn.commit().await.map(|_| ()).or_sql()
 }
 
-/// The time as of which a job looks at the rows (U4 of `ddl::backfill`), once it has come on this node's clock. Its statement may have
-/// committed at a later one than that shows, and another runner may have chosen by its own.
+/// Returns the job's fixed validation timestamp (U4 of `ddl::backfill`) once the local clock
+/// reaches it. The statement's commit or another runner's choice may be ahead of that clock.
 async fn time_of_validation(engine: &SqlEngine, job: &Job) -> SqlResult<Timestamp> {
     let as_of = match job.progress.as_of {
         Some(chosen) => Timestamp::from_raw(chosen),
@@ -198,14 +198,14 @@ struct Runner {
     session: Session,
     key: JobKey,
     id: u64,
-    /// Rows of the next step.
+    /// Size of the next batch.
     portion: usize,
-    /// Reads the time that a constraint is validated at, so that what was then is kept between the steps.
+    /// A transaction that protects the validation timestamp from GC between steps.
     keeps: Option<Txn>,
 }
 
 impl Runner {
-    /// None if the job's database is gone: then it has ended with that.
+    /// Creates a runner. If the database was dropped, fails the job and returns `None`.
     async fn new(engine: &Arc<SqlEngine>, mut job: Job, id: u64) -> SqlResult<Option<Runner>> {
         let all = databases::all(&mut engine.db.begin(TxnOptions::default())).await?;
         let Some(database) = all.into_iter().find(|known| known.id == DatabaseId(job.database))
@@ -225,7 +225,7 @@ impl Runner {
         let (name, settings) = (database.name.clone(), kept.collect::<Vec<_>>());
         let session = Session::new(engine.within(database).await?, &job.user, &name, &settings)?;
         let mut session = session.of_role(Login::on_behalf_of(job.role));
-        // It may hold a table's gate or lease, and so gives way to rows that stay locked.
+        // The runner may hold a gate or lease, so it must yield to long-held row locks.
         session.changing = true;
         Ok(Some(Runner { session, key: job.key(), id, portion: PORTION, keeps: None }))
     }
@@ -237,7 +237,7 @@ impl Runner {
             let step = match jobs::read(&engine.db, self.key).await.or_sql() {
                 Ok(Some(job)) if job.has_ended() => {
                     let db = engine.db.clone();
-                    // That it fails is no harm: the next job that ends does the same.
+                    // Failure is harmless: the next finished job prunes again.
                     let forget = async move { drop(jobs::forget_oldest(&db).await) };
                     return engine.env.tasks.spawn("jobs", Box::pin(forget));
                 }
@@ -255,7 +255,7 @@ impl Runner {
         }
     }
 
-    /// Takes a step, and writes down what follows from its error if that will not pass (R1).
+    /// Runs a step and records the consequence of a non-transient error (R1).
     async fn step_or_fail(&mut self, mut job: Job) -> SqlResult<()> {
         let error = match self.step(job.clone()).await {
             Ok(()) => return Ok(()),
@@ -264,7 +264,7 @@ impl Runner {
         let too_large =
             [SqlState::PROGRAM_LIMIT_EXCEEDED, SqlState::OUT_OF_MEMORY].contains(&error.state);
         if error.state == SqlState::SNAPSHOT_TOO_OLD && job.progress.as_of.is_some() {
-            // It had no runner for so long that its time has been collected.
+            // The GC threshold passed the validation timestamp while the job had no runner.
             (job.progress, self.keeps) = (Progress::default(), None);
         } else if may_pass(&error)
             || too_large && self.portion > 1

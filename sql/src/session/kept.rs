@@ -1,4 +1,4 @@
-//! Rows that a portal keeps: those that it may go back to, and those that it has read ahead.
+//! A portal's row buffer, for backward scrolling and read-ahead.
 
 use std::collections::VecDeque;
 
@@ -6,9 +6,9 @@ use sql_exec::Row;
 use sql_values::memory;
 use sql_values::memory::row_bytes;
 
-/// Bytes of rows that the portals of a session keep, all together.
+/// Maximum bytes buffered by all of a session's portals.
 pub(super) const KEPT_BYTES_MAX: usize = memory::DEFAULT_STATEMENT_BYTES;
-/// Bytes of rows that a cursor keeps to go back to, if nobody has said whether it should.
+/// Scroll-back bytes for a cursor declared with neither SCROLL nor NO SCROLL.
 const UNASKED_BYTES_MAX: usize = 1 << 20;
 
 /// Whether a portal can go back.
@@ -16,7 +16,7 @@ const UNASKED_BYTES_MAX: usize = 1 << 20;
 pub(super) enum Scroll {
     /// NO SCROLL, and portals that were not declared.
     Never,
-    /// Nothing was said: as far as it costs little.
+    /// Unspecified: scrolls back within a small buffer.
     AtHand,
     /// SCROLL: to all rows.
     Always,
@@ -26,13 +26,13 @@ pub(super) enum Scroll {
 #[derive(Default)]
 pub(super) struct Kept {
     rows: VecDeque<Row>,
-    /// How many there were before them.
+    /// Number of discarded preceding rows.
     before: u64,
     bytes: usize,
 }
 
 impl Kept {
-    /// The row of a number, from one.
+    /// Returns a row by its one-based number.
     pub(super) fn get(&self, number: u64) -> Option<&Row> {
         let index = number.checked_sub(self.before + 1)?;
         self.rows.get(usize::try_from(index).ok()?)
@@ -43,7 +43,7 @@ impl Kept {
         self.rows.push_back(row);
     }
 
-    /// Rows up to this number have been forgotten.
+    /// Returns the number of discarded rows.
     pub(super) fn before(&self) -> u64 {
         self.before
     }
@@ -61,11 +61,11 @@ impl Kept {
         self.rows.len() > count
     }
 
-    /// Forgets what a portal that is at this row does not go back to.
+    /// Discards rows that a portal at row `at` no longer needs.
     pub(super) fn forget(&mut self, scroll: Scroll, at: u64) {
         let is_superfluous = |kept: &Kept| match scroll {
             Scroll::Never => kept.before < at,
-            // The present row may be asked for again.
+            // The current row may be fetched again.
             Scroll::AtHand => kept.before + 1 < at && kept.bytes > UNASKED_BYTES_MAX,
             Scroll::Always => false,
         };

@@ -1,20 +1,22 @@
-//! Sessions: what a connection holds between statements, and how a statement's results leave.
+//! Sessions: connection state and the delivery of statement results.
 //!
 //! ```text
-//!  simple_query ─┐                         ┌─ control (transactions, settings, cursors)
-//!  parse, bind,  ├─▶ statement: retry, T1…T4 ├─ work (plan, run)          ─▶ ResultSink
-//!  execute ──────┘                         └─ ddl, copy
+//!  simple_query ─┐                     ┌─ control (transactions, settings, cursors)
+//!  parse, bind,  ├─▶ statement: retry ─┼─ work (plan, run)          ─▶ ResultSink
+//!  execute ──────┘                     └─ ddl, copy
 //! ```
 //!
-//! What holds of transactions is T1 to T4 of `work::transaction`. Beside them:
+//! In addition to the transaction rules (T1 to T4 of `work::transaction`):
 //!
-//! - S1. A future of a session may be dropped at any await (a client cancels, a connection breaks): whatever the
-//!   session holds is then as before the call, or the transaction has failed. So a transaction is never moved out
-//!   of the session while something is awaited.
-//! - S2. Settings, prepared statements and cursors survive an error; settings go back with their transaction.
-//! - S3. Whatever a client can make more of has a bound: statements, portals, the rows that they keep, savepoints,
-//!   settings, plans.
-//! - S4. A portal gives the rows that there were when it was made: before its transaction writes, they are read (`cursor`).
+//! - S1. A session's future may be dropped at any await, on cancellation or disconnect. The session
+//!   is then either unchanged or its transaction has failed. The transaction is therefore never
+//!   moved out of the session across an await.
+//! - S2. Settings, prepared statements and cursors survive an error. Settings roll back with their
+//!   transaction.
+//! - S3. All client-created state is bounded: statements, portals, buffered rows, savepoints,
+//!   settings and plans.
+//! - S4. A portal returns the rows as of its creation. They are read ahead before its transaction
+//!   writes (`cursor`).
 
 mod buffer;
 mod control;
@@ -75,7 +77,7 @@ pub use extended::Value;
 pub use job::resume_jobs;
 pub use portal::Description;
 
-/// How much longer it takes to parse and bind a text than to go through it.
+/// Cost of parsing and binding a text, relative to scanning it.
 const TEXT_WORK: usize = 64;
 
 /// The hint of every 40001.
@@ -83,7 +85,7 @@ const RETRY_HINT: &str = "The transaction might succeed if retried. If the appli
     run it at READ COMMITTED: ALTER ROLE ... SET default_transaction_isolation = 'read committed' \
     (or ALTER DATABASE ... SET).";
 
-/// What ReadyForQuery says.
+/// The transaction status in ReadyForQuery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TxnStatus {
     /// No transaction is open.
@@ -94,10 +96,10 @@ pub enum TxnStatus {
     Failed,
 }
 
-/// How far a statement has come.
+/// A statement's progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is done, and so is everything after it.
+    /// The statement and all following ones have finished.
     Done,
     /// It is a COPY that waits for data.
     CopyIn {
@@ -108,14 +110,14 @@ pub enum Step {
     },
 }
 
-/// What a connection holds.
+/// A connection's SQL state.
 pub struct Session {
     engine: Arc<SqlEngine>,
     connected: Connected,
     database: String,
-    /// The number of its connection; zero is none.
+    /// The connection ID, or zero.
     number: i32,
-    /// Where others see what it is doing, if it has a number.
+    /// The `pg_stat_activity` entry, if the session has a connection ID.
     seat: Option<Seat>,
     settings: Settings,
     /// The stored defaults could not be read yet.
@@ -124,7 +126,7 @@ pub struct Session {
     generator: Generator,
     advisory: SessionAdvisory,
     listening: Listening,
-    /// Where its temporary relations are, since it has had one.
+    /// The temporary schema, created on first use.
     temporary: Option<TemporarySchema>,
     state: State,
     gates: Gates,
@@ -133,7 +135,7 @@ pub struct Session {
     /// Statements of a simple query that are still to come.
     queue: Script,
     copy: Option<CopyIn>,
-    /// The text of a simple query that runs has several statements, and is a transaction block of its own.
+    /// The running simple query has several statements and forms an implicit block.
     in_text: bool,
     /// Stops the present statement.
     interrupt: Interrupt,
@@ -143,24 +145,25 @@ pub struct Session {
     changing: bool,
     /// The present statement is the first of an implicit transaction.
     was_alone: bool,
-    /// The statement that runs stands in a block, and is a transaction by itself all the same: if it fails, the block has.
+    /// The running statement is its own transaction despite being in a block. Its failure fails the
+    /// block.
     has_left_block: bool,
     /// The transaction has made or dropped schemas.
     has_changed_schemas: bool,
     /// Parameters of the portal that is being run.
     lost_params: Option<Vec<Datum>>,
-    /// Transactions that were committed.
+    /// Number of committed transactions.
     commits: u64,
-    /// The present statement is done, and waits only until others may have the advisory locks that it has given back.
+    /// The statement has finished and is waiting for its advisory lock releases to take effect.
     settling: bool,
-    /// What may be done again as a whole.
+    /// The current retry scope.
     stretch: Option<Stretch>,
-    /// How many statements the text has that runs.
+    /// Number of statements in the running simple query.
     text_len: usize,
 }
 
 impl Session {
-    /// A session of the first role, by whatever name, with the settings that the client asks for.
+    /// Creates a session for the bootstrap role under the name `user`, with the startup settings.
     pub fn new(
         engine: Arc<SqlEngine>,
         user: &str,
@@ -204,7 +207,7 @@ impl Session {
         })
     }
 
-    /// The session of another role.
+    /// Sets the login role.
     pub fn of_role(mut self, login: Login) -> Session {
         self.connected.set_role(login);
         self.settings.know_superuser(login.is_superuser);
@@ -212,7 +215,7 @@ impl Session {
         self
     }
 
-    /// The session with the number that its client knows its connection by.
+    /// Sets the connection ID and registers the session's activity.
     pub fn with_number(mut self, number: u32) -> Session {
         self.number = i32::try_from(number).unwrap_or(0);
         let seat = self.engine.activities.enter(
@@ -225,12 +228,12 @@ impl Session {
         self
     }
 
-    /// Other sessions may stop its statements, and end it, by this.
+    /// Sets the handle with which other sessions cancel or terminate this one.
     pub fn reached_by(&mut self, connection: Arc<dyn Remote>) {
         self.seat.iter().for_each(|seat| seat.set_connection(connection.clone()));
     }
 
-    /// A statement begins, now.
+    /// Records the start of a statement.
     fn note_statement(&mut self, text: &str) {
         self.statement_time = self.engine.now();
         self.settling = false;
@@ -239,7 +242,7 @@ impl Session {
         }
     }
 
-    /// The client gets its answer, and is waited for.
+    /// Records that the session is waiting for its client.
     pub fn note_rest(&mut self) {
         let Some(seat) = &self.seat else { return };
         let doing = match self.status() {
@@ -250,18 +253,18 @@ impl Session {
         seat.rest(self.engine.now(), doing);
     }
 
-    /// What stops the statement that runs at the time, and says whether it commits, from outside of its task. Whoever keeps
-    /// it clears it before a call that an older request is not meant for.
+    /// Returns a handle with which other tasks cancel the running statement or check whether it is
+    /// committing. The holder must clear stale requests before the next call.
     pub fn interrupt(&self) -> Interrupt {
         self.interrupt.clone()
     }
 
-    /// The settings that clients are told when they connect.
+    /// Returns the settings reported at connection start.
     pub fn parameters(&self) -> Vec<(String, String)> {
         self.settings.reported()
     }
 
-    /// What ReadyForQuery says.
+    /// Returns the status for ReadyForQuery.
     pub fn status(&self) -> TxnStatus {
         match &self.state {
             State::Open(open) if open.explicit => TxnStatus::InBlock,
@@ -270,8 +273,8 @@ impl Session {
         }
     }
 
-    /// For how long the client may be silent now before its connection ends with 25P03
-    /// (`idle_in_transaction_session_timeout`); none is without end.
+    /// Returns the idle time after which the connection ends with 25P03
+    /// (`idle_in_transaction_session_timeout`), if a limit applies.
     pub fn idle_limit(&self) -> Option<Duration> {
         if self.status() == TxnStatus::Idle {
             return None;
@@ -284,20 +287,20 @@ impl Session {
         self.settings.present().keepalive
     }
 
-    /// Why the connection has to end, if it has.
+    /// Returns the error that must terminate the connection, if any.
     pub fn must_end(&self) -> Option<SqlError> {
         let evicted = || self.engine.presence.as_ref()?.lost();
         self.advisory.lost().or_else(evicted).or_else(|| self.listening.lost())
     }
 
-    /// The session's time zone and the time, as values are written and read.
+    /// Returns the context for formatting and parsing values.
     pub fn text_format(&self) -> sql_values::types::TextFormat {
         let present = self.settings.present();
         let format = sql_values::types::TextFormat::new(&present.time_zone, self.statement_time);
         format.with_style(present.style)
     }
 
-    /// Runs the statements of a text in one implicit transaction, unless they make another. The first error ends it.
+    /// Runs a simple query, by default in one implicit transaction. Stops at the first error.
     pub async fn simple_query(&mut self, text: &str, sink: &mut dyn ResultSink) -> SqlResult<Step> {
         self.queue = Script::empty();
         // As in PostgreSQL, a simple query ends the unnamed statement and portal.
@@ -321,7 +324,7 @@ impl Session {
                 Ok(step) => return Ok(step),
                 Err(error) => error,
             };
-            // One statement has been tried again by itself.
+            // A single statement has already been retried.
             let before = self.stretch.map(|stretch| stretch.before).filter(|_| self.in_text);
             let again = attempt < MAX_REPEATS && self.can_repeat(&error) && sink.can_take_back();
             let Some(before) = before.filter(|_| again) else { return Err(error) };
@@ -333,14 +336,14 @@ impl Session {
         Ok(Step::Done)
     }
 
-    /// The statements of a text. Their trees are held by the node's memory, whatever a statement may hold.
+    /// Parses `text`. The syntax trees count against node memory, not the statement limit.
     fn script(&self, text: &str) -> SqlResult<Script> {
         self.foresee_long(text)?;
         Script::read(text, &self.engine.memory.statement(usize::MAX))
     }
 
-    /// Counts the work that a text makes before it is run: to parse and to bind it cannot be stopped, but others go on
-    /// meanwhile.
+    /// Accounts for parsing and binding in advance. They cannot be interrupted, but other sessions
+    /// keep running.
     fn foresee_long(&self, text: &str) -> SqlResult<()> {
         self.interrupt.spend_bytes(text.len().saturating_mul(TEXT_WORK))
     }
@@ -369,8 +372,7 @@ impl Session {
         }
     }
 
-    /// Sets the deadline of a statement that begins, by `statement_timeout`: for what waits its caller waits no longer,
-    /// what computes looks at it itself.
+    /// Starts `statement_timeout`. The caller bounds waits; CPU-bound code polls the deadline.
     fn start_timer(&self) -> Option<Duration> {
         let limit = self.settings.present().statement_timeout;
         self.interrupt.set_timeout(limit);
@@ -394,7 +396,7 @@ impl Session {
                 self.interrupt.set_timeout(None);
                 Ok(Step::Done)
             }
-            // The data of a COPY belong to it.
+            // The timeout also covers COPY data.
             Some(result) => result,
             None if std::mem::take(&mut self.settling) => {
                 self.interrupt.set_timeout(None);
@@ -408,12 +410,13 @@ impl Session {
         }
     }
 
-    /// True iff a deliberate bug is selected, which it never is in the real world.
+    /// Returns whether a test has enabled this deliberate bug. Always false in production.
     pub fn mutation(&self, mutant: Mutant) -> bool {
         self.engine.env.mutation(mutant)
     }
 
-    /// May the statement that has failed be run again, for what its client has heard of it (T3 of `work::transaction`)?
+    /// Returns whether the output is still unsent, which a retry requires
+    /// (T3 of `work::transaction`).
     pub(super) fn is_unheard(&self, sink: &dyn ResultSink) -> bool {
         sink.can_discard() || self.mutation(Mutant::RowsSentAgain)
     }
@@ -422,7 +425,7 @@ impl Session {
         matches!(&self.state, State::Open(open) if open.is_committing())
     }
 
-    /// Others get the advisory locks that a statement has given back before its client hears that it is done.
+    /// Waits for advisory lock releases to take effect before acknowledging the statement.
     async fn settle_locks(&mut self) {
         if self.advisory.has_changed_session() {
             self.is_lasting();
@@ -432,7 +435,8 @@ impl Session {
         self.settling = false;
     }
 
-    /// A statement has failed: an implicit transaction is gone, a block waits for its end (T2 and T4 of `work::transaction`).
+    /// Handles an error: rolls back an implicit transaction or marks a block as failed (T2 and
+    /// T4 of `work::transaction`).
     fn failed(&mut self, error: SqlError) -> SqlError {
         self.interrupt.set_timeout(None);
         self.settling = false;
@@ -466,7 +470,7 @@ impl Session {
         }
     }
 
-    /// What ends with a transaction. Returns what clients are told.
+    /// Resets transaction-scoped state. Returns the parameter changes to report.
     fn end_transaction(&mut self, committed: bool) -> Vec<(String, String)> {
         self.state = State::Idle;
         self.gates.clear();
@@ -479,7 +483,7 @@ impl Session {
         self.settings.end_transaction(committed)
     }
 
-    /// Commits the open transaction; the session is idle whatever comes of it.
+    /// Commits the open transaction. The session is idle afterwards, even on failure.
     async fn commit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         let State::Open(open) = &mut self.state else { return Ok(()) };
         open.begin_end();
@@ -507,7 +511,7 @@ impl Session {
         let State::Open(open) = &mut self.state else { return Ok(()) };
         self.advisory.bind(&mut open.txn, true);
         open.txn.set_commit_wait(self.settings.present().commit_wait);
-        // Of a commit that fails they are nobody's, and undone should it have happened all the same.
+        // If the commit fails, dropping these cancels the jobs in case it applied after all.
         let jobs = job::Begun::all(&self.engine, &mut open.jobs);
         let result = open.commit().await;
         drop(commits);
@@ -515,8 +519,7 @@ impl Session {
             self.commits += 1;
             self.listening.committed(*ts, &open.notes);
         }
-        // A schema change that is run again finds its gates still closed, and who waits for them waiting. If it is not,
-        // `failed` opens them.
+        // Keep the gates closed for a retry. Without a retry, `failed` opens them.
         let again = result.as_ref().is_err_and(SqlError::asks_for_another_attempt);
         let gates = again.then(|| std::mem::take(&mut self.gates));
         let changes = self.end_transaction(result.is_ok());
@@ -530,7 +533,7 @@ impl Session {
         Ok(())
     }
 
-    /// Does what ON COMMIT says of temporary tables.
+    /// Runs the ON COMMIT actions of temporary tables.
     async fn end_temporary(&mut self) -> SqlResult<()> {
         match &self.state {
             State::Open(open) if !open.temporary.is_empty() => {
@@ -542,7 +545,7 @@ impl Session {
         }
     }
 
-    /// Sees to it that the session has a temporary schema.
+    /// Creates the session's temporary schema if needed.
     async fn ensure_temporary(&mut self) -> SqlResult<()> {
         if self.temporary.as_ref().is_some_and(TemporarySchema::is_alive) {
             return Ok(());
@@ -563,8 +566,8 @@ impl Session {
         tell(sink, &changes)
     }
 
-    /// Commits the transaction if no block holds it open. A future is as large as the largest that it may come to, and is copied
-    /// to where it stays: so here, and wherever a statement hardly ever comes to something large, that has a place of its own.
+    /// Commits an implicit transaction. Large or rarely used futures are boxed, here and elsewhere,
+    /// because a future is as large as its largest state and is copied when moved.
     async fn finish_implicit(&mut self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         match &self.state {
             State::Open(open) if !open.explicit => Box::pin(self.commit(sink)).await,
@@ -572,13 +575,13 @@ impl Session {
         }
     }
 
-    /// The future of the last call was dropped because the client wants its statement cancelled. Returns what to
+    /// Cleans up after a cancel request dropped the last call's future. Returns the error to
     /// report.
     pub fn cancelled(&mut self) -> SqlError {
         self.queue = Script::empty();
         let text = "canceling statement due to user request";
         let is_certain = self.engine.env.mutation(Mutant::CancelledTakenForUndone);
-        // What was committed before the wait for others will not be undone.
+        // A commit that preceded the wait for lock releases stands.
         let is_committed = self.settling && matches!(self.state, State::Idle);
         let error = match (self.is_committing() || is_committed) && !is_certain {
             true => unknown_outcome(),
@@ -587,7 +590,7 @@ impl Session {
         self.failed(error)
     }
 
-    /// The connection is gone: rolls back, and gives back what is held.
+    /// Rolls back and releases all resources after a disconnect.
     pub fn close(&mut self) {
         self.end_transaction(false);
         self.advisory.close();

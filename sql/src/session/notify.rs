@@ -1,4 +1,4 @@
-//! What a session says to others, and is told (`crate::notify`): a client hears of it between its transactions.
+//! A session's side of `crate::notify`. Clients receive notifications between transactions.
 
 use std::sync::Arc;
 
@@ -10,13 +10,13 @@ use crate::notify::Notes;
 use crate::work::transaction::State;
 
 impl Session {
-    /// What the present transaction says, opened if there is none; and the memory that it counts in.
+    /// Returns the pending notifications and their memory pool, opening a transaction if needed.
     pub(super) fn notes(&mut self) -> SqlResult<(&mut Notes, &sql_values::memory::Memory)> {
         let work = self.work()?;
         Ok((&mut work.open.notes, &work.engine.memory))
     }
 
-    /// The last before a commit.
+    /// Applies pending LISTEN and NOTIFY actions, as the last step before a commit.
     pub(super) async fn prepare_notes(&mut self) -> SqlResult<()> {
         match &mut self.state {
             State::Open(open) if !open.notes.is_empty() => {
@@ -27,18 +27,18 @@ impl Session {
         }
     }
 
-    /// What tells the caller that there may be a notification; none if the session does not listen. Then [`Session::must_end`]
-    /// has to be asked, too.
+    /// Returns a listening session's wakeup signal. After a wakeup, also check
+    /// [`Session::must_end`].
     pub fn told(&self) -> Option<Arc<Notify>> {
         self.listening.wake()
     }
 
-    /// To be called before a client hears that it can go on: waits for what it has said itself, for a second at most.
+    /// Waits up to a second for the session's own notifications. Call before ReadyForQuery.
     pub async fn hear_itself(&mut self) {
         self.listening.settled(&self.engine.env.clock).await;
     }
 
-    /// The next that the client is to be told; none within a transaction.
+    /// Returns the next notification, or `None` inside a transaction.
     pub fn next_notification(&mut self) -> Option<Notification> {
         (self.status() == TxnStatus::Idle).then(|| self.listening.next()).flatten()
     }

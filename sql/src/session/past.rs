@@ -1,8 +1,9 @@
-//! Statements and transactions in the past: which time AS OF SYSTEM TIME means, and the transaction that goes there.
+//! Historical reads with AS OF SYSTEM TIME.
 //!
-//! - A1. A transaction reads as of one time, the catalog included: a statement that names another than its block does is refused,
-//!   and one outside of a block is a transaction of its own, whatever else is in its text or pipeline.
-//! - A2. It only reads.
+//! - A1. A transaction reads data and catalog at one timestamp. A statement that names a different
+//!   one than its block fails. Outside a block, it is its own transaction, even in a
+//!   multi-statement query or pipeline.
+//! - A2. The transaction is read-only.
 
 use std::sync::Arc;
 
@@ -16,14 +17,14 @@ use crate::work::transaction::{OpenTxn, Past, State};
 
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 const EPOCH_MS: i64 = 946_684_800_000;
-/// Functions that name the earliest time that will do.
+/// Bounded-staleness functions, which give the oldest acceptable timestamp.
 const BOUNDED: [&str; 2] = ["with_max_staleness", "with_min_timestamp"];
 
 impl Session {
-    /// Before a statement: opens a transaction at the time that it names, if it names one.
+    /// Opens a historical transaction if the statement has AS OF SYSTEM TIME.
     pub(super) async fn find_time(&mut self, parsed: &Parsed) -> SqlResult<()> {
         let as_of = match &parsed.statement {
-            // Of what it prepares: EXECUTE asks for that.
+            // The clause takes effect at EXECUTE.
             Statement::Control(Control::Prepare(_)) => None,
             Statement::Execute { name, .. } => {
                 let prepared = self.statements.get(name).and_then(|known| known.parsed.as_ref());
@@ -33,14 +34,14 @@ impl Session {
         };
         let is_new = |open: &OpenTxn| !open.explicit && open.statements == 0;
         let Some(as_of) = as_of else {
-            // Something else was prepared there, and has not run.
+            // Discard a historical transaction opened only to prepare another statement.
             if matches!(&self.state, State::Open(open) if is_new(open) && open.past().is_some()) {
                 self.state = State::Idle;
             }
             return Ok(());
         };
         match &parsed.statement {
-            // These see to it themselves.
+            // These statements handle the clause themselves.
             Statement::Control(Control::Begin(_) | Control::SetTransaction(_)) => return Ok(()),
             Statement::Control(_) | Statement::Change(_) => {
                 return Err(SqlError::unsupported("AS OF SYSTEM TIME in this statement"));
@@ -63,7 +64,7 @@ impl Session {
         }
     }
 
-    /// The transaction that is open, and has done nothing yet, reads as of this time.
+    /// Sets the historical timestamp of a transaction that has run no statement yet.
     pub(super) async fn look_back(&mut self, as_of: &Arc<AsOf>) -> SqlResult<()> {
         self.ensure_open();
         if matches!(&self.state, State::Open(open) if open.statements > 0 || open.past().is_some())
@@ -77,12 +78,12 @@ impl Session {
         }
     }
 
-    /// True iff the open transaction is one statement's, in the past: it ends with that (A1).
+    /// Returns whether the transaction is historical and ends with its only statement (A1).
     pub(super) fn is_alone_in_the_past(&self) -> bool {
         matches!(&self.state, State::Open(open) if !open.explicit && open.past().is_some())
     }
 
-    /// Which time an expression means.
+    /// Evaluates the clause to a timestamp.
     async fn time_of(&mut self, as_of: &AsOf) -> SqlResult<Timestamp> {
         let format = self.text_format();
         let said = |text: &str| {
@@ -120,7 +121,7 @@ impl Session {
         };
         let name = as_of.text.trim_start().to_ascii_lowercase();
         if BOUNDED.iter().any(|function| name.starts_with(function)) {
-            // The newest that is to be had here, unless that is too old.
+            // Use the local closed timestamp unless it is too old.
             let here = self.engine.db.closed_here().unwrap_or(now);
             return Ok(ts.max(here).min(now));
         }
@@ -131,12 +132,12 @@ impl Session {
     }
 }
 
-/// What a value says of a time.
+/// A parsed AS OF SYSTEM TIME value.
 enum Meant {
     Exactly(Timestamp),
     /// Microseconds since 2000.
     Micros(i64),
-    /// From the statement's beginning.
+    /// An offset from the statement's start.
     Away(Interval),
 }
 
@@ -144,7 +145,7 @@ fn understood(value: Datum, format: &TextFormat) -> Option<Meant> {
     match value {
         Datum::TimestampTz(micros) => Some(Meant::Micros(micros)),
         Datum::Timestamp(micros) => {
-            // As the session's clocks show it.
+            // Interpret it in the session's time zone.
             let text = Datum::Timestamp(micros).to_text(SqlType::Timestamp(None), format);
             match Datum::parse_text(SqlType::TimestampTz(None), &text, format).ok()? {
                 Datum::TimestampTz(micros) => Some(Meant::Micros(micros)),
@@ -172,7 +173,7 @@ fn understood(value: Datum, format: &TextFormat) -> Option<Meant> {
     }
 }
 
-/// Nanoseconds since 1970, and behind the point the counter of the hybrid clock, in ten digits.
+/// Parses Unix nanoseconds, with the hybrid clock's counter as ten fractional digits.
 fn decimal(text: &str) -> Option<Timestamp> {
     let (nanos, counter) = text.split_once('.').unwrap_or((text, ""));
     let nanos: u64 = nanos.parse().ok()?;
@@ -187,7 +188,8 @@ fn decimal(text: &str) -> Option<Timestamp> {
     Some(Timestamp::from_raw(ms.raw().saturating_add(counter)).min(within(nanos / 1_000_000)))
 }
 
-/// The last timestamp of a millisecond: whoever names a time within it has seen all that was acknowledged before.
+/// Returns a millisecond's last timestamp, so a read within it sees all earlier acknowledged
+/// writes.
 fn within(unix_ms: u64) -> Timestamp {
     Timestamp::from_wall_ms(unix_ms.saturating_add(1)).prev().unwrap_or_default()
 }

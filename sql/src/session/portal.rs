@@ -25,14 +25,14 @@ use crate::work::engine::Shape;
 use crate::work::sinks::give;
 use crate::work::transaction::State;
 
-/// Prepared statements of a session.
+/// Maximum prepared statements per session.
 const MAX_STATEMENTS: usize = 10_000;
-/// Portals of a session.
+/// Maximum portals per session.
 const MAX_PORTALS: usize = 1_000;
-/// Rows taken at a time where no number is asked for.
+/// Default batch size in rows.
 const PORTION: usize = 1_024;
 
-/// What a prepared statement takes and gives.
+/// A prepared statement's parameter and result types.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Description {
     /// Types of its parameters.
@@ -41,26 +41,26 @@ pub struct Description {
     pub columns: Option<Vec<OutputColumn>>,
 }
 
-/// A statement that waits to be run.
+/// A prepared statement.
 pub(super) struct Prepared {
-    /// None is a text with nothing in it.
+    /// `None` for an empty query.
     pub(super) parsed: Option<Parsed>,
-    /// As the binder decided.
+    /// Parameter types, as resolved by the binder.
     pub(super) types: Vec<SqlType>,
     pub(super) columns: Option<Vec<OutputColumn>>,
-    /// Its rows come with their keys: it is a cursor's.
+    /// Rows include their primary keys, for cursors.
     pub(super) gives_keys: bool,
-    /// PREPARE or DECLARE, if one of them has made it.
+    /// The text of the PREPARE or DECLARE that created it, if any.
     pub(super) written: Option<String>,
     /// When it was made, in microseconds since 2000.
     pub(super) since: i64,
     plan: Mutex<Option<OwnPlan>>,
 }
 
-/// A plan that a prepared statement has had, as long as the node keeps it ([`super::engine`] bounds how many there are).
+/// A weak reference to a plan in the node's bounded cache ([`super::engine`]).
 struct OwnPlan {
     plan: Weak<Plan>,
-    /// Where its names were looked up, and what was temporary there.
+    /// The search path and temporary-object state at binding.
     search_path: Arc<[String]>,
     shadows: u64,
     without: Option<sql_planner::Without>,
@@ -76,7 +76,7 @@ impl Prepared {
         Prepared { parsed, types, columns, gives_keys: false, written: None, since: 0, plan }
     }
 
-    /// Its plan, if it has one for these schemas. Whether its tables are still the same, only the catalog knows.
+    /// Returns the cached plan if the settings match. The caller must check its table versions.
     pub(super) fn plan(&self, present: &Present) -> Option<Arc<Plan>> {
         let own = self.plan.lock().unwrap_or_else(PoisonError::into_inner);
         let own = own.as_ref()?;
@@ -89,7 +89,7 @@ impl Prepared {
         }
     }
 
-    /// This is its plan, or with no schemas nobody's but this execution's.
+    /// Caches `plan`, or clears the cache if `present` is `None`.
     pub(super) fn keep(&self, plan: &Arc<Plan>, present: Option<&Present>) {
         let own = present.map(|present| OwnPlan {
             plan: Arc::downgrade(plan),
@@ -108,7 +108,7 @@ impl Prepared {
         self.parsed.as_ref().map_or("", |parsed| &parsed.text)
     }
 
-    /// The columns of its rows.
+    /// Returns the result columns.
     pub(super) fn shown(&self) -> &[OutputColumn] {
         self.columns.as_deref().unwrap_or_default()
     }
@@ -122,32 +122,32 @@ impl Prepared {
 pub(super) struct Portal {
     pub(super) prepared: Arc<Prepared>,
     pub(super) params: Vec<Datum>,
-    /// For parameters that are not small.
+    /// Memory reserved for large parameters.
     pub(super) _reserved: Option<Reservation>,
     pub(super) run: Option<(Arc<Plan>, Execution)>,
-    /// It was run at once: by which plan, and how many rows that gave or wrote.
+    /// The plan and row count, if the portal ran to completion in one call.
     pub(super) ran: Option<(Arc<Plan>, u64)>,
-    /// Set when no more rows come: all have, or they cannot be had any more.
+    /// Set once the rows are exhausted or unavailable.
     pub(super) end: Option<SqlResult<()>>,
-    /// The number of the present row, from one: zero is before the first, and past the last is one more than its.
+    /// The one-based position: zero before the first row, count plus one after the last.
     pub(super) at: u64,
     /// Rows that it may go back to, and rows that were read ahead.
     pub(super) kept: Kept,
     pub(super) scroll: Scroll,
     /// It was declared BINARY.
     pub(super) is_binary: bool,
-    /// The table whose rows it gives, if they are rows of one.
+    /// The source table, if the rows come from a single one.
     pub(super) table: Option<Arc<TableDescriptor>>,
-    /// The key of the present row there, with its number.
+    /// The current row's number and primary key.
     pub(super) key: Option<(u64, Row)>,
-    /// Of a statement that is no query and has been run: what is told after its last row.
+    /// The command tag to send after the last row of an executed non-query statement.
     pub(super) tag: Option<String>,
     /// WITH HOLD, and whether its transaction has been committed since.
     pub(super) hold: bool,
     pub(super) held: bool,
-    /// An error has come in its midst, or it is being worked with.
+    /// The portal has failed or is in use.
     broken: bool,
-    /// Savepoints of the transaction where it was made.
+    /// Savepoint depth at creation.
     pub(super) depth: usize,
 }
 
@@ -174,7 +174,7 @@ impl Portal {
         }
     }
 
-    /// What stands for it while it is worked with, and if it fails.
+    /// Returns the placeholder that replaces the portal during use and after a failure.
     fn stand_in(&self) -> Self {
         let mut portal = Portal::new(self.prepared.clone(), self.params.clone());
         (portal.broken, portal.held, portal.depth) = (true, self.held, self.depth);
@@ -188,7 +188,7 @@ impl Portal {
         is_query && self.end.is_none() && !self.broken
     }
 
-    /// True iff it can be run as if there were no portal: nobody has taken a row, or will come back to one.
+    /// Returns whether the portal can run unbuffered: no row was fetched or will be revisited.
     fn is_untouched(&self) -> bool {
         let is_new = self.run.is_none() && self.end.is_none() && self.tag.is_none();
         let is_plain = matches!(self.scroll, Scroll::Never) && !self.hold;
@@ -211,7 +211,7 @@ impl Portal {
 }
 
 impl Work<'_> {
-    /// The plan of a prepared statement: its own, if nothing has changed since.
+    /// Returns a prepared statement's plan, replanning if it is stale.
     pub(super) async fn plan_of(
         &mut self,
         prepared: &Prepared,
@@ -232,7 +232,7 @@ impl Work<'_> {
 }
 
 impl Session {
-    /// Finds out what a statement takes and gives.
+    /// Determines a statement's parameter and result types.
     pub(super) async fn prepare(
         &mut self,
         parsed: Option<Parsed>,
@@ -372,7 +372,7 @@ impl Session {
         Ok((prepared, params))
     }
 
-    /// CREATE TABLE AS EXECUTE with the query that it means; none for any other.
+    /// Substitutes the prepared query into CREATE TABLE AS EXECUTE. Otherwise returns `None`.
     pub(super) async fn with_called(
         &mut self,
         create: &CreateTableAs,
@@ -399,7 +399,7 @@ impl Session {
         Ok(Some(Change::CreateTableAs(CreateTableAs { query: Box::new(query), ..create.clone() })))
     }
 
-    /// Takes rows from a portal: `max` at most, all if none. True iff there may be more.
+    /// Fetches up to `max` rows, or all. Returns the count and whether more may follow.
     pub(super) async fn take_rows(
         &mut self,
         name: &str,
@@ -417,10 +417,10 @@ impl Session {
         Ok((given, more))
     }
 
-    /// Runs a portal from its beginning to its end: most are not asked for less. Says how many rows it has given or written.
+    /// Runs a portal to completion, the common case. Returns the rows returned or written.
     async fn run_at_once(&mut self, name: &str, sink: &mut dyn ResultSink) -> SqlResult<u64> {
         let portal = self.portals.get_mut(name).ok_or_else(|| unknown_cursor(name))?;
-        // Until it is done (S1).
+        // The portal stays broken if this future is dropped (S1).
         portal.broken = true;
         let (prepared, mut params) = (portal.prepared.clone(), std::mem::take(&mut portal.params));
         let Some(Statement::Query(query)) = prepared.statement() else {
@@ -435,7 +435,7 @@ impl Session {
         Ok(count)
     }
 
-    /// The plan of a statement that is about to run, and whatever comes before it.
+    /// Plans a statement and prepares the session to run it.
     async fn plan_for(
         &mut self,
         prepared: &Prepared,
@@ -454,7 +454,7 @@ impl Session {
         Ok(plan)
     }
 
-    /// Goes forward by `max` rows, or past the last if none is said; the rows go to the sink. Returns how many there were.
+    /// Sends the next `max` rows, or all remaining ones, to the sink. Returns the count.
     pub(super) async fn forward(
         &mut self,
         portal: &mut Portal,
@@ -501,11 +501,11 @@ impl Session {
         Ok(given)
     }
 
-    /// Reads more rows of a portal, ahead of where it is.
+    /// Reads more rows into the portal's buffer.
     pub(super) async fn read_on(&mut self, portal: &mut Portal, count: usize) -> SqlResult<()> {
         let others: usize = self.portals.values().map(|portal| portal.kept.bytes()).sum();
         let rows = self.next_rows(portal, count).await?;
-        // They may be fewer for their size.
+        // A short batch may only mean that the rows are large.
         if rows.is_empty() || portal.run.as_ref().is_none_or(|(_, run)| run.is_done()) {
             portal.end = Some(Ok(()));
         }
@@ -544,7 +544,7 @@ impl Session {
     }
 }
 
-/// 0A000 if the client was told other columns than the plan gives now: drivers prepare again on that.
+/// Fails with 0A000 if the result columns changed, which makes drivers prepare again.
 pub(super) fn check_same(prepared: &Prepared, query: &Query, plan: &Plan) -> SqlResult<()> {
     let columns = gives_rows(query, &plan.columns).then_some(plan.columns.as_slice());
     let is_same = |one: &OutputColumn, other: &OutputColumn| {
@@ -561,13 +561,13 @@ pub(super) fn check_same(prepared: &Prepared, query: &Query, plan: &Plan) -> Sql
     }
     let text = "cached plan must not change result type";
     let mut error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text);
-    // The code is not enough for drivers to know that they should prepare again: they read this name too.
+    // Drivers check this routine name as well as the SQLSTATE.
     let object = error.object.get_or_insert_default();
     object.routine = Some("RevalidateCachedQuery".to_owned());
     Err(error)
 }
 
-/// A value as an expression gives it.
+/// Formats a value as a SQL expression.
 fn literal(value: &Datum, ty: SqlType) -> String {
     let element = ty.element().unwrap_or(ty);
     let name = match UserType::of(element) {
@@ -586,12 +586,12 @@ fn literal(value: &Datum, ty: SqlType) -> String {
     }
 }
 
-/// True iff clients are told columns.
+/// Returns whether the statement has a row description.
 pub(super) fn gives_rows(query: &Query, columns: &[OutputColumn]) -> bool {
     query.kind == QueryKind::Select || !columns.is_empty()
 }
 
-/// What a statement's results look like without running it.
+/// Returns the result columns of a control statement or EXPLAIN.
 pub(super) fn columns_of_control(statement: &Statement) -> Option<Vec<OutputColumn>> {
     match statement {
         Statement::Control(control) => control::columns(control),
@@ -600,7 +600,7 @@ pub(super) fn columns_of_control(statement: &Statement) -> Option<Vec<OutputColu
     }
 }
 
-/// Whose columns another statement has.
+/// Returns the prepared statement behind EXECUTE or FETCH.
 pub(super) fn stands_for<'a>(
     session: &'a Session,
     statement: &Statement,
@@ -614,7 +614,7 @@ pub(super) fn stands_for<'a>(
     }
 }
 
-/// The table whose rows a plan gives, with their keys behind its columns.
+/// Returns the source table of a plan that appends primary keys to its rows.
 fn table_of(plan: &Plan) -> Option<Arc<TableDescriptor>> {
     let mut node = &plan.root;
     if node.types().len() <= plan.columns.len() {

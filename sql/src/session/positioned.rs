@@ -16,14 +16,14 @@ fn invalid(text: String) -> SqlError {
 }
 
 impl Portal {
-    /// The key of a row, which stands behind its columns.
+    /// Returns the primary key that follows a row's visible columns.
     fn key_in(&self, row: &Row) -> Option<Row> {
         let table = self.table.as_ref()?;
         let width = self.prepared.shown().len();
         row.get(width..width + table.primary()?.key.len()).map(<[Datum]>::to_vec)
     }
 
-    /// Notes the row that it is on, which may be kept nowhere else.
+    /// Saves the current row's key, since the buffer may discard the row.
     pub(super) fn note_key(&mut self) {
         let key = self.kept.get(self.at).and_then(|row| self.key_in(row));
         self.key = key.map(|key| (self.at, key));
@@ -31,7 +31,7 @@ impl Portal {
 }
 
 impl Session {
-    /// The parameters of a statement with those that say which row a cursor is on, if it asks for that.
+    /// For WHERE CURRENT OF, appends the cursor row's key to the parameters.
     pub(super) fn with_position(
         &self,
         query: &Query,

@@ -1,14 +1,15 @@
-//! Whole texts and pipelines that are run again.
+//! Automatic retry of multi-statement queries and pipelines.
 //!
-//! A statement that cannot be serialized is run again by itself, if it is the first of its transaction (`statement`). What comes later
-//! cannot: the client has seen what was before. But often it has not, as in `BEGIN; UPDATE …; UPDATE …; COMMIT` sent as one text, or in the
-//! pipelines that drivers make of many statements. As long as nothing has left, all of it can be undone and done again.
+//! After a serialization failure, `statement` retries only a transaction's first statement, because
+//! the client may have seen earlier results. Often it has not, as with
+//! `BEGIN; UPDATE …; UPDATE …; COMMIT` in one query or a driver's pipeline. Until output is sent,
+//! the whole sequence can be rolled back and retried.
 //!
-//! - R1. A *stretch* begins where no transaction is open. It is run again only if no transaction of its was committed, and none may have
-//!   been; so at a COMMIT within it the next one begins.
-//! - R2. What no rollback undoes is not done twice: prepared statements, the data of a COPY, the place of a cursor that was held over a
-//!   commit, advisory locks of the session.
-//! - R3. The new attempt has precedence over transactions that were begun anew less often.
+//! - R1. A retry scope (`Stretch`) begins when no transaction is open. It is retried only if none
+//!   of its transactions can have committed, so each COMMIT starts a new scope.
+//! - R2. Non-transactional effects are never repeated: prepared statements, COPY data, movement of
+//!   held cursors and session advisory locks.
+//! - R3. A retry has priority over transactions with fewer retries.
 
 use sql_exec::sink::ResultSink;
 use sql_parse::{Close, Control, Statement};
@@ -18,22 +19,22 @@ use txn::Mutant;
 use super::Session;
 use crate::work::transaction::{OpenTxn, State};
 
-/// Attempts of a stretch.
+/// Maximum attempts per retry scope.
 pub(super) const MAX_REPEATS: u32 = 10;
 
-/// What has been done since no transaction was open.
+/// A retry scope: the work since the session was last idle.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
     /// How many transactions the session had committed when it began.
     commits: u64,
-    /// Statements of the text that were before it.
+    /// Number of the query's statements that precede the scope.
     pub(super) before: usize,
-    /// Something was done that no rollback undoes.
+    /// The scope had a non-transactional effect.
     lasts: bool,
 }
 
 impl Session {
-    /// What is done from here on may be done again as a whole. False: a transaction is open, so that it cannot.
+    /// Starts a retry scope. Returns false if a transaction is already open.
     pub fn begin_stretch(&mut self) -> bool {
         self.stretch = self.new_stretch(0);
         self.stretch.is_some()
@@ -44,7 +45,8 @@ impl Session {
         is_idle.then_some(Stretch { commits: self.commits, before, lasts: false })
     }
 
-    /// A statement is about to run. What it does to the session's advisory locks is known when it has.
+    /// Records a statement's non-transactional effects before it runs. Advisory locks are checked
+    /// afterwards.
     pub(super) fn note_lasting(&mut self, statement: &Statement) {
         let is_held = |name: &String| self.portals.get(name).is_some_and(|portal| portal.held);
         let lasts = match statement {
@@ -60,7 +62,7 @@ impl Session {
                 if name.as_ref().map_or_else(|| self.portals.keys().any(is_held), is_held))
             }
             Statement::Copy(copy) => copy.from,
-            // Where a cursor stands is not undone, if it was there before.
+            // A rollback does not restore a held cursor's position.
             Statement::Fetch { name, .. } => is_held(name),
             _ => false,
         };
@@ -78,14 +80,14 @@ impl Session {
         open.txn.set_restartable(restarts || repeats && !open.explicit);
     }
 
-    /// What is done is not to be done again.
+    /// Marks the scope as not retryable.
     pub(super) fn is_lasting(&mut self) {
         if let Some(stretch) = &mut self.stretch {
             stretch.lasts = true;
         }
     }
 
-    /// May all that was done since the stretch began succeed if it is done again? Of what it has given nothing may have left.
+    /// Returns whether the scope may be retried after `error`, provided that no output was sent.
     pub fn can_repeat(&self, error: &SqlError) -> bool {
         let runs_again = self.engine.env.mutation(Mutant::CommittedRunAgain);
         let is_whole =
@@ -93,8 +95,8 @@ impl Session {
         error.asks_for_another_attempt() && self.stretch.as_ref().is_some_and(is_whole)
     }
 
-    /// Looks at the constraints that have waited for the commit. At READ COMMITTED that is a statement as others are: it sees the present,
-    /// and begins anew by itself if that has changed.
+    /// Checks deferred constraints. At READ COMMITTED this acts as a statement, with a new snapshot
+    /// and its own retries.
     pub(super) async fn settle_waiting(&mut self) -> SqlResult<()> {
         let waiting = match &mut self.state {
             State::Open(open) if open.is_read_committed() => {
@@ -124,7 +126,7 @@ impl Session {
         Ok(())
     }
 
-    /// Undoes what was done since the stretch began. The next statement is its first again, in a transaction with precedence.
+    /// Rolls back the scope and opens a higher-priority transaction for its retry.
     pub async fn repeat(&mut self, attempt: u32, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.roll_back(sink)?;
         self.pause(attempt).await;

@@ -1,4 +1,4 @@
-//! What several kinds of statements answer alike.
+//! Responses shared by several statement types.
 
 use sql_exec::sink::ResultSink;
 use sql_plan::OutputColumn;

@@ -1,4 +1,4 @@
-//! What a session keeps, for `pg_prepared_statements` and `pg_cursors`: put together when a statement reads one of them.
+//! Builds `pg_prepared_statements` and `pg_cursors` on demand.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::system::{SessionShown, ShownCursor, ShownStatement};
 use crate::work::transaction::State;
 
 impl Session {
-    /// A statement with this plan is about to run.
+    /// Snapshots the session's statements and cursors if `plan` reads them.
     pub(super) fn note_shown(&mut self, plan: &Plan) {
         let State::Open(open) = &mut self.state else { return };
         let reads = plan.tables.iter().any(|(id, _)| [PREPARED, CURSORS].contains(id));
@@ -34,7 +34,7 @@ impl Session {
             scrolls: portal.scroll != Scroll::Never,
         });
         open.shown = Some(Arc::new(SessionShown {
-            // The unnamed one is the client's, and not for others to use.
+            // The unnamed statement is private to the protocol.
             statements: statements.filter(|shown| !shown.name.is_empty()).collect(),
             cursors: cursors.collect(),
         }));

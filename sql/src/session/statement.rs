@@ -1,5 +1,5 @@
-//! One statement, whatever it is: run, and run again if it may be; what it says is done by `control`, `copy_in`,
-//! `copy_out`, `ddl` and [`Work`].
+//! Runs and retries one statement, dispatching to `control`, `copy_in`, `copy_out`, `ddl` or
+//! [`Work`].
 
 use std::time::Duration;
 
@@ -21,15 +21,15 @@ use crate::work::authority::{Acting, Who};
 use crate::work::routines::Depth;
 use crate::work::transaction::{OpenTxn, State};
 
-/// Attempts of a statement that cannot be serialized.
+/// Maximum attempts after serialization failures.
 const MAX_ATTEMPTS: u32 = 10;
-/// The same at READ COMMITTED, where nobody expects to have to try again. What an attempt has locked the next one has.
+/// The limit at READ COMMITTED, where clients expect no retry errors. Attempts keep their locks.
 const MAX_COMMITTED_ATTEMPTS: u32 = 1_000;
-/// Attempts of a schema change. While its gate is closed it only meets transactions that began before without a lease.
+/// The limit for a schema change, which under its gate conflicts only with earlier unleased
+/// transactions.
 const MAX_CHANGE_ATTEMPTS: u32 = 100;
 
-/// Longest that an attempt at a schema change waits for a row's lock: others may wait for the change by its gate and its
-/// leases. Then it gives way, and begins anew.
+/// Row lock wait after which a schema change restarts, since its gates and leases may block others.
 const CHANGE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a statement is run.
@@ -37,9 +37,9 @@ const CHANGE_LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct Mode<'a> {
     /// Types of the parameters, as far as they are known.
     pub(super) types: &'a [SqlType],
-    /// Their values.
+    /// Parameter values.
     pub(super) params: &'a [Datum],
-    /// An implicit transaction ends with this statement: its commit belongs to the statement, and is repeated with it.
+    /// The statement ends an implicit transaction, whose commit is retried with it.
     pub(super) last: bool,
 }
 
@@ -60,8 +60,8 @@ impl Session {
         step
     }
 
-    /// Runs a change of the schema in a transaction of its own, where it may leave a job. What was before it is committed, and a block goes on
-    /// behind it with another transaction.
+    /// Runs a schema change in its own transaction, where it may start a job. Commits earlier work
+    /// first; an enclosing block continues in a new transaction.
     async fn run_apart(
         &mut self,
         parsed: &Parsed,
@@ -74,7 +74,7 @@ impl Session {
         };
         let mode = Mode { last: true, ..mode };
         if block.is_some_and(|modes| modes.read_only) {
-            // It is refused there.
+            // Let the read-only block reject it.
             return self.run_attempts(parsed, mode, sink).await;
         }
         self.has_left_block = block.is_some();
@@ -92,8 +92,8 @@ impl Session {
         Ok(step)
     }
 
-    /// Runs a statement, again if it cannot be serialized and nobody has seen anything of it (T3 of
-    /// `work::transaction`).
+    /// Runs a statement, retrying serialization failures until output is sent
+    /// (T3 of `work::transaction`).
     async fn run_attempts(
         &mut self,
         parsed: &Parsed,
@@ -141,7 +141,7 @@ impl Session {
                 && self.is_unheard(sink)
                 && Box::pin(self.restart(attempt)).await?;
             if !again {
-                // What functions had to say before it failed.
+                // Send the notices raised before the failure.
                 self.tell_notices(sink)?;
                 return Err(error);
             }
@@ -150,10 +150,10 @@ impl Session {
         }
     }
 
-    /// The error of a schema change that has waited for its own bound, not for the client's.
+    /// Converts a schema change's internal lock timeout to a retryable error.
     fn given_way(&self, error: SqlError) -> SqlError {
         let client = self.settings.present().lock_timeout;
-        // The client's bound counts across attempts.
+        // The client's `lock_timeout` spans all attempts.
         let waited = Duration::from_micros(self.engine.now().abs_diff(self.statement_time));
         let own = client.is_none_or(|client| client > CHANGE_LOCK_TIMEOUT.max(waited));
         if !self.changing || !own || error != from_txn(TxnError::LockTimeout) {
@@ -174,7 +174,7 @@ impl Session {
         };
     }
 
-    /// How often a statement is tried.
+    /// Returns the attempt limit for the isolation level.
     pub(super) fn attempts(&self) -> u32 {
         let modes = match &self.state {
             State::Open(open) => open.modes(),
@@ -188,7 +188,7 @@ impl Session {
         }
     }
 
-    /// May the statement that has failed succeed if it runs again?
+    /// Returns whether a retry could succeed.
     pub(super) fn is_worth_another(&mut self, error: &SqlError) -> bool {
         let was_victim = self.advisory.was_victim();
         if was_victim {
@@ -204,8 +204,8 @@ impl Session {
         !was_victim && error.asks_for_another_attempt()
     }
 
-    /// A statement begins; of a portal, if it is the first that it gives. At READ COMMITTED it sees the present, and open
-    /// cursors must not.
+    /// Begins a statement or a portal's first execution. READ COMMITTED takes a new snapshot, which
+    /// open cursors must not see.
     pub(super) async fn begin_statement(&mut self, portal: Option<&str>) -> SqlResult<()> {
         let is_begun = |name| self.portals.get(name).is_some_and(|portal| portal.is_begun());
         if portal.is_some_and(is_begun) || matches!(self.state, State::Failed(_)) {
@@ -230,7 +230,7 @@ impl Session {
         Ok(())
     }
 
-    /// Before the first rows of a statement leave: it cannot begin anew any more, and must not have to.
+    /// Ensures that the remaining reads need no retry, which is impossible once rows are sent.
     pub(super) async fn make_certain(&mut self) -> SqlResult<()> {
         match &mut self.state {
             State::Open(open) => Box::pin(open.txn.make_certain()).await.or_sql(),
@@ -238,8 +238,8 @@ impl Session {
         }
     }
 
-    /// Begins the statement anew, or the transaction if nothing else has happened in it. (A failed commit of an implicit
-    /// transaction has left none.)
+    /// Restarts the statement, or the transaction if it has run nothing else. A failed implicit
+    /// commit leaves no transaction open.
     pub(super) async fn restart(&mut self, attempt: u32) -> SqlResult<bool> {
         self.advisory.undo();
         if let State::Open(open) = &mut self.state
@@ -272,8 +272,8 @@ impl Session {
         Ok(true)
     }
 
-    /// From half to all of 2 ms, doubled with every further attempt. The second begins at once: it locks what the first has not, and
-    /// waits there.
+    /// Backs off exponentially with jitter. The first retry is immediate: it takes the locks that
+    /// the first attempt lacked and waits there.
     pub(super) async fn pause(&self, attempt: u32) {
         if attempt == 1 {
             return;
@@ -283,7 +283,8 @@ impl Session {
         self.engine.env.clock.sleep(Duration::from_micros(micros)).await;
     }
 
-    /// 25P02, unless the statement ends the block or goes back in it (T2 of `work::transaction`).
+    /// In a failed block, fails with 25P02 unless the statement ends or rewinds it
+    /// (T2 of `work::transaction`).
     pub(super) fn check_not_failed(&self, statement: &Statement) -> SqlResult<()> {
         let cures =
             matches!(statement, Statement::Control(control) if control::ends_failed_block(control));
@@ -296,8 +297,8 @@ impl Session {
         ))
     }
 
-    /// Finds out whether `$user` in the search path means anything: once in a session, and after it has changed schemas. Read
-    /// beside the transaction, which is bound to no time by it.
+    /// Checks whether the `$user` schema exists, once per session and after its schema changes.
+    /// Uses a separate transaction to avoid fixing the snapshot.
     pub(super) async fn find_schema_of_user(&mut self) -> SqlResult<()> {
         self.load_defaults().await?;
         if self.settings.lacks_schema_of_user() {
@@ -317,7 +318,7 @@ impl Session {
         }
     }
 
-    /// What the statement works with. A transaction is open.
+    /// Returns the statement context, opening a transaction if needed.
     pub(crate) fn work(&mut self) -> SqlResult<Work<'_>> {
         self.ensure_open();
         let State::Open(open) = &mut self.state else {
@@ -420,7 +421,8 @@ impl Session {
                 if change.makes_temporary() {
                     self.ensure_temporary().await?;
                 }
-                // At every level: it rests on what it finds in the catalog, and on the rows that there are.
+                // At every isolation level, a schema change's catalog and row reads must hold at
+                // commit.
                 self.rely(self.changing);
                 let work = self.work()?;
                 work.open.change = work.open.alone.then(|| parsed.text.clone());
@@ -448,14 +450,14 @@ impl Session {
         Ok(Step::Done)
     }
 
-    /// What is read from here on must hold at the commit, or need not.
+    /// Sets whether the commit must validate subsequent reads.
     pub(super) fn rely(&mut self, rely: bool) {
         if let State::Open(open) = &mut self.state {
             open.txn.rely(rely);
         }
     }
 
-    /// Tells the transaction whether the statement that runs is all of it.
+    /// Records whether the running statement is the whole transaction.
     pub(super) fn note_whole(&mut self, last: bool) {
         if let State::Open(open) = &mut self.state {
             open.note_whole(last && self.was_alone);
@@ -492,7 +494,7 @@ impl Session {
         })
     }
 
-    /// Tells what functions had to say.
+    /// Sends the notices that functions raised.
     pub(super) fn tell_notices(&self, sink: &mut dyn ResultSink) -> SqlResult<()> {
         self.advisory.notices().into_iter().try_for_each(|notice| self.notify(notice, sink))
     }
@@ -540,7 +542,7 @@ fn streams_rows(statement: &Statement) -> bool {
     }
 }
 
-/// True iff a transaction that only ran this may begin anew.
+/// Returns whether a transaction that ran only this statement can restart.
 fn leaves_no_trace(statement: &Statement) -> bool {
     matches!(statement, Statement::Control(control) if control::leaves_no_trace(control))
 }

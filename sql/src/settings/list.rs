@@ -1,18 +1,18 @@
-//! The settings that there are.
+//! The table of known settings.
 
-/// What a setting takes.
+/// The values that a setting accepts.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Kind {
-    /// Fixed.
+    /// Read-only.
     Internal,
     Bool,
-    /// This alone, because the other is not there.
+    /// A Boolean with only one supported value.
     Only(bool),
-    /// Within these bounds.
+    /// An integer within these bounds.
     Integer(i64, i64),
     /// A number within these bounds.
     Real(f64, f64),
-    /// So much of the unit at least; kept in the largest unit without a fraction.
+    /// A quantity with a minimum, stored in the largest unit that divides it.
     Amount(Unit, i64),
     /// An amount or a count that is shown as a plain number. Zero selects the default.
     SocketOption(Option<Unit>),
@@ -21,9 +21,9 @@ pub(super) enum Kind {
     OneOf(&'static [&'static str]),
     /// On, off, or one of these.
     Switch(&'static [&'static str]),
-    /// The name of one of what there is of something.
+    /// An object name: the object kind and the existing names.
     Name(&'static str, &'static [&'static str]),
-    /// C is all there is.
+    /// A locale. Only C is supported.
     Locale,
     TimeZone,
     DateStyle,
@@ -33,7 +33,7 @@ pub(super) enum Kind {
     Role,
 }
 
-/// What an amount is of.
+/// A quantity's dimension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unit {
     Time,
@@ -42,7 +42,7 @@ pub(super) enum Unit {
 }
 
 impl Unit {
-    /// What a number alone is of.
+    /// Returns the unit of a bare number.
     pub(super) fn base(self) -> &'static str {
         match self {
             Unit::Time => "ms",
@@ -98,7 +98,7 @@ pub(super) struct Known {
     pub(super) name: &'static str,
     pub(super) default: &'static str,
     pub(super) kind: Kind,
-    /// Clients are told when it changes.
+    /// Changes are reported to the client.
     pub(super) reported: bool,
 }
 
@@ -113,16 +113,16 @@ const fn reported(name: &'static str, default: &'static str, kind: Kind) -> Know
 const LEVELS: &[&str] =
     &["debug5", "debug4", "debug3", "debug2", "debug1", "log", "notice", "warning", "error"];
 
-/// What PostgreSQL's planner reckons with, or -1 for never.
+/// A PostgreSQL planner cost. `OR_NEVER` also allows -1.
 const COST: Kind = Kind::Real(0.0, f64::MAX);
 const OR_NEVER: Kind = Kind::Real(-1.0, f64::MAX);
 
-/// All settings, by lower-case name. Those of PostgreSQL's planner (`enable_…`, costs, workers) say what it is to prefer, never what
-/// a query gives: here they are kept and shown, and nothing is preferred.
+/// All settings, by lowercase name. PostgreSQL's planner settings (`enable_…`, costs, workers)
+/// never affect results, so Meridian stores and shows but ignores them.
 pub(super) const KNOWN: &[Known] = &[
     reported("application_name", "", Kind::Text),
     known("array_nulls", "on", Kind::Only(true)),
-    // CockroachDB's: every change of the schema is a transaction by itself.
+    // As in CockroachDB: runs each schema change in its own transaction.
     known("autocommit_before_ddl", "off", Kind::Bool),
     known("backslash_quote", "safe_encoding", Kind::OneOf(&["safe_encoding", "on", "off"])),
     known("bytea_output", "hex", Kind::OneOf(&["escape", "hex"])),
@@ -137,9 +137,9 @@ pub(super) const KNOWN: &[Known] = &[
     known("cpu_tuple_cost", "0.01", COST),
     known("cursor_tuple_fraction", "0.1", Kind::Real(0.0, 1.0)),
     reported("DateStyle", "ISO, MDY", Kind::DateStyle),
-    // Deadlocks are found as soon as they are there: nothing waits for this.
+    // Ignored: deadlock detection does not wait for this timeout.
     known("deadlock_timeout", "1s", Kind::Amount(Unit::Time, 1)),
-    // Meridian's own: queries are run in another way, and give the same.
+    // Meridian-specific: disables optimizations without changing results.
     known("debug_plan_without", "nothing", Kind::OneOf(&["nothing", "rules", "direct_operators"])),
     known("default_statistics_target", "100", Kind::Integer(1, 10_000)),
     known("default_table_access_method", "heap", Kind::Name("Table access method", &["heap"])),
@@ -249,7 +249,7 @@ pub(super) const KNOWN: &[Known] = &[
     known("vacuum_cost_limit", "200", Kind::Integer(1, 10_000)),
     known("vacuum_freeze_min_age", "50000000", Kind::Integer(0, 1_000_000_000)),
     known("vacuum_freeze_table_age", "150000000", Kind::Integer(0, 2_000_000_000)),
-    // What a statement may hold, not an operator of it.
+    // A limit per statement, not per operator.
     known("work_mem", "64MB", Kind::Amount(Unit::Memory, 64)),
     known("xmloption", "content", Kind::OneOf(&["content", "document"])),
 ];

@@ -1,7 +1,7 @@
-//! A session's settings: those of PostgreSQL's that clients set or read.
+//! Session settings: the PostgreSQL parameters that clients set or read.
 //!
-//! A change belongs to its transaction: a rollback takes it back, also one to a savepoint; SET LOCAL ends with it. What a setting means here
-//! is said in its row of [`KNOWN`].
+//! Changes are transactional and roll back with savepoints. SET LOCAL lasts until the transaction
+//! ends. [`KNOWN`] documents each setting's meaning in Meridian.
 
 mod assignments;
 mod keepalive;
@@ -26,16 +26,16 @@ use list::{KNOWN, Kind, Known, Unit};
 use value::{AMOUNT_MAX, LEVELS};
 pub(crate) use value::{level_name, level_named};
 
-/// Bytes that a statement may hold whatever `work_mem` says: PostgreSQL's operators write to disk what is beyond it, so there it may
-/// be as small as one likes.
+/// Minimum statement memory regardless of `work_mem`, which can be tiny in PostgreSQL because its
+/// operators spill to disk.
 const LEAST_STATEMENT_BYTES: usize = 16 << 20;
 
-/// Settings outside of the list (`app.user`) that a session may have.
+/// Maximum custom settings (`app.user`) per session.
 const MAX_CUSTOM: usize = 1_000;
 /// Longest value of a setting.
 const MAX_VALUE: usize = 64 << 10;
 
-/// A change that clients are told about: name and value.
+/// A name and value to report to the client.
 pub(crate) type Change = (String, String);
 
 /// A row of `pg_settings`.
@@ -56,7 +56,7 @@ pub(crate) struct Described {
 /// The settings of a session.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Settings {
-    /// What RESET goes back to, where it is not the list's default.
+    /// RESET values that differ from the built-in defaults.
     start: BTreeMap<String, String>,
     /// The source of each value in `start` that is a default of the role or the database.
     sources: BTreeMap<String, &'static str>,
@@ -64,27 +64,27 @@ pub(crate) struct Settings {
     local: BTreeMap<String, String>,
     /// The session's values before the present transaction changed any.
     before: Option<BTreeMap<String, String>>,
-    /// Who has connected.
+    /// The login user.
     user: String,
-    /// There is a schema of that name, if that has been found out.
+    /// Whether the `$user` schema exists, if known.
     has_schema: Option<bool>,
     present: Present,
 }
 
-/// What every statement asks for, made whenever a setting changes.
+/// Parsed values that every statement needs, recomputed when a setting changes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Present {
-    /// What the session chooses of how values look as text.
+    /// Text formatting options.
     pub(crate) style: TextStyle,
     /// The time zone, as an IANA name.
     pub(crate) time_zone: Arc<str>,
-    /// What the client calls itself.
+    /// The client's `application_name`.
     pub(crate) application: Arc<str>,
     /// Schemas in which unqualified names are looked up.
     pub(crate) search_path: Arc<[String]>,
     /// The session's temporary schema, if it has one.
     pub(crate) temporary: Option<Arc<str>>,
-    /// Grows when something has come to be there, or has gone: then names may mean something else.
+    /// Incremented when temporary objects are created or dropped, which can change name resolution.
     pub(crate) shadows: u64,
     /// Bytes that a statement may hold.
     pub(crate) work_mem: usize,
@@ -96,21 +96,21 @@ pub(crate) struct Present {
     pub(crate) idle_in_transaction_timeout: Option<Duration>,
     /// The options of the client's socket.
     pub(crate) keepalive: Keepalive,
-    /// Who the session has become by SET SESSION AUTHORIZATION.
+    /// The role from SET SESSION AUTHORIZATION.
     pub(crate) session_role: Option<Arc<str>>,
-    /// The same by SET ROLE.
+    /// The role from SET ROLE.
     pub(crate) role: Option<Arc<str>>,
-    /// A change of the schema commits the transaction that it finds, and runs in one of its own.
+    /// A schema change commits the open transaction and runs in its own.
     pub(crate) autocommit_before_ddl: bool,
-    /// Clients hear of a commit when no later transaction can be placed before it.
+    /// Acknowledge a commit only once no later transaction can be ordered before it.
     pub(crate) commit_wait: bool,
-    /// What is left out of the usual way to run a query.
+    /// Optimizations disabled by `debug_plan_without`.
     pub(crate) without: Option<Without>,
-    /// How transactions run that do not say how.
+    /// Default transaction modes.
     pub(crate) modes: Modes,
 }
 
-/// What a session has set, as a savepoint keeps it.
+/// A savepoint's copy of the settings.
 #[derive(PartialEq, Eq)]
 pub(crate) struct Saved {
     session: BTreeMap<String, String>,
@@ -130,17 +130,17 @@ pub(crate) struct Modes {
     /// It may not write.
     pub(crate) read_only: bool,
     pub(crate) isolation: IsolationLevel,
-    /// It would rather begin late than be repeated: nothing here has to wait for that.
+    /// DEFERRABLE, which causes no wait in Meridian.
     pub(crate) deferrable: bool,
 }
 
-/// A switch as settings have it.
+/// Formats a Boolean setting.
 pub(crate) fn on_or_off(value: bool) -> &'static str {
     if value { "on" } else { "off" }
 }
 
 impl Present {
-    /// The schema that a name says: `pg_temp` is the session's own.
+    /// Resolves `pg_temp` to the session's temporary schema.
     pub(crate) fn schema_said<'s>(&'s self, schema: &'s str) -> &'s str {
         match &self.temporary {
             Some(own) if schema == TEMPORARY_SCHEMA => own,
@@ -164,7 +164,7 @@ impl Default for Modes {
 }
 
 impl Settings {
-    /// With the values that the client asks for when it connects; unknown ones are refused.
+    /// Creates settings from startup parameters, rejecting unknown ones.
     pub(super) fn new(user: &str, startup: &[(String, String)]) -> SqlResult<Self> {
         let mut settings = Settings { user: user.to_owned(), ..Settings::default() };
         settings.start.insert("session_authorization".into(), user.into());
@@ -177,7 +177,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// The same with a schema before all others of the search path.
+    /// Returns a copy with `schema` first in the search path.
     pub(crate) fn with_schema_first(&self, schema: &str) -> SqlResult<Self> {
         let mut settings = self.clone();
         let path = self.get("search_path").unwrap_or_default();
@@ -202,20 +202,20 @@ impl Settings {
         self.get(name).as_deref() == Some("on")
     }
 
-    /// A setting's time; none is no bound.
+    /// Returns a timeout, or `None` if it is disabled.
     fn time(&self, name: &str) -> Option<Duration> {
         let millis = value::in_base(Unit::Time, &self.get(name)?)?;
         (millis > 0).then(|| Duration::from_millis(millis))
     }
 
-    /// A setting's bytes.
+    /// Returns a memory setting in bytes.
     fn bytes(&self, name: &str) -> usize {
         let kib = self.get(name).and_then(|value| value::in_base(Unit::Memory, &value));
         kib.and_then(|kib| usize::try_from(kib).ok()?.checked_mul(1 << 10))
             .unwrap_or(DEFAULT_STATEMENT_BYTES)
     }
 
-    /// Sets a value; none is back to the default. Returns what clients are told.
+    /// Sets a value, or resets it given `None`. Returns the change to report.
     pub(super) fn set(
         &mut self,
         name: &str,
@@ -227,7 +227,8 @@ impl Settings {
         let old = self.get(&key);
         self.before.get_or_insert_with(|| self.session.clone());
         if !self.start.contains_key(&key) && find(&key).is_none() {
-            // As in PostgreSQL, one of the application's stays for the session, empty, whatever becomes of this value.
+            // As in PostgreSQL, a custom setting stays defined, but empty, after a rollback or
+            // reset.
             Self::check_room(self.start.len())?;
             self.start.insert(key.clone(), String::new());
         }
@@ -244,7 +245,7 @@ impl Settings {
         Ok(self.change(&key, old))
     }
 
-    /// The value as it would be kept; for none, the one that the session began with.
+    /// Validates and normalizes a value. `None` yields the session's initial value.
     pub(super) fn checked(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
         let key = canonical(name);
         match (value, self.start.get(&key), find(&key)) {
@@ -255,7 +256,7 @@ impl Settings {
         }
     }
 
-    /// The same, of a setting that [`Settings::set`] takes: the transaction's modes are not kept here.
+    /// Like `checked`, but rejects transaction modes, which [`Settings::set`] does not store.
     fn assignable(&self, name: &str, value: Option<&str>) -> SqlResult<String> {
         match canonical(name) {
             key if Self::is_of_transaction(&key) => {
@@ -265,7 +266,7 @@ impl Settings {
         }
     }
 
-    /// 54000 unless there is room for another value beside so many.
+    /// Fails with 54000 at the limit on custom settings.
     fn check_room(values: usize) -> SqlResult<()> {
         match values < MAX_CUSTOM {
             true => Ok(()),
@@ -279,17 +280,17 @@ impl Settings {
         find(&key).map_or(key, |known| known.name.to_owned())
     }
 
-    /// True iff the setting says who the session is.
+    /// Returns whether the setting changes the session's role.
     pub(super) fn is_role(name: &str) -> bool {
         matches!(name, "role" | "session_authorization")
     }
 
-    /// True iff the setting is the present transaction's.
+    /// Returns whether the setting is a transaction mode.
     pub(super) fn is_of_transaction(name: &str) -> bool {
         ["transaction_read_only", "transaction_isolation", "transaction_deferrable"].contains(&name)
     }
 
-    /// A setting's value if it is a transaction's.
+    /// Returns the value of a transaction mode setting.
     pub(crate) fn of_transaction(&self, name: &str, modes: Modes) -> Option<String> {
         match canonical(name).as_str() {
             "transaction_isolation" => Some(level_name(modes.isolation).to_owned()),
@@ -299,7 +300,7 @@ impl Settings {
         }
     }
 
-    /// True iff the client wants to hear the notice.
+    /// Returns whether `client_min_messages` admits the notice.
     pub(super) fn wants(&self, notice: &SqlError) -> bool {
         let least = self.get("client_min_messages").unwrap_or_default();
         match least.as_str() {
@@ -311,7 +312,7 @@ impl Settings {
         }
     }
 
-    /// What every statement asks for.
+    /// Returns the parsed current values.
     pub(crate) fn present(&self) -> &Present {
         &self.present
     }
@@ -352,36 +353,36 @@ impl Settings {
                 deferrable: self.is_on("default_transaction_deferrable"),
             },
         };
-        // What `$user` stands for has to be found out again.
+        // Resolve `$user` again after a role change.
         if before != self.user() {
             self.has_schema = None;
             self.present.search_path = self.search_path().into();
         }
     }
 
-    /// Whoever has connected is a superuser, or is none.
+    /// Records whether the login role is a superuser.
     pub(super) fn know_superuser(&mut self, is: bool) {
         self.start.insert("is_superuser".into(), on_or_off(is).into());
     }
 
-    /// What the session has said of a setting since it began.
+    /// Returns a value explicitly set since the session began.
     fn said(&self, key: &str) -> Option<Arc<str>> {
         let value = self.local.get(key).or_else(|| self.session.get(key));
         value.map(|value| value.as_str().into())
     }
 
-    /// Whom `$user` stands for.
+    /// Returns the role that `$user` names.
     pub(crate) fn user(&self) -> &str {
         let present = &self.present;
         let role = present.role.as_deref().or(present.session_role.as_deref());
         role.unwrap_or(&self.user)
     }
 
-    /// Another role is who runs statements from here on, as far as `work::authority` lets it; none is the first again.
+    /// Sets the role, or resets it given `None`. `work::authority` checks the permission.
     pub(crate) fn set_role(&mut self, key: &str, role: Option<&str>, local: bool) {
         self.before.get_or_insert_with(|| self.session.clone());
         let keys: &[&str] = match key {
-            // With the session SET ROLE is over.
+            // SET SESSION AUTHORIZATION also resets the role.
             "session_authorization" => &["session_authorization", "role"],
             _ => &["role"],
         };
@@ -415,12 +416,12 @@ impl Settings {
         (old.as_ref() != Some(&new)).then(|| (known.name.to_owned(), new))
     }
 
-    /// True iff it has not been found out whether there is a schema of the user's name.
+    /// Returns whether the `$user` schema still needs a lookup.
     pub(crate) fn lacks_schema_of_user(&self) -> bool {
         self.has_schema.is_none()
     }
 
-    /// There is a schema of the user's name, or there is none; or that is to be found out again.
+    /// Records whether the `$user` schema exists. `None` forces a new lookup.
     pub(crate) fn set_schema_of_user(&mut self, exists: Option<bool>) {
         if self.has_schema != exists {
             self.has_schema = exists;
@@ -428,14 +429,14 @@ impl Settings {
         }
     }
 
-    /// The session has a temporary schema, or has none any more.
+    /// Sets or clears the temporary schema.
     pub(crate) fn set_temporary(&mut self, schema: Option<Arc<str>>) {
         self.present.temporary = schema;
         self.present.shadows += 1;
         self.present.search_path = self.search_path().into();
     }
 
-    /// What is in the temporary schema has changed.
+    /// Records a change to the temporary schema's contents.
     pub(crate) fn note_shadows(&mut self) {
         self.present.shadows += 1;
     }
@@ -443,13 +444,13 @@ impl Settings {
     /// RESET ALL.
     pub(super) fn reset(&mut self) -> Vec<Change> {
         self.before.get_or_insert_with(|| self.session.clone());
-        // Who one is has statements of its own.
+        // RESET ALL does not reset roles.
         let kept = |key: &str| Some((key.to_owned(), self.session.get(key)?.clone()));
         let kept = ["session_authorization", "role"].into_iter().filter_map(kept).collect();
         self.replace(kept, BTreeMap::new())
     }
 
-    /// The transaction has ended. Returns what clients are told.
+    /// Commits or rolls back the settings. Returns the changes to report.
     pub(super) fn end_transaction(&mut self, committed: bool) -> Vec<Change> {
         let before = self.before.take();
         match before {
@@ -464,7 +465,7 @@ impl Settings {
         Saved { session: self.session.clone(), local: self.local.clone() }
     }
 
-    /// ROLLBACK TO SAVEPOINT. Returns what clients are told.
+    /// Rolls back to a savepoint. Returns the changes to report.
     pub(crate) fn restore(&mut self, saved: &Saved) -> Vec<Change> {
         match self.before {
             // The transaction has changed nothing.
@@ -485,7 +486,7 @@ impl Settings {
         reported.filter_map(|known| self.change(known.name, old.get(known.name))).collect()
     }
 
-    /// What clients are told when they connect.
+    /// Returns the settings reported at connection start.
     pub(super) fn reported(&self) -> Vec<Change> {
         let reported = KNOWN.iter().filter(|known| known.reported);
         reported
@@ -493,7 +494,7 @@ impl Settings {
             .collect()
     }
 
-    /// All of them, for SHOW ALL and `pg_settings`: name and value.
+    /// Returns all names and values, for SHOW ALL and `pg_settings`.
     pub(crate) fn all(&self) -> Vec<Change> {
         KNOWN
             .iter()
@@ -501,7 +502,7 @@ impl Settings {
             .collect()
     }
 
-    /// All of them, for `pg_settings`.
+    /// Returns the rows of `pg_settings`.
     pub(crate) fn described(&self) -> Vec<Described> {
         KNOWN.iter().map(|known| self.describe(known)).collect()
     }
@@ -561,7 +562,7 @@ impl Settings {
         if !path.iter().any(|schema| schema == "pg_catalog") {
             path.insert(0, "pg_catalog".into());
         }
-        // Before all others, unless it is said where.
+        // The temporary schema comes first unless the path lists it.
         if let Some(temporary) = temporary
             && !path.contains(&temporary)
         {
@@ -575,7 +576,7 @@ fn find(name: &str) -> Option<&'static Known> {
     KNOWN.iter().find(|known| known.name.eq_ignore_ascii_case(name))
 }
 
-/// The key of a name: lower case; `TIME ZONE` and `TRANSACTION ISOLATION LEVEL` have their own words.
+/// Lowercases a setting name and maps special forms such as `TIME ZONE`.
 fn canonical(name: &str) -> String {
     match name.to_ascii_lowercase().as_str() {
         "time zone" | "time_zone" => "timezone".into(),
@@ -590,7 +591,7 @@ fn unrecognized(name: &str) -> SqlError {
     SqlError::new(SqlState::UNDEFINED_OBJECT, text)
 }
 
-/// The value as it is kept, if the setting takes it; `present` is the one it has.
+/// Validates and normalizes a value. `present` is the current value.
 fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
     if value.len() > MAX_VALUE {
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "a setting is too long"));
@@ -598,7 +599,7 @@ fn check(key: &str, value: &str, present: Option<&str>) -> SqlResult<String> {
     match find(key) {
         Some(known) => value::check(known, value, present.unwrap_or(known.default)),
         None if !key.contains('.') => Err(unrecognized(key)),
-        // A name with a point belongs to the application.
+        // A dotted name is a custom setting.
         None if key.split('.').all(is_word) => Ok(value.into()),
         None => {
             let text = format!("invalid configuration parameter name \"{key}\"");

@@ -18,8 +18,8 @@ impl Settings {
         Ok(Self::name_of(name))
     }
 
-    /// Takes the defaults, most specific first, for the settings that the client did not send when it
-    /// connected. A value that is no longer valid is skipped, so that it locks nobody out.
+    /// Applies defaults, most specific first, to settings absent from the startup message. Skips
+    /// invalid values so that they cannot prevent logins.
     pub(crate) fn apply_stored(&mut self, defaults: &[&StoredSetting]) {
         for default in defaults {
             let key = canonical(&default.name);

@@ -1,4 +1,4 @@
-//! What a setting takes, and how its value is kept: as SHOW gives it.
+//! Validates setting values and normalizes them to the form that SHOW displays.
 
 use sql_parse::IsolationLevel;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -6,7 +6,7 @@ use sql_values::types::Zone;
 
 use super::list::{Kind, Known, Unit};
 
-/// The value as it is kept, if the setting takes it; `present` is the one it has.
+/// Validates and normalizes a value. `present` is the current value.
 pub(super) fn check(known: &Known, value: &str, present: &str) -> SqlResult<String> {
     let invalid = || {
         let text = format!("invalid value for parameter \"{}\": \"{value}\"", known.name);
@@ -54,7 +54,7 @@ pub(super) fn check(known: &Known, value: &str, present: &str) -> SqlResult<Stri
         Kind::Text => Ok(value.into()),
         Kind::OneOf(all) => match all.iter().find(|one| **one == lower) {
             Some(one) => Ok((*one).to_owned()),
-            // The name as it was written: in lower case.
+            // This error uses the lowercase name.
             None => {
                 let name = known.name.to_ascii_lowercase();
                 let text = format!("invalid value for parameter \"{name}\": \"{value}\"");
@@ -89,7 +89,7 @@ pub(super) fn check(known: &Known, value: &str, present: &str) -> SqlResult<Stri
             _ => Err(invalid()),
         },
         Kind::Role if lower == "none" => Ok(lower),
-        // Whether there is such a role, and who may be it, is found out when it is to run something.
+        // The role's existence and membership are checked when a statement runs.
         Kind::Role => Ok(value.to_owned()),
         Kind::Isolation => match level_named(&lower) {
             Some(_) => Ok(lower),
@@ -102,7 +102,7 @@ pub(super) fn check(known: &Known, value: &str, present: &str) -> SqlResult<Stri
 pub(super) const LEVELS: &[&str] =
     &["serializable", "repeatable read", "read committed", "read uncommitted"];
 
-/// The level of a name.
+/// Parses an isolation level.
 pub(crate) fn level_named(name: &str) -> Option<IsolationLevel> {
     OF_LEVELS.into_iter().find(|level| level_name(*level) == name)
 }
@@ -168,7 +168,7 @@ fn on_off(on: bool) -> String {
     if on { "on" } else { "off" }.to_owned()
 }
 
-/// Whole words and what they may be cut to.
+/// Parses a Boolean word or an unambiguous prefix.
 fn boolean(name: &str, lower: &str) -> SqlResult<bool> {
     let prefix = |word: &str, least: usize| lower.len() >= least && word.starts_with(lower);
     if lower == "1" || prefix("true", 1) || prefix("yes", 1) || prefix("on", 2) {
@@ -191,15 +191,15 @@ fn check_range(name: &str, unit: &str, number: f64, min: i64, max: i64) -> SqlRe
     Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, text))
 }
 
-/// The greatest number as C's `%g` has it.
+/// Formats an upper bound like C's `%g`.
 fn general(max: f64) -> String {
     if max == f64::MAX { "1.79769e+308".into() } else { format!("{max}") }
 }
 
-/// The most that an amount may be of its base unit.
+/// Maximum quantity in base units.
 pub(super) const AMOUNT_MAX: i64 = i32::MAX as i64;
 
-/// The number in `text`, and its unit's share of the base unit; none if there is no such number or unit.
+/// Parses a number and its unit's factor. The factor is `None` for an unknown unit.
 fn split(unit: Unit, text: &str) -> Option<(f64, Option<f64>)> {
     let digits = text.find(|c: char| !(c.is_ascii_digit() || ".-+".contains(c)));
     let (number, name) = text.split_at(digits.unwrap_or(text.len()));
@@ -238,7 +238,7 @@ fn amount(
     Ok(shown(unit, base as u64))
 }
 
-/// In the largest unit that leaves no fraction.
+/// Formats a quantity in the largest unit that divides it.
 fn shown(unit: Unit, base: u64) -> String {
     if base == 0 {
         return "0".into();
@@ -259,7 +259,8 @@ fn time_zone(text: &str) -> Option<String> {
     }
 }
 
-/// `ISO, MDY`, from words in any order; what is not said stays. The error is its detail.
+/// Normalizes DateStyle keywords, as in `ISO, MDY`, keeping unspecified parts. `Err` holds the
+/// error detail.
 fn date_style(lower: &str, present: &str) -> Result<String, String> {
     let (mut style, mut order) = (None, None);
     let words = lower.split(',').map(str::trim).filter(|word| !word.is_empty());
@@ -287,7 +288,7 @@ fn date_style(lower: &str, present: &str) -> Result<String, String> {
         }
     }
     let (old_style, old_order) = present.split_once(", ").unwrap_or(("ISO", "MDY"));
-    // German dates are in their order unless another is asked for.
+    // German implies DMY unless an order is given.
     let order = order.or(is_german.then_some("DMY")).unwrap_or(old_order);
     Ok(format!("{}, {order}", style.unwrap_or(old_style)))
 }

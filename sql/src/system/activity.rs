@@ -7,7 +7,7 @@ use super::{Builder, SystemTables, text};
 use crate::activity::Doing;
 
 impl SystemTables<'_> {
-    /// A row for each session. Of others' sessions a role sees only that they are there, unless it has what they have.
+    /// Adds a row per session. Details require the privileges of that session's role.
     pub(super) fn sessions(&self, rows: &mut Builder<'_>, ctx: &EvalContext<'_>) {
         let time = |micros: Option<i64>| micros.map_or(Datum::Null, Datum::TimestampTz);
         for (number, of_it) in self.activities.all() {

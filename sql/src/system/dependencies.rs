@@ -28,7 +28,7 @@ fn depends(rows: &mut Builder<'_>, what: Thing, on: Thing, kind: char) {
     ]);
 }
 
-/// On the types of users that something is of.
+/// Adds dependencies on user-defined types.
 fn depends_on_types(rows: &mut Builder<'_>, what: Thing, types: impl Iterator<Item = SqlType>) {
     let element = |ty| match ty {
         SqlType::Array(element) => element.scalar(),
@@ -39,7 +39,7 @@ fn depends_on_types(rows: &mut Builder<'_>, what: Thing, types: impl Iterator<It
     }
 }
 
-/// Of the functions of a name. What their statements name they look for when they run.
+/// Adds the dependencies of a function's overloads. Bodies resolve names at run time and add none.
 fn routine_dependencies(rows: &mut Builder<'_>, group: &TableDescriptor, schema: Thing) {
     for routine in &group.routines {
         let own: Thing = (oids::PG_PROC, routine.oid, 0);
@@ -53,7 +53,7 @@ fn routine_dependencies(rows: &mut Builder<'_>, group: &TableDescriptor, schema:
     }
 }
 
-/// Of a type that a user made.
+/// Adds a user-defined type's dependencies.
 fn type_dependencies(rows: &mut Builder<'_>, ty: UserType, schema: Thing) {
     let own: Thing = (oids::PG_TYPE, ty.oid(), 0);
     depends(rows, own, schema, 'n');

@@ -1,5 +1,5 @@
-//! System tables: `pg_catalog` and `information_schema`, made from the catalog and the tables of types, functions and
-//! operators whenever they are read.
+//! `pg_catalog` and `information_schema`, generated on each read from the catalog and the built-in
+//! types, functions and operators.
 
 mod activity;
 mod dependencies;
@@ -36,19 +36,20 @@ pub(crate) use shown::{SessionShown, ShownCursor, ShownStatement};
 pub(crate) struct SystemTables<'a> {
     /// The session's settings.
     pub(crate) settings: &'a Settings,
-    /// Where sequences stand, if the statement reads [`sql_catalog::system::SEQUENCES`].
+    /// Sequence states, if the statement reads [`sql_catalog::system::SEQUENCES`].
     pub(crate) states: BTreeMap<TableId, SequenceState>,
     /// Advisory locks, if the statement reads [`sql_catalog::system::LOCKS`].
     pub(crate) locks: Vec<ShownLock>,
-    /// What the session keeps, if the statement reads [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`].
+    /// Session state for [`sql_catalog::system::PREPARED`] or [`sql_catalog::system::CURSORS`], if
+    /// read.
     pub(crate) session: Option<Arc<SessionShown>>,
-    /// What this node's sessions are doing.
+    /// This node's session activity.
     pub(crate) activities: &'a Activities,
-    /// What the statement's role may, if that is not everything.
+    /// The current role's privileges; `None` for a superuser.
     pub(crate) bound: Option<Arc<Authority>>,
 }
 
-/// OIDs of what always exists.
+/// OIDs of built-in objects.
 mod oids {
     pub(super) const PG_TYPE: u32 = 1_247;
     pub(super) const PG_PROC: u32 = 1_255;
@@ -68,7 +69,7 @@ mod oids {
     pub(super) const TABLESPACE: u32 = 1_663;
 }
 
-/// Every table, the system's too.
+/// Returns all relations, including system tables.
 fn all_tables(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     let mut all = tables("pg_catalog");
     all.extend(tables("information_schema"));
@@ -81,7 +82,7 @@ fn all_tables(ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     Ok(all)
 }
 
-/// The types that users made.
+/// Returns all user-defined types.
 fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
     let mut all = Vec::new();
     for (schema, _) in ctx.catalog.schemas() {
@@ -93,16 +94,17 @@ fn all_types(ctx: &EvalContext<'_>) -> SqlResult<Vec<UserType>> {
     Ok(all)
 }
 
-/// A row under construction: values by column name, whatever the order, the first of a name; NULL where none is given.
+/// Builds rows from named values in any order. The first value per name wins; omitted columns get
+/// `default_of`.
 struct Builder<'t> {
     table: &'t TableDescriptor,
     wanted: &'t Wanted,
     rows: Vec<Row>,
     /// The schemas with their oids.
     schemas: BTreeMap<String, u32>,
-    /// The tables that have others above or below them.
+    /// Tables with parents or children.
     families: BTreeMap<TableId, Arc<TableDescriptor>>,
-    /// Who there is.
+    /// The roles.
     known: roles::Known,
 }
 
@@ -112,12 +114,12 @@ impl Builder<'_> {
         Datum::Oid(self.schemas.get(&table.schema).copied().unwrap_or_default())
     }
 
-    /// The tables that one inherits from.
+    /// Returns a table's parents.
     fn parents(&self, table: &TableDescriptor) -> Vec<Arc<TableDescriptor>> {
         table.family.parents.iter().filter_map(|id| self.families.get(id)).cloned().collect()
     }
 
-    /// False if no row that is about a table is wanted, in tables of which each row is about one relation or one of its indexes.
+    /// Returns false if the scan's filters exclude all rows about `table` and its indexes.
     fn may_want(&self, table: &TableDescriptor) -> bool {
         let is_of =
             |oid: u32| oid == table.id.0 || table.indexes.iter().any(|index| index.oid == oid);
@@ -153,7 +155,7 @@ impl Builder<'_> {
     }
 }
 
-/// What a column has where nothing is said: NULL, or the nearest to it where that is not allowed.
+/// Returns an omitted column's value: NULL, or a zero value if it is NOT NULL.
 fn default_of(column: &ColumnDescriptor) -> Datum {
     if !column.not_null {
         return Datum::Null;

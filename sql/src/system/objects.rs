@@ -1,4 +1,4 @@
-//! System tables about everything but tables: types, functions, operators, casts, roles, databases, settings.
+//! System tables for types, functions, operators, casts, roles, databases and settings.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ fn time_zones(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     Ok(())
 }
 
-/// PostgreSQL's types, those that users made, and those of tables' rows.
+/// Adds built-in, user-defined and table row types.
 fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let wanted = rows.wanted.equal.iter().find_map(|(column, value)| match value {
         Datum::Oid(oid) if column == "oid" => Some(*oid),
@@ -60,7 +60,7 @@ fn every_type(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
 }
 
 impl SystemTables<'_> {
-    /// Rows of a table; none if it is always empty.
+    /// Fills a system table, unless it is always empty.
     pub(super) fn objects(&self, rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
         match rows.table.name.as_str() {
             "pg_namespace" => namespaces(rows),
@@ -239,7 +239,7 @@ impl SystemTables<'_> {
     }
 
     fn casts(&self, rows: &mut Builder<'_>) {
-        // Casts have no oids of their own here: they are counted from where PostgreSQL's begin.
+        // Casts have no stored OIDs, so number them from PostgreSQL's first one.
         for (cast, oid) in registry().all_casts().into_iter().zip(10_000..) {
             let (function, method) = match cast.method {
                 CastMethod::Function(oid) => (oid, 'f'),
@@ -263,7 +263,7 @@ impl SystemTables<'_> {
     }
 }
 
-/// Those of all enums.
+/// Adds the labels of all enums.
 fn labels(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for table in super::lookup::descriptors(rows, ctx)? {
         let Some(UserType::Enum(ty)) = table.user_type() else { continue };
@@ -338,7 +338,7 @@ fn types(
 ) {
     for ty in types {
         let kind = match UserType::of(ty) {
-            // `anyenum` is none itself.
+            // `anyenum` is a pseudo-type.
             Some(UserType::Enum(_)) if ty.oid() == ty.def().oid => 'p',
             Some(UserType::Enum(_)) => 'e',
             Some(UserType::Composite(_)) => 'c',
@@ -397,7 +397,7 @@ fn types(
     }
 }
 
-/// Those that are built in, and so are installed everywhere.
+/// Adds the built-in extensions, which are always installed.
 fn extensions(rows: &mut Builder<'_>) {
     for (oid, name, version) in EXTENSIONS {
         rows.add(&[
@@ -420,7 +420,7 @@ fn extensions(rows: &mut Builder<'_>) {
 }
 
 pub(super) fn schema_of_built_in(function: &Function) -> &'static str {
-    // So are the helpers of `information_schema` named, and no others.
+    // Only `information_schema` helpers have this prefix.
     if function.name.starts_with("_pg_") { "information_schema" } else { "pg_catalog" }
 }
 
@@ -454,7 +454,7 @@ fn function(rows: &mut Builder<'_>, function: &Function) {
     ]);
 }
 
-/// A function of a type, which only its name is needed of.
+/// Adds a type's I/O function, which exists only by name.
 fn type_function(rows: &mut Builder<'_>, function: &io::NamedFunction) {
     let args: Vec<_> = function.args.iter().map(|ty| Datum::Oid(*ty)).collect();
     rows.add(&[
@@ -552,7 +552,7 @@ fn database(rows: &mut Builder<'_>, database: &Database) {
     ]);
 }
 
-/// A lock as PostgreSQL shows it: a number in two halves, two smaller ones as they are.
+/// Adds a lock as PostgreSQL shows it, with a 64-bit key split into two halves.
 fn advisory_lock(rows: &mut Builder<'_>, lock: &ShownLock) {
     let Some((database, key)) = keys::advisory_of(&lock.key) else { return };
     let (class, object, kind) = match key {

@@ -1,12 +1,11 @@
-//! Operator classes: how the values of a type are ordered in an index. Each type has one way; clients ask for its name.
+//! Operator classes. Each type has one index order, but clients ask for its class name.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, Form, SqlType};
 
 use super::{Builder, oids, text};
 
-/// Those of PostgreSQL's B-trees: oid, name, the type that they are for, their family with its name, and whether they are the
-/// type's own.
+/// PostgreSQL's B-tree classes: OID, name, input type, family OID, family name and default flag.
 #[rustfmt::skip]
 const CLASSES: [(u32, &str, u32, u32, &str, bool); 33] = [
     (10_000, "array_ops", 2277, 397, "array_ops", true),
@@ -44,7 +43,7 @@ const CLASSES: [(u32, &str, u32, u32, &str, bool); 33] = [
     (4218, "varchar_pattern_ops", 25, 2095, "text_pattern_ops", false),
 ];
 
-/// The classes of arrays, and of enums, whose types are many.
+/// The polymorphic input types of the array and enum classes.
 const ARRAYS: u32 = 2_277;
 const ENUMS: u32 = 3_500;
 

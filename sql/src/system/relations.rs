@@ -1,4 +1,4 @@
-//! System tables about tables: `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and what is made of them.
+//! `pg_class`, `pg_attribute`, `pg_index`, `pg_constraint` and the views derived from them.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ pub(super) fn row_types(rows: &mut Builder<'_>, table: &TableDescriptor) {
 }
 
 impl SystemTables<'_> {
-    /// False if the table is another's.
+    /// Fills a system table about relations. Returns false for other tables.
     pub(super) fn relations(
         &self,
         rows: &mut Builder<'_>,
@@ -153,7 +153,7 @@ fn persistence(table: &TableDescriptor) -> Datum {
     })
 }
 
-/// `reloptions`: of a view, whose rights it has, and what it demands of new rows.
+/// Returns `reloptions`, including a view's security and check options.
 fn options(table: &TableDescriptor) -> Datum {
     let Some(view) = &table.view else { return option_array(&table.options) };
     let switches = view.options.iter().map(|(name, is)| text(format!("{name}={is}")));
@@ -165,7 +165,7 @@ fn options(table: &TableDescriptor) -> Datum {
     if all.is_empty() { Datum::Null } else { Datum::Array(all.into()) }
 }
 
-/// The rule that a view's query is.
+/// Adds a view's `_RETURN` rule.
 fn rules(rows: &mut Builder<'_>, table: &TableDescriptor) {
     if table.view.is_some() {
         rows.add(&[
@@ -355,7 +355,7 @@ fn attributes(rows: &mut Builder<'_>, table: &TableDescriptor) {
     }
 }
 
-/// What `pg_attrdef` has of a column: its default, or what it is computed by.
+/// Returns a column's default or generation expression for `pg_attrdef`.
 pub(super) fn shown_default(column: &ColumnDescriptor) -> Option<&str> {
     let default = column.default.as_deref().filter(|_| column.identity.is_none());
     column.generated.as_deref().or(default.filter(|default| *default != "NULL"))
@@ -501,7 +501,7 @@ fn constraints(rows: &mut Builder<'_>, table: &TableDescriptor) {
     }
 }
 
-/// What the values of a domain satisfy.
+/// Adds a domain's checks.
 fn domain_constraints(rows: &mut Builder<'_>, ty: UserType) {
     let UserType::Domain(domain) = ty else { return };
     let schema = rows.schemas.get(ty.schema()).copied().unwrap_or_default();
@@ -522,12 +522,12 @@ fn domain_constraints(rows: &mut Builder<'_>, ty: UserType) {
     }
 }
 
-/// Those that users made: foreign keys have none here.
+/// Adds user-defined triggers. Foreign keys use no triggers in Meridian.
 fn triggers(rows: &mut Builder<'_>, table: &TableDescriptor) {
     for trigger in &table.triggers {
         let deferral = trigger.constraint.unwrap_or_default();
         let name = |name: &Option<String>| name.as_deref().map_or(Datum::Null, text);
-        // Each ends in a byte zero.
+        // Each argument is zero-terminated.
         let arguments = trigger.arguments.iter().flat_map(|text| [text.as_bytes(), &[0]].concat());
         rows.add(&[
             ("oid", Datum::Oid(trigger.oid)),
@@ -552,7 +552,7 @@ fn triggers(rows: &mut Builder<'_>, table: &TableDescriptor) {
     }
 }
 
-/// What a constraint of a partition is a part of.
+/// Records a partition constraint's parent.
 fn part_of(values: &mut Vec<(&str, Datum)>, parent: Option<u32>) {
     if let Some(parent) = parent {
         set(values, "conislocal", Datum::Bool(false));
@@ -561,7 +561,7 @@ fn part_of(values: &mut Vec<(&str, Datum)>, parent: Option<u32>) {
     }
 }
 
-/// Who inherits from whom, and which indexes are parts of others.
+/// Adds the parents of a table and its indexes.
 fn inherits(rows: &mut Builder<'_>, table: &TableDescriptor) {
     let tables = table.family.parents.iter().zip(1..).map(|(id, at)| (table.id.0, id.0, at));
     let indexes = table.indexes.iter().filter_map(|index| Some((index.oid, index.parent?, 1)));
@@ -606,7 +606,7 @@ fn partitioned(rows: &mut Builder<'_>, table: &TableDescriptor) {
     ]);
 }
 
-/// Gives a column that has a value another one.
+/// Replaces a column's value.
 fn set(values: &mut [(&str, Datum)], name: &str, value: Datum) {
     if let Some(known) = values.iter_mut().find(|(known, _)| *known == name) {
         known.1 = value;

@@ -12,10 +12,10 @@ use sql_values::types::Datum;
 
 use super::{Builder, letter, text};
 
-/// Who there is, as a statement sees it.
+/// A statement's view of the roles.
 pub(super) struct Known {
     pub(super) roles: Roles,
-    /// What the statement's role may.
+    /// The current role's privileges.
     pub(super) own: Authority,
     bootstrap: String,
 }
@@ -33,7 +33,7 @@ impl Known {
         name.unwrap_or_else(|| format!("unknown (OID={oid})"))
     }
 
-    /// The name of whoever owns something.
+    /// Returns the owner's name.
     pub(super) fn owner(&self, rights: &Rights) -> Datum {
         text(self.name(rights.owner))
     }
@@ -43,17 +43,17 @@ impl Known {
         Datum::Array(grants.iter().map(shown).collect())
     }
 
-    /// What was said of something, as `relacl` and its like have it.
+    /// Formats an ACL, as in `relacl`.
     pub(super) fn grants(&self, rights: &Rights) -> Datum {
         rights.grants.as_ref().map_or(Datum::Null, |grants| self.shown(grants))
     }
 
-    /// Those of a schema.
+    /// Returns a schema's owner and ACL.
     pub(super) fn schema(&self, name: &str) -> Rights {
         self.roles.schema(name)
     }
 
-    /// Those of a database.
+    /// Returns a database's owner and ACL.
     pub(super) fn database(&self, database: &Database) -> Rights {
         self.roles.of(database)
     }
@@ -160,7 +160,7 @@ pub(super) fn rows(rows: &mut Builder<'_>) -> bool {
             for (known, number) in all.defaults.iter().zip(1..) {
                 let schema = known.schema.as_ref().and_then(|name| rows.schemas.get(name));
                 rows.add(&[
-                    // They have none of their own, and nobody keeps them.
+                    // Default ACLs have no stored OIDs, and clients do not retain them.
                     ("oid", Datum::Oid(number)),
                     ("defaclrole", Datum::Oid(known.role)),
                     ("defaclnamespace", Datum::Oid(schema.copied().unwrap_or_default())),

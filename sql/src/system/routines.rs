@@ -1,4 +1,4 @@
-//! Functions, procedures and aggregates that users made, as `pg_proc` and `pg_aggregate` have them.
+//! User-defined routines in `pg_proc` and `pg_aggregate`.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use sql_values::types::{Datum, SqlType};
 
 use super::{Builder, letter, oids, text};
 
-/// Shows each of them with the descriptor that has it.
+/// Visits each user-defined routine with its descriptor.
 pub(super) fn each(
     ctx: &EvalContext<'_>,
     mut show: impl FnMut(&Arc<TableDescriptor>, &RoutineDescriptor),
@@ -28,7 +28,7 @@ pub(super) fn each(
     Ok(())
 }
 
-/// How an aggregate is made; nothing for any other function.
+/// Adds a `pg_aggregate` row if the routine is an aggregate.
 pub(super) fn aggregate(rows: &mut Builder<'_>, routine: &RoutineDescriptor) {
     let Some(aggregate) = &routine.aggregate else { return };
     rows.add(&[
@@ -44,7 +44,7 @@ pub(super) fn aggregate(rows: &mut Builder<'_>, routine: &RoutineDescriptor) {
     ]);
 }
 
-/// A function that a user wrote.
+/// Adds a user-defined function's `pg_proc` row.
 pub(super) fn written(
     rows: &mut Builder<'_>,
     group: &TableDescriptor,

@@ -1,4 +1,4 @@
-//! System tables about sequences: what they are, and what goes with what because of them.
+//! System tables about sequences and identity columns.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ fn sequences(ctx: &EvalContext<'_>) -> SqlResult<Vec<(Arc<TableDescriptor>, Sequ
     Ok(tables.filter_map(sequence).collect())
 }
 
-/// What an identity column has in `information_schema.columns`.
+/// Returns the identity fields of `information_schema.columns`.
 pub(super) fn identity(
     ctx: &EvalContext<'_>,
     column: &ColumnDescriptor,
@@ -55,7 +55,7 @@ fn number(value: i64) -> Datum {
     text(value.to_string())
 }
 
-/// Rows of `information_schema.sequences`: identity columns have theirs for themselves.
+/// Fills `information_schema.sequences`, which omits identity sequences.
 pub(super) fn information(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for (table, sequence) in sequences(ctx)? {
         let (role, rights) = (&rows.known.own, &table.rights.own);
@@ -88,7 +88,7 @@ pub(super) fn information(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlR
 }
 
 impl SystemTables<'_> {
-    /// False if the table is another's.
+    /// Fills a system table about sequences. Returns false for other tables.
     pub(super) fn sequences(
         &self,
         rows: &mut Builder<'_>,

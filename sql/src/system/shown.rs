@@ -1,10 +1,10 @@
-//! What a session keeps for itself: `pg_prepared_statements` and `pg_cursors`.
+//! `pg_prepared_statements` and `pg_cursors`.
 
 use sql_values::types::{Datum, SqlType};
 
 use super::{Builder, text};
 
-/// What the session keeps, as it was when the statement began.
+/// A session's prepared statements and cursors at statement start.
 #[derive(Default)]
 pub(crate) struct SessionShown {
     pub(crate) statements: Vec<ShownStatement>,
@@ -18,7 +18,7 @@ pub(crate) struct ShownStatement {
     /// In microseconds since 2000.
     pub(crate) since: i64,
     pub(crate) types: Vec<SqlType>,
-    /// PREPARE has made it.
+    /// Created by SQL PREPARE.
     pub(crate) from_sql: bool,
 }
 

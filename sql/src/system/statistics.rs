@@ -1,4 +1,5 @@
-//! The views `pg_stat_…` and `pg_statio_…`: a row for each thing that they are about. Nothing is counted, so their counters are NULL.
+//! The `pg_stat_…` and `pg_statio_…` views. Each object has a row, but counters are untracked and
+//! NULL.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::function::EvalContext;
@@ -10,7 +11,7 @@ use super::relations::named_indexes;
 use super::{Builder, SystemTables, all_tables, text};
 
 impl SystemTables<'_> {
-    /// False if the table is another's.
+    /// Fills a statistics view. Returns false for other tables.
     pub(super) fn statistics(
         &self,
         rows: &mut Builder<'_>,

@@ -1,17 +1,17 @@
-//! Advisory locks: PostgreSQL's functions over the cluster's locks ([`txn::db::SessionLocks`]).
+//! PostgreSQL's advisory lock functions, built on cluster-wide [`txn::db::SessionLocks`].
 //!
 //! ```text
-//!  pg_advisory_lock ─▶ counts of the session and of its transaction ─▶ one lock of the cluster a key and mode
-//!  statement ends   ─▶ what nobody counts any more is given back, before the client hears of the end
+//!  pg_advisory_lock ─▶ session and transaction counts ─▶ one cluster lock per key and mode
+//!  statement ends   ─▶ locks with no count are released before the client is answered
 //! ```
 //!
-//! - A1. A session has a lock of the cluster as long as it counts one. Reentrant locks are counted here alone.
-//! - A2. What a statement has taken or given back is undone if it runs again (T3 of `work::transaction`): so nothing is given
-//!   back before its end, and what it has got stays for the next attempt. An error undoes nothing of the session's locks, as
-//!   in PostgreSQL.
-//! - A3. A transaction's locks go with the transaction, or with the savepoint that they were taken behind.
-//! - A4. While a session has locks, its commits are before the time at which others may have them
-//!   ([`txn::db::SessionLocks::lasts`]). Once others have, the session ends: its client believes that it has them.
+//! - A1. A session holds a cluster lock while its count is nonzero. Reentrancy is tracked locally.
+//! - A2. A statement retry (T3 of `work::transaction`) undoes its count changes. Locks are
+//!   therefore released only at statement end, and kept across attempts. As in PostgreSQL, an error
+//!   does not undo session-level locking.
+//! - A3. Transaction-level locks end with the transaction or a rollback to an earlier savepoint.
+//! - A4. A session with locks commits before they can expire ([`txn::db::SessionLocks::lasts`]). If
+//!   it loses them it is terminated, because its client still believes it holds them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,20 +27,20 @@ use txn::db::{Db, LockStrength, Released, RowLock, SessionLocks, Txn, TxnError, 
 
 use crate::catalog::keys;
 
-/// Longest that a statement's end waits until others see that its locks are free.
+/// Maximum wait at statement end for releases to take effect.
 const RELEASE: Duration = Duration::from_secs(1);
 /// Locks that a session may have.
 const MAX_LOCKS: usize = 10_000;
 
-/// A key, and whether others may share it: a session may have both.
+/// A key and a shared flag. A session may hold both modes.
 type Name = (AdvisoryKey, bool);
 
-/// Who wants a lock.
+/// A lock's reference counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
     /// How often the session has taken it.
     session: u32,
-    /// The transaction has it, and had so many savepoints when it took it.
+    /// Savepoint depth at which the transaction acquired it, if it did.
     txn: Option<usize>,
 }
 
@@ -49,18 +49,18 @@ pub(crate) struct SessionAdvisory(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// Each has locks of its own.
+    /// Advisory locks are per database.
     database: DatabaseId,
     /// None: the session has no lock.
     cluster: Option<Arc<SessionLocks>>,
-    /// What the session has of the cluster, with the lock's number there.
+    /// Held cluster locks, with their IDs and counts.
     held: BTreeMap<Name, (u32, Counts)>,
-    /// What the present statement has changed, as it was before (A2).
+    /// Previous counts, for retrying the current statement (A2).
     undo: Vec<(Name, Counts)>,
-    /// The present statement has taken or given back a lock of the session's own: no rollback undoes that.
+    /// The statement changed a session-level lock, which rollback does not undo.
     is_changed: bool,
     notices: Vec<SqlError>,
-    /// The present statement was a deadlock's victim, and would be again: what it holds stays.
+    /// The statement was a deadlock victim. A retry would keep its locks and deadlock again.
     is_victim: bool,
 }
 
@@ -74,7 +74,7 @@ impl State {
         }
     }
 
-    /// Gives back what nobody counts.
+    /// Releases unreferenced locks.
     fn give_back(&mut self) -> Vec<Released> {
         self.undo.clear();
         let free: Vec<_> = self.held.extract_if(.., |_, (_, c)| *c == Counts::default()).collect();
@@ -91,7 +91,7 @@ impl State {
 }
 
 impl SessionAdvisory {
-    /// None yet, of a session in a database.
+    /// Creates an empty lock set.
     pub(crate) fn new(database: DatabaseId) -> Self {
         SessionAdvisory(Mutex::new(State { database, ..State::default() }))
     }
@@ -101,7 +101,7 @@ impl SessionAdvisory {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The present statement begins anew.
+    /// Undoes the statement's changes before a retry.
     pub(crate) fn undo(&self) {
         let mut state = self.state();
         state.notices.clear();
@@ -113,12 +113,12 @@ impl SessionAdvisory {
         }
     }
 
-    /// The present statement is over, however it ended. Others get what it leaves in a moment.
+    /// Starts releasing unreferenced locks when a statement succeeds or fails.
     pub(crate) fn settle(&self) {
         drop(self.state().give_back());
     }
 
-    /// As [`SessionAdvisory::settle`], and waits for that moment.
+    /// Like [`SessionAdvisory::settle`], but waits for the releases.
     pub(crate) async fn settled(&self, clock: &txn::Clock) {
         let released = {
             let mut state = self.state();
@@ -127,38 +127,38 @@ impl SessionAdvisory {
             }
             state.give_back()
         };
-        // In time or not: there is nothing more to do.
+        // A timeout needs no handling.
         let _ = clock.timeout(RELEASE, futures::future::join_all(released)).await;
     }
 
-    /// A function has something to say.
+    /// Queues a function's notice.
     pub(crate) fn say(&self, notice: SqlError) {
         self.state().notices.push(notice);
     }
 
-    /// True iff the statement that has just ended has taken or given back a lock of the session's own.
+    /// Returns and clears whether the last statement changed a session-level lock.
     pub(crate) fn has_changed_session(&self) -> bool {
         std::mem::take(&mut self.state().is_changed)
     }
 
-    /// What functions had to say.
+    /// Takes the queued notices.
     pub(crate) fn notices(&self) -> Vec<SqlError> {
         std::mem::take(&mut self.state().notices)
     }
 
-    /// True iff the statement that has just failed is not worth another attempt.
+    /// Returns and clears whether the statement was a deadlock victim, which must not be retried.
     pub(crate) fn was_victim(&self) -> bool {
         std::mem::take(&mut self.state().is_victim)
     }
 
-    /// The transaction has ended, or has gone back to the savepoint of this place.
+    /// Drops the transaction-level locks taken since `savepoint`, or all given `None`.
     pub(crate) fn roll_back(&self, savepoint: Option<usize>) {
         for (_, counts) in self.state().held.values_mut() {
             counts.txn = counts.txn.filter(|depth| savepoint.is_some_and(|at| *depth <= at));
         }
     }
 
-    /// The savepoint of this place is gone, and those after it.
+    /// Moves the locks of released savepoints to the enclosing level.
     pub(crate) fn release(&self, savepoint: usize) {
         for (_, counts) in self.state().held.values_mut() {
             counts.txn = counts.txn.map(|depth| depth.min(savepoint));
@@ -172,7 +172,7 @@ impl SessionAdvisory {
         names.into_iter().for_each(|name| state.count(name, |counts| counts.session = 0));
     }
 
-    /// A transaction of the session begins to work, or to commit (A4).
+    /// Associates `txn` with the session's locks and, if it `commits`, sets its deadline (A4).
     pub(crate) fn bind(&self, txn: &mut Txn, commits: bool) {
         let state = self.state();
         txn.belongs_to(state.cluster.as_ref().map(|cluster| cluster.owner()));
@@ -181,7 +181,7 @@ impl SessionAdvisory {
         }
     }
 
-    /// Why the session has to end, if it has lost its locks.
+    /// Returns a termination error if the session lost its locks.
     pub(crate) fn lost(&self) -> Option<SqlError> {
         let state = self.state();
         state.cluster.as_ref().filter(|cluster| cluster.is_lost())?;
@@ -191,20 +191,20 @@ impl SessionAdvisory {
         Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
     }
 
-    /// The session is over.
+    /// Releases all locks at session end.
     pub(crate) fn close(&self) {
         *self.state() = State::default();
     }
 }
 
-/// The advisory locks as a statement asks for them.
+/// A statement's access to advisory locks.
 pub(crate) struct StatementAdvisory<'a> {
     pub(crate) db: &'a Db,
     pub(crate) session: &'a SessionAdvisory,
     /// The number of the session's connection.
     pub(crate) connection: i32,
     pub(crate) lock_timeout: Option<Duration>,
-    /// Savepoints of the transaction.
+    /// The savepoint depth.
     pub(crate) depth: usize,
 }
 
@@ -215,7 +215,7 @@ impl StatementAdvisory<'_> {
         state.cluster.get_or_insert_with(new).clone()
     }
 
-    /// True iff the lock was to be had.
+    /// Acquires a lock. Returns false if it is unavailable.
     async fn lock(
         &self,
         txn: &mut Txn,
@@ -250,7 +250,7 @@ impl StatementAdvisory<'_> {
             };
             self.session.state().held.insert(name, (number, Counts::default()));
             txn.belongs_to(Some(cluster.owner()));
-            // Who had the lock before may have written something for who has it next.
+            // Advance the snapshot to see the previous holder's writes.
             txn.try_catch_up().await.or_sql()?;
         }
         let depth = self.depth;

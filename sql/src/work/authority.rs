@@ -1,11 +1,12 @@
-//! Who statements are run as, and whether they may do what they say.
+//! Role resolution and privilege checks.
 //!
-//! - W1. What a statement needs is in its plan ([`Need`]), and is looked at whenever it begins to run, by the rights as they are then.
-//! - W2. Who a session is follows from who has connected and from what SET SESSION AUTHORIZATION and SET ROLE have said, and whether
-//!   that is allowed is found out anew for each statement: a setting alone makes nobody another.
-//! - W3. Where nobody is but the first role, nothing is read or compared.
-//! - W4. A historical read is checked against the current roles and privileges. Only its former
-//!   owner may use an object that has since been dropped.
+//! - W1. A plan lists its required privileges ([`Need`]). Each execution checks them against
+//!   current grants.
+//! - W2. The current role follows from the login role, SET SESSION AUTHORIZATION and SET ROLE. Each
+//!   statement checks the permission again, so a setting alone grants nothing.
+//! - W3. If only the bootstrap role is involved, nothing is read or checked.
+//! - W4. A historical read is checked against current roles and privileges. Only its former owner
+//!   may use an object that has since been dropped.
 
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ use super::{FIRST_USER_ID, Work};
 use crate::catalog::store::roles_now;
 use crate::settings::Present;
 
-/// Who has connected.
+/// The login identity.
 pub(crate) struct Connected {
     name: String,
     role: u32,
@@ -33,7 +34,7 @@ pub(crate) struct Connected {
 #[derive(Clone, Copy, Debug)]
 pub struct Login {
     role: u32,
-    /// It is bound by no privileges.
+    /// The role bypasses privilege checks.
     pub is_superuser: bool,
 }
 
@@ -48,19 +49,19 @@ impl Login {
         Ok(())
     }
 
-    /// Of work that goes on for a role without a connection.
+    /// Creates a login for background work on behalf of `role`.
     pub(crate) fn on_behalf_of(role: u32) -> Login {
         Login { role, is_superuser: false }
     }
 }
 
-/// Whose name and rights the statements of a function have (SECURITY DEFINER).
+/// The role that a SECURITY DEFINER function runs as.
 pub(crate) struct Definer {
     pub(crate) role: u32,
     pub(crate) name: String,
 }
 
-/// Who a statement is run by.
+/// A statement's login identity and optional definer.
 #[derive(Clone, Copy)]
 pub(crate) struct Who<'a> {
     pub(crate) connected: &'a Connected,
@@ -71,17 +72,17 @@ pub(crate) struct Who<'a> {
 #[derive(Clone)]
 pub(crate) struct Acting {
     pub(crate) role: u32,
-    /// What it may, if that is not everything.
+    /// The role's privileges; `None` for a superuser.
     pub(crate) bound: Option<Arc<Authority>>,
 }
 
 impl Connected {
-    /// The first role, whatever it is called.
+    /// Creates the bootstrap role's identity under `name`.
     pub(crate) fn first(name: &str) -> Self {
         Connected { name: name.to_owned(), role: BOOTSTRAP_ROLE }
     }
 
-    /// It is another one.
+    /// Sets the login role.
     pub(crate) fn set_role(&mut self, login: Login) {
         self.role = login.role;
     }
@@ -94,14 +95,14 @@ impl Connected {
         &self.name
     }
 
-    /// What the first role is called here.
+    /// Returns this session's name for the bootstrap role.
     pub(crate) fn bootstrap_name(&self) -> &str {
         if self.role == BOOTSTRAP_ROLE { &self.name } else { BOOTSTRAP_NAME }
     }
 }
 
-/// The role of a name that somebody gives who connects, and the engine of the database that is asked for. 28000 if there is no such
-/// role that may, then what [`SqlEngine::of_database`] says, then 42501 if it may not there.
+/// Resolves a connection's role and database. Fails, in order, with 28000 if the role cannot log
+/// in, errors from [`SqlEngine::of_database`], or 42501 without CONNECT.
 pub async fn login(
     engine: &Arc<SqlEngine>,
     name: &str,
@@ -129,7 +130,7 @@ pub async fn login(
 }
 
 impl Who<'_> {
-    /// What `current_user` says.
+    /// Returns `current_user`.
     pub(crate) fn name<'n>(&'n self, present: &'n Present) -> &'n str {
         match (self.definer, &present.role, &present.session_role) {
             (Some(definer), ..) => &definer.name,
@@ -138,12 +139,12 @@ impl Who<'_> {
         }
     }
 
-    /// What `session_user` says.
+    /// Returns `session_user`.
     pub(crate) fn session_name<'n>(&'n self, present: &'n Present) -> &'n str {
         present.session_role.as_deref().unwrap_or(self.connected.name())
     }
 
-    /// Nobody is there but the first role (W3).
+    /// Returns whether only the bootstrap role is involved (W3).
     pub(super) fn is_first(&self, present: &Present) -> bool {
         self.connected.role == BOOTSTRAP_ROLE
             && self.definer.is_none()
@@ -152,17 +153,17 @@ impl Who<'_> {
     }
 }
 
-/// 42501.
+/// Returns an insufficient privilege error (42501).
 pub(crate) fn denied(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, text)
 }
 
-/// 42501 for a relation, as PostgreSQL calls it.
+/// Returns PostgreSQL's 42501 error for a relation.
 pub(crate) fn denied_for(table: &TableDescriptor) -> SqlError {
     denied(format!("permission denied for {} {}", noun(table), name_in_errors(table)))
 }
 
-/// What a relation is called in errors about privileges.
+/// Returns the object kind for privilege errors.
 pub(crate) fn noun(table: &TableDescriptor) -> &'static str {
     match table.object_kind() {
         ObjectKind::Sequence => "sequence",
@@ -250,7 +251,7 @@ impl Work<'_> {
         Ok(usable)
     }
 
-    /// The role of a name; 42704 if there is none.
+    /// Resolves a role name, or fails with 42704.
     pub(crate) fn role_named(&self, roles: &Roles, name: &str) -> SqlResult<u32> {
         let bootstrap = self.who.connected.bootstrap_name();
         role_of_name(Some(roles), bootstrap, name).ok_or_else(|| {
@@ -266,7 +267,7 @@ impl Work<'_> {
         name.unwrap_or_else(|| format!("unknown (OID={oid})"))
     }
 
-    /// Who runs the statement (W2).
+    /// Resolves and authorizes the current role (W2).
     pub(crate) async fn acting(&mut self) -> SqlResult<Acting> {
         let connected = self.who.connected.role;
         let present = self.settings.present();
@@ -306,7 +307,7 @@ impl Work<'_> {
         Ok(Acting { role, bound })
     }
 
-    /// What a role may, if that is not everything.
+    /// Returns a role's privileges, or `None` for a superuser.
     async fn bounds_of(&mut self, role: u32) -> SqlResult<Option<Arc<Authority>>> {
         if role == BOOTSTRAP_ROLE {
             return Ok(None);
@@ -317,7 +318,8 @@ impl Work<'_> {
         Ok(authority.filter(|authority| !authority.is_superuser).map(Arc::new))
     }
 
-    /// 42501 unless a plan may be run (W1). Says what its functions are bound by.
+    /// Checks a plan's required privileges (W1), failing with 42501. Returns the privileges for its
+    /// functions.
     pub(crate) async fn check_needs(&mut self, plan: &Plan) -> SqlResult<Option<Arc<Authority>>> {
         let is_first = self.who.is_first(self.settings.present());
         if is_first && plan.needs.iter().all(|need| need.view.is_none()) {
@@ -351,7 +353,7 @@ impl Work<'_> {
 
     async fn check_need(&mut self, need: &Need, authority: &Authority) -> SqlResult<()> {
         if need.table.0 < FIRST_USER_ID {
-            // Everybody may look at the system's tables, but for what could be a password.
+            // System tables are public, except those that could hold passwords.
             let table = system::table_by_id(need.table);
             let is_secret = |table: &&Arc<TableDescriptor>| system::is_secret(table);
             return match table.as_ref().filter(is_secret) {
@@ -420,7 +422,7 @@ impl Work<'_> {
         Ok(authority.privileges(&rights, Securable::Schema).has(wanted))
     }
 
-    /// 42501 unless whoever changes the schema of the data may make something there.
+    /// Fails with 42501 unless the current role has CREATE on `schema`.
     pub(crate) async fn check_may_create(&mut self, schema: &str) -> SqlResult<()> {
         match self.acting.bound.clone() {
             Some(bound) => self.check_schema(schema, Privileges::CREATE, &bound).await,
@@ -428,7 +430,7 @@ impl Work<'_> {
         }
     }
 
-    /// 42501 unless whoever changes the schema of the data owns something, by what it is called.
+    /// Fails with 42501 unless the current role owns the object described by `what`.
     pub(crate) fn check_owner(&self, rights: &Rights, what: &str) -> SqlResult<()> {
         match &self.acting.bound {
             Some(bound) if !bound.owns(rights) => Err(denied(format!("must be owner of {what}"))),
@@ -436,7 +438,8 @@ impl Work<'_> {
         }
     }
 
-    /// The same of a relation; whoever owns its schema may drop it.
+    /// Fails with 42501 unless the current role owns `table`. DROP separately accepts the schema's
+    /// owner.
     pub(crate) fn check_owns(&self, table: &TableDescriptor) -> SqlResult<()> {
         if table.id == ROLES || table.kind == TableKind::Routines {
             return Ok(());
@@ -444,7 +447,7 @@ impl Work<'_> {
         self.check_owner(&table.rights.own, &format!("{} {}", noun(table), name_in_errors(table)))
     }
 
-    /// 42501 unless whoever changes the schema of the data has a privilege on a relation.
+    /// Fails with 42501 unless the current role has a privilege on a relation.
     pub(crate) fn check_may(
         &self,
         table: &TableDescriptor,
@@ -459,7 +462,7 @@ impl Work<'_> {
         }
     }
 
-    /// 42501 for what only a superuser may.
+    /// Fails with 42501 unless the current role is a superuser.
     pub(crate) fn check_superuser(&self, to: &str) -> SqlResult<()> {
         match &self.acting.bound {
             Some(_) => Err(denied(format!("must be superuser to {to}"))),

@@ -1,18 +1,20 @@
-//! Constraints between rows: foreign keys, and keys that may be there twice for a while (DEFERRABLE).
+//! Enforces foreign keys and deferrable unique constraints.
 //!
-//! Flow: writes note which keys come and go that constraints are about (`sql_exec::changes`). When the statement is done, each
-//! is looked at by queries of our own, in the same transaction. What an action (CASCADE and its like) writes is noted in
-//! turn and looked at after what was there before, until nothing is left. Questions of constraints that are deferred wait
-//! for the commit, or for SET CONSTRAINTS.
+//! Writes record the constrained keys that they add or remove (`sql_exec::changes`). At statement
+//! end, internal queries check them in the same transaction. Writes by referential actions such as
+//! CASCADE join the end of the queue, until it is empty. Deferred checks wait for the commit or SET
+//! CONSTRAINTS.
 //!
-//! - R1. What counts is what there is when a constraint is looked at, not what was noted: a row refers to a key that is not
-//!   there. So a note of a row that has changed since does no harm.
-//! - R2. All that is looked at is a read of the transaction. Whoever deletes a key while another refers to it: one of the
-//!   two cannot be serialized. The lock on a key that is referred to (FOR KEY SHARE) only lets others wait instead. Below
-//!   SERIALIZABLE that lock is what holds the key, and what is read without one is relied upon (`Txn::rely`).
-//! - R3. Only questions wait. Actions, and RESTRICT, are taken when their statement is done.
-//! - R4. Locks get lost, and clocks differ. So at READ COMMITTED a key that goes is an intent before it is asked what refers to it, at a time
-//!   above that (V5 of `coordinator::isolation`). Who cannot ask so relies on there being nothing left, also behind an action.
+//! - R1. A check tests the current rows, not the recorded change, so a stale record is harmless.
+//! - R2. Checks are reads of the transaction, so deleting a key and concurrently referencing it
+//!   cannot both serialize. The FOR KEY SHARE lock only turns that conflict into a wait. Below
+//!   SERIALIZABLE, the lock protects the key, and unlocked reads are validated at commit
+//!   (`Txn::rely`).
+//! - R3. Only checks are deferred. Referential actions and RESTRICT run at statement end.
+//! - R4. Locks can be lost and clocks can differ. At READ COMMITTED, a removed key is therefore
+//!   written as an intent, and referencing rows are read at a later timestamp
+//!   (V5 of `coordinator::isolation`). If that is impossible, the commit validates that none
+//!   remain, even after an action.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -34,19 +36,19 @@ use super::sinks::Collected;
 use super::triggers::Waiting;
 use super::{RunMode, Work, quote, quoted};
 
-/// Keys that a question is about, at most.
+/// Maximum keys per check query.
 const PORTION: usize = 1_000;
-/// A check of more deferrable keys than this locks none, so that a bulk load does not run out of locks.
+/// A check of more deferrable keys than this locks none, so bulk loads do not exhaust locks.
 const MAX_LOCKED_KEYS: usize = 100;
 
-/// What a transaction has still to look at, and when.
+/// A transaction's pending checks and their timing.
 #[derive(Clone, Default)]
 pub(crate) struct Constraints {
     now: VecDeque<Arc<Noted>>,
     later: Vec<Arc<Noted>>,
-    /// What SET CONSTRAINTS has said of all: true is deferred.
+    /// The mode from SET CONSTRAINTS ALL; true means deferred.
     all: Option<bool>,
-    /// What it has said of some since, by their oids.
+    /// Later per-constraint overrides, by OID.
     each: BTreeMap<u32, bool>,
     /// In a function: the caller has deferred checks, which the function cannot run.
     pub(super) caller_has_deferred: bool,
@@ -55,19 +57,19 @@ pub(crate) struct Constraints {
 }
 
 impl Constraints {
-    /// Takes what a statement has noted.
+    /// Queues a statement's recorded changes.
     pub(super) fn take(&mut self, log: ChangeLog) {
         let (noted, calls) = log.into_parts();
         self.now.extend(noted.map(Arc::new));
         self.triggers.take(calls);
     }
 
-    /// What has begun to be done to which tables since a statement began.
+    /// Returns the table and event pairs that the current statement has started.
     pub(super) fn begun(&self) -> &BTreeSet<(TableId, Event)> {
         self.triggers.begun()
     }
 
-    /// The same for statements that one of the transaction's calls: what SET CONSTRAINTS has said holds for them.
+    /// Creates the state for nested statements, which inherit SET CONSTRAINTS.
     pub(super) fn fork(&self) -> Constraints {
         let caller_has_deferred = self.caller_has_deferred || self.are_waiting();
         Constraints {
@@ -78,7 +80,7 @@ impl Constraints {
         }
     }
 
-    /// What those have left for the commit.
+    /// Merges the deferred work of nested statements.
     pub(super) fn join(&mut self, other: Constraints) {
         (self.all, self.each) = (other.all, other.each);
         self.later.extend(other.later);
@@ -94,7 +96,7 @@ impl Constraints {
         }
     }
 
-    /// SET CONSTRAINTS, of all or of some. What has waited is to be looked at again.
+    /// Applies SET CONSTRAINTS and requeues deferred work.
     pub(crate) fn set(&mut self, which: Option<&[u32]>, deferred: bool) {
         match which {
             None => {
@@ -107,7 +109,7 @@ impl Constraints {
         self.triggers.wake();
     }
 
-    /// True iff something waits for the commit.
+    /// Returns whether any work is deferred to the commit.
     pub(crate) fn are_waiting(&self) -> bool {
         !self.later.is_empty() || self.triggers.are_later()
     }
@@ -137,14 +139,14 @@ impl Columns {
         self.all().map(|(_, ty)| ty).collect()
     }
 
-    /// `"a" = $1 and "b" = $2`, from a parameter on.
+    /// Formats `"a" = $1 and "b" = $2`, numbering from `first`.
     fn equal(&self, first: usize) -> String {
         let equal =
             |(number, (name, _)): (usize, (&str, _))| format!("{} = ${number}", quote(name));
         (first..).zip(self.all()).map(equal).collect::<Vec<_>>().join(" and ")
     }
 
-    /// `"a" = any($1)`: of several columns, more rows than those with one of the keys.
+    /// Formats `"a" = any($1)`. With several columns, this matches a superset of the keys.
     fn among(&self) -> String {
         let among =
             |(number, (name, _)): (usize, (&str, _))| format!("{} = any(${number})", quote(name));
@@ -158,12 +160,12 @@ impl Columns {
     }
 }
 
-/// A table as a constraint is about it: without those that inherit from it, but with its partitions.
+/// Formats a table reference that includes partitions but not inheritance children.
 fn own(table: &TableDescriptor) -> String {
     if table.is_partitioned() { quoted(table) } else { format!("only {}", quoted(table)) }
 }
 
-/// Rows that refer to a table, and how.
+/// A foreign key with the columns on both sides.
 struct Link {
     key: ForeignKeyDescriptor,
     referring: Columns,
@@ -172,7 +174,7 @@ struct Link {
 
 type Key = [Datum];
 
-/// A key as one value that is the same for all that are equal.
+/// Encodes a key so that equal keys have equal bytes.
 fn encoded(key: &Key, types: &[SqlType]) -> SqlResult<Vec<u8>> {
     let mut bytes = Vec::new();
     for (value, ty) in key.iter().zip(types) {
@@ -191,8 +193,7 @@ fn arrays(types: &[SqlType], keys: &[&Key]) -> Option<(Vec<SqlType>, Vec<Datum>)
 }
 
 impl Work<'_> {
-    /// Does what follows from the statements before, but for what waits for the commit: constraints are looked at, then triggers
-    /// fire.
+    /// Runs pending immediate constraint checks, then triggers.
     pub(crate) async fn settle(&mut self) -> SqlResult<()> {
         match self.settle_noted().await {
             Ok(()) => Ok(()),
@@ -211,7 +212,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Looks at what the statements before have noted, but for what waits for the commit.
+    /// Runs pending immediate constraint checks.
     pub(crate) async fn look_at_constraints(&mut self) -> SqlResult<()> {
         while let Some(noted) = self.open.constraints.now.pop_front() {
             if let Err(error) = Box::pin(self.look_at(noted)).await {
@@ -223,7 +224,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Looks at what has waited for the commit.
+    /// Runs all deferred checks and triggers.
     pub(crate) async fn settle_all(&mut self) -> SqlResult<()> {
         if self.engine.env.mutation(Mutant::DeferredForgotten) {
             return Ok(());
@@ -238,7 +239,7 @@ impl Work<'_> {
         }
     }
 
-    /// SET CONSTRAINTS: of all that can be deferred if none are named. What must hold now is looked at.
+    /// Runs SET CONSTRAINTS (`None` means ALL) and any checks that become immediate.
     pub(crate) async fn set_constraints(
         &mut self,
         names: Option<&[Name]>,
@@ -286,7 +287,7 @@ impl Work<'_> {
 
     async fn look_at(&mut self, noted: Arc<Noted>) -> SqlResult<()> {
         let Concern { side, oid, table } = noted.concern;
-        // What has been dropped since demands nothing.
+        // A dropped table needs no check.
         let Some(table) = self.open.catalog.table_of_constraint(&mut self.open.txn, table).await?
         else {
             return Ok(());
@@ -341,7 +342,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// By R4. True iff no row that is not seen from now on can commit with a key that the transaction has taken away.
+    /// Returns true if no row unseen by later reads can commit a reference to a removed key (R4).
     async fn shut_out_referring(&mut self) -> SqlResult<bool> {
         let txn = &mut self.open.txn;
         match txn.isolation() {
@@ -354,7 +355,7 @@ impl Work<'_> {
         }
     }
 
-    /// Does what a foreign key says of keys that have gone.
+    /// Runs the referential action for removed keys.
     async fn act(
         &mut self,
         link: &Link,
@@ -382,7 +383,7 @@ impl Work<'_> {
             ReferentialAction::SetNull => self.change(link, &nothing("null"), &gone).await,
             ReferentialAction::SetDefault => {
                 self.change(link, &nothing("default"), &gone).await?;
-                // The default may be the key that has gone.
+                // The default may equal the removed key.
                 self.forbid_referring(link, &gone, false).await
             }
             ReferentialAction::Cascade => {
@@ -396,8 +397,8 @@ impl Work<'_> {
         }
     }
 
-    /// Rows that refer to keys follow them to where they have gone. Where one has gone to where another was that is done at once: or who
-    /// has followed the one would follow the other as well.
+    /// Runs ON UPDATE CASCADE. If a new key equals another old key, uses one statement so that no
+    /// row is updated twice.
     async fn follow(&mut self, link: &Link, old: &[&Key], new: &[&Key]) -> SqlResult<()> {
         let (table, types) = (own(&link.referring.table), link.referred.types());
         let width = types.len();
@@ -407,7 +408,7 @@ impl Work<'_> {
         for key in new {
             meets |= left.contains(&encoded(key, &types)?);
         }
-        // An array of rows is taken apart into their fields.
+        // Unnesting an array of composites would expand their fields.
         let is_plain = |ty: &SqlType| !matches!(ty.underlying(), SqlType::Composite(_));
         if meets
             && types.iter().all(is_plain)
@@ -435,7 +436,7 @@ impl Work<'_> {
         let set = link.referring.set(|at| format!("${}", at + 1));
         let text = format!("update {table} set {set} where {}", link.referring.equal(width + 1));
         let types = [types.as_slice(), &types].concat();
-        // In their order: of types that no array has a key may have gone to where another was.
+        // Keep the order: for types without arrays, a new key may equal another old key.
         for (new, old) in new.iter().zip(old) {
             self.ask_held(&text, &types, &[*new, *old].concat()).await?;
         }
@@ -462,7 +463,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23503 if a row refers to a key that has gone; if it is there again, only with `at_any_rate`.
+    /// Fails with 23503 if a removed key is referenced. A reinserted key fails only if
+    /// `at_any_rate`.
     async fn forbid_referring(
         &mut self,
         link: &Link,
@@ -500,7 +502,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23503 if one of some rows of a table refers to nothing. What they refer to is locked if it `holds` that.
+    /// Fails with 23503 if a row references a missing key. Locks the referenced keys if `holds`.
     pub(crate) async fn check_referring(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -526,7 +528,7 @@ impl Work<'_> {
         self.require_referred(&link, &keys, holds).await
     }
 
-    /// 23503 if a row refers to a key that is not there. If it `holds` them, nobody takes the others away before the transaction ends.
+    /// Fails with 23503 if a referenced key is missing. Locks the existing ones if `holds`.
     async fn require_referred(&mut self, link: &Link, keys: &[&Key], holds: bool) -> SqlResult<()> {
         let types = link.referring.types();
         let mut seen = BTreeSet::new();
@@ -575,7 +577,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// 23505 if a key is there twice.
+    /// Fails with 23505 for a duplicate key.
     async fn forbid_twice(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -623,7 +625,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// True iff a row has these values, NULL being as good as any. See [`Work::ask_with`].
+    /// Returns whether a row has these values, treating NULLs as equal. See [`Work::ask_with`].
     async fn has(
         &mut self,
         columns: &Columns,
@@ -662,10 +664,10 @@ impl Work<'_> {
         format!("Key ({})=({})", columns.names(), shown.collect::<Vec<_>>().join(", "))
     }
 
-    /// Runs a query about keys that the transaction has locked or written as intents. A conflicting writer waits for
-    /// those, or came first (R4). So at READ COMMITTED, where the query sees all such writers, the commit does not depend
-    /// on its result; otherwise two transactions could not write a table that lacks an index for it. At other levels the
-    /// result holds at the commit (R2).
+    /// Runs a query about keys that the transaction has locked or written as intents. A conflicting
+    /// writer either waits or came first (R4). At READ COMMITTED the query sees all such writers,
+    /// so the commit does not validate it; otherwise two transactions could not both write a table
+    /// that lacks a suitable index. Other levels validate it at commit (R2).
     async fn ask_held(
         &mut self,
         text: &str,
@@ -675,7 +677,8 @@ impl Work<'_> {
         self.ask_with(text, types, values, true).await
     }
 
-    /// The same; unless `is_held`, the result holds at the commit at every level.
+    /// Runs a check query. Unless `is_held`, the commit validates its reads at every isolation
+    /// level.
     async fn ask_with(
         &mut self,
         text: &str,
@@ -692,7 +695,7 @@ impl Work<'_> {
         rows
     }
 
-    /// The same of rows that are locked: their locks hold them. What the statement writes is noted, and looked at later.
+    /// Runs a query whose rows are protected by locks. Its writes are queued for later checks.
     async fn look(
         &mut self,
         text: &str,

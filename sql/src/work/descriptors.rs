@@ -25,7 +25,7 @@ use crate::catalog::store::{Missing, concurrent_change};
 const MAX_REPEATED_ROUNDS: usize = 16;
 /// A query that needs more dry runs than this reads the whole catalog.
 const MAX_DRY_RUNS: usize = 6;
-/// So does a query with more rows than this.
+/// A query with more rows than this reads the whole catalog.
 const MAX_DRY_RUN_ROWS: usize = 2_000;
 
 /// System tables that look descriptors up by key, given a suitable equality.

@@ -1,4 +1,4 @@
-//! What errors may tell of rows.
+//! Redacts row values from errors.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use sql_values::error::{ErrorObject, SqlError, SqlState};
 use super::Work;
 
 impl Work<'_> {
-    /// An error without the row or the key that it shows, unless whoever runs the statement may read that table.
+    /// Removes row or key values from an error unless the current role may read them.
     pub(crate) async fn discreet(&mut self, error: SqlError) -> SqlError {
         let mut error = self.without_hidden_values(error).await;
         if error.state == SqlState::WITH_CHECK_OPTION_VIOLATION

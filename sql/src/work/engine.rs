@@ -1,4 +1,4 @@
-//! What all sessions of a node share.
+//! State shared by a node's sessions.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -22,19 +22,20 @@ use crate::catalog::presence::{Presence, Presences};
 use crate::catalog::{self, databases};
 use crate::notify::Hub;
 
-/// Plans that a node keeps.
+/// Maximum cached plans per node.
 const MAX_PLANS: usize = 4_096;
-/// Bytes that they take together, about.
+/// Approximate size limit of the plan cache.
 const MAX_PLANS_BYTES: usize = 64 << 20;
 /// Bytes of the largest plan that is kept.
 const MAX_PLAN_BYTES: usize = MAX_PLANS_BYTES / 64;
-/// Bytes of an expression or a node of a plan, with what it holds.
+/// Estimated bytes per plan node or expression.
 const PART_BYTES: usize = 160;
 /// Milliseconds from 1970 to 2000, where PostgreSQL's time begins.
 const EPOCH_MS: i64 = 946_684_800_000;
 
-/// A node's SQL: its gateway to the data, its schema leases, its notifications, its plans, and what its sessions are doing. It is
-/// seen from one database: the first, unless it was made for another ([`SqlEngine::of_database`]).
+/// A node's SQL engine: transaction gateway, schema leases, notifications, plan cache and session
+/// activity. Each handle is scoped to one database, by default the first
+/// ([`SqlEngine::of_database`]).
 #[derive(Clone)]
 pub struct SqlEngine {
     pub(crate) database: DatabaseId,
@@ -51,7 +52,7 @@ pub struct SqlEngine {
     plans: Arc<Mutex<Plans>>,
 }
 
-/// A node's environment, as statements that are stopped and give way see it.
+/// Adapts a node's environment for statement cancellation and yielding.
 pub(crate) struct Surroundings(pub(crate) Env);
 
 impl World for Surroundings {
@@ -72,38 +73,39 @@ impl World for Surroundings {
     }
 }
 
-/// What a plan depends on besides the tables that it names.
+/// The plan cache key: all of a plan's inputs except table versions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PlanKey {
     pub(crate) database: DatabaseId,
     pub(crate) text: String,
     pub(crate) search_path: Arc<[String]>,
-    /// What has come and gone in the session's temporary schema.
+    /// The change counter of the session's temporary schema.
     pub(crate) shadows: u64,
-    /// Which dates there are depends on it: what is none is found while binding, where its place is known.
+    /// Determines which date literals are valid. The binder checks them because it knows their
+    /// positions.
     pub(crate) dates: DateOrder,
     pub(crate) shape: Shape,
     pub(crate) parameters: Vec<SqlType>,
-    /// By what names a function's statement may use them.
+    /// Parameter names, for a statement in a function.
     pub(crate) arguments: Option<Arc<Arguments>>,
 }
 
-/// What a plan's rows are to be.
+/// The requested form of a plan's output.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Shape {
-    /// What the query says.
+    /// The query's own columns.
     Said,
-    /// The same, in another way ([`sql_planner::plan_without`]).
+    /// The query's columns, with optimizations disabled ([`sql_planner::plan_without`]).
     Without(sql_planner::Without),
-    /// With their keys ([`sql_planner::plan_with_keys`]).
+    /// Rows followed by their primary keys ([`sql_planner::plan_with_keys`]).
     WithKeys,
-    /// Of these types ([`sql_planner::plan_as`]).
+    /// Columns cast to these types ([`sql_planner::plan_as`]).
     As(Vec<SqlType>),
     /// One value of this type ([`sql_planner::plan_value`]).
     Value(SqlType),
 }
 
-/// Plans by key; when there are too many the longest unused goes.
+/// An LRU cache of plans.
 #[derive(Default)]
 struct Plans {
     by_key: BTreeMap<PlanKey, KeptPlan>,
@@ -120,12 +122,12 @@ struct KeptPlan {
 }
 
 impl PlanKey {
-    /// About the bytes of a plan, and of its key in both maps.
+    /// Estimates the size of a plan and of its key in both maps.
     fn bytes_with(&self, plan: &Plan) -> usize {
         let parts = plan.root.size() + plan.ctes.iter().map(|cte| cte.size()).sum::<usize>();
         let columns = plan.columns.len() + plan.parameters.len() + self.parameters.len();
         let parts = parts.saturating_add(columns).saturating_add(1);
-        // The text is there three times: its constants are in the plan.
+        // Count the text for both keys and for the plan's constants.
         parts.saturating_mul(PART_BYTES).saturating_add(3 * self.text.len())
     }
 }
@@ -166,7 +168,7 @@ impl Plans {
 }
 
 impl SqlEngine {
-    /// An engine over a gateway, with the node's time and randomness, and the memory of its statements.
+    /// Creates an engine from a gateway, the node's environment and its SQL memory pool.
     pub fn new(db: Db, env: Env, memory: Memory) -> Arc<Self> {
         let leases = Leases::new(db.clone(), env.clone(), catalog::sweep);
         let hub = Hub::new(db.clone(), env.clone());
@@ -189,8 +191,9 @@ impl SqlEngine {
         Arc::new(SqlEngine { started: engine.now(), ..engine })
     }
 
-    /// The same for a session in the database of a name, which is not dropped as long as this is held, but by force. 3D000 if there is
-    /// none, 55000 if it takes no connections. For the first one nothing is read.
+    /// Returns a handle for the named database, which blocks DROP DATABASE without FORCE. Fails
+    /// with 3D000 if it is unknown or 55000 if it disallows connections. The first database needs
+    /// no read.
     pub async fn of_database(self: &Arc<Self>, name: &str) -> SqlResult<Arc<Self>> {
         if name == FIRST_NAME {
             return self.within(Database::new(DatabaseId::FIRST, name)).await;
@@ -205,7 +208,7 @@ impl SqlEngine {
         self.within(found).await
     }
 
-    /// The same of a database that has been found.
+    /// Returns a handle for an already resolved database.
     pub(crate) async fn within(self: &Arc<Self>, found: Database) -> SqlResult<Arc<Self>> {
         let database = found.id;
         let presence = match database {
@@ -222,12 +225,12 @@ impl SqlEngine {
         unix.saturating_sub(EPOCH_MS * 1_000)
     }
 
-    /// The plan of a key, if it is kept.
+    /// Looks up a cached plan.
     pub(crate) fn cached(&self, key: &PlanKey) -> Option<Arc<Plan>> {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner).get(key)
     }
 
-    /// Keeps a plan, unless it is very large.
+    /// Caches a plan unless it is too large.
     pub(crate) fn keep(&self, key: PlanKey, plan: Arc<Plan>) {
         self.plans.lock().unwrap_or_else(PoisonError::into_inner).keep(key, plan);
     }

@@ -1,7 +1,7 @@
-//! One statement's work: from a query's tree to rows, in the session's transaction. What sessions and changes of the
-//! schema stand on.
+//! The statement context: plans and runs queries in the session's transaction. Sessions and schema
+//! changes build on it.
 //!
-//! - P1. A plan is run only in a transaction for which its tables are as they were when it was made, by their versions.
+//! - P1. A plan runs only in a transaction that sees the table versions it was built for.
 
 pub(crate) mod advisory;
 pub(crate) mod authority;
@@ -67,14 +67,14 @@ use sequences::{SessionSequences, StatementSequences, all_states};
 use sinks::{Collected, Named, append_names};
 use transaction::{OpenTxn, Outer};
 
-/// Objects below are the system's.
+/// Lower IDs belong to system objects.
 pub(crate) const FIRST_USER_ID: u32 = 16_384;
 
-/// What is to be done with a plan.
+/// How to run a plan.
 enum RunMode<'j> {
-    /// All of it, the rows to a sink.
+    /// To completion, sending rows to a sink.
     Run(&'j mut dyn ResultSink),
-    /// The next rows of an execution, so many at most.
+    /// For at most this many further rows.
     Fetch(&'j mut Execution, usize),
     /// Once for each list of parameters.
     Each(&'j [Row]),
@@ -82,26 +82,26 @@ enum RunMode<'j> {
     Dry(&'j mut BTreeSet<Missing>),
 }
 
-/// What came of it.
+/// The result of running a plan.
 enum RunResult {
     Count(u64),
     Rows(Vec<Row>),
-    /// The list of this number.
+    /// The parameter list at this index failed.
     Failed(usize, SqlError),
 }
 
-/// The session as functions see it. What they change of it is changed when the statement is done.
+/// The session as functions see it. Their changes reach the session at statement end.
 struct Asked<'a> {
     settings: &'a Settings,
-    /// Of the transaction.
+    /// The transaction's modes.
     modes: Modes,
     asked: &'a Assignments,
     engine: &'a SqlEngine,
-    /// What the statement's role may, if that is not everything.
+    /// The current role's privileges; `None` for a superuser.
     bound: Option<Arc<Authority>>,
     listening: &'a Listening,
     generator: &'a Generator,
-    /// Of the session's connection.
+    /// The connection ID.
     number: i32,
     trigger_depth: i32,
     notes: Mutex<&'a mut Notes>,
@@ -173,14 +173,14 @@ impl SessionState for Asked<'_> {
     }
 }
 
-/// What a statement works with.
+/// A statement's execution context.
 pub(crate) struct Work<'a> {
     pub(crate) engine: &'a Arc<SqlEngine>,
     pub(crate) settings: &'a Settings,
     pub(crate) open: &'a mut OpenTxn,
     pub(crate) gates: &'a mut Gates,
     pub(crate) who: Who<'a>,
-    /// Who changes the schema, while that is done.
+    /// The current role, set during schema changes.
     pub(crate) acting: Acting,
     pub(crate) database: &'a str,
     /// The number of the session's connection.
@@ -188,26 +188,26 @@ pub(crate) struct Work<'a> {
     /// When the statement began, in microseconds since 2000.
     pub(crate) time: i64,
     pub(crate) interrupt: &'a Interrupt,
-    /// What the session knows of sequences.
+    /// The session's sequence state.
     pub(crate) sequences: &'a SessionSequences,
     pub(crate) generator: &'a Generator,
     pub(crate) advisory: &'a SessionAdvisory,
     pub(crate) listening: &'a Listening,
-    /// Where the session's temporary relations are, if it has any.
+    /// The session's temporary schema, if any.
     pub(crate) temporary: Option<&'a TemporarySchema>,
-    /// Of a function's statements: by what names they may use their parameters.
+    /// Parameter names, for statements in a function.
     pub(crate) arguments: Option<Arc<Arguments>>,
-    /// Calls of functions that it is run by.
+    /// The enclosing function calls.
     pub(crate) calls: Depth,
 }
 
 impl Work<'_> {
-    /// The memory of a statement that begins.
+    /// Creates a statement's memory pool.
     pub(crate) fn memory(&self) -> Pool {
         self.engine.memory.statement(self.settings.present().work_mem)
     }
 
-    /// The same with other settings, for something that it runs.
+    /// Borrows the context with other settings.
     pub(crate) fn with_settings<'w>(&'w mut self, settings: &'w Settings) -> Work<'w> {
         Work {
             engine: self.engine,
@@ -248,8 +248,8 @@ impl Work<'_> {
         self.plan_shaped(query, text, parameters, Shape::Said).await.map(|(plan, _)| plan)
     }
 
-    /// The plan, and whether it is for whoever has its tables as they are: it is kept, and what it asks of the catalog
-    /// when it runs is nothing else.
+    /// Returns the plan and whether table versions alone decide its reuse: it is cacheable and
+    /// needs no other catalog data.
     pub(crate) async fn plan_shaped(
         &mut self,
         query: &Query,
@@ -297,7 +297,7 @@ impl Work<'_> {
             plan.looks_up = plan.looks_up.max(LooksUp::Objects);
         }
         let plan = Arc::new(plan);
-        // What a transaction changes may be rolled back, and its version be given again to something else.
+        // An uncommitted version may be rolled back and its number reused.
         let may_keep = !self.open.catalog.is_changing() && !is_shadowable;
         if may_keep {
             self.engine.keep(key, plan.clone());
@@ -305,7 +305,7 @@ impl Work<'_> {
         Ok((plan, may_keep && !shows_names))
     }
 
-    /// Loads the catalog for a text that has oids which are shown as names. True if it has.
+    /// Loads the catalog if `text` mentions an OID alias type, and returns whether it does.
     async fn load_named(&mut self, text: &str) -> SqlResult<bool> {
         let has_names = has_names(text);
         if has_names {
@@ -314,7 +314,7 @@ impl Work<'_> {
         Ok(has_names)
     }
 
-    /// Loads the catalog for a plan that shows oids as names, or may. True if it does.
+    /// Loads the catalog if the plan may display OIDs as names, and returns whether it may.
     async fn load_names(&mut self, plan: &Plan, in_text: bool) -> SqlResult<bool> {
         let mut shows = in_text || plan.columns.iter().any(|column| column.ty.holds_names());
         for (id, _) in plan.tables.iter().filter(|(id, _)| id.0 >= FIRST_USER_ID) {
@@ -357,7 +357,7 @@ impl Work<'_> {
         self.bind_shadowable(query, parameters, &Shape::Said, false).await.map(|(plan, _)| plan)
     }
 
-    /// Binds a query, and says whether its names may come to mean something else without a word.
+    /// Binds a query and returns whether a new object could shadow one of its names.
     async fn bind_shadowable(
         &mut self,
         query: &Query,
@@ -399,7 +399,7 @@ impl Work<'_> {
         self.bind_with(&[], bind).await
     }
 
-    /// Binds whatever it is.
+    /// Runs a binding closure, loading the descriptors that it needs.
     pub(crate) async fn bind_with<T>(
         &mut self,
         parameters: &[SqlType],
@@ -408,7 +408,7 @@ impl Work<'_> {
         descriptors::bind(self, parameters, false, bind).await.map(|(bound, _)| bound)
     }
 
-    /// Runs a plan, and looks at the constraints that it concerns; of a COPY only when it ends, which has its own call.
+    /// Runs a plan and checks its constraints. COPY checks them in a separate call.
     async fn execute(
         &mut self,
         params: &[Datum],
@@ -427,14 +427,15 @@ impl Work<'_> {
         if plan.writes && is_all && done.is_ok() {
             done = self.settle().await.and(done);
         }
-        // Errors of these classes are the transaction's and the server's own, whatever the rows are like.
+        // Errors of these classes do not depend on row contents.
         if !done.as_ref().is_err_and(|error| error.state.0.starts_with(['4', '5'])) {
             self.check_leases().await?;
         }
         done
     }
 
-    /// 40001 if the transaction reads at a time at which its tables may not be what it takes them for (C4 of `catalog::store`).
+    /// Fails with 40001 if the schema leases cannot cover the read timestamp
+    /// (C4 of `catalog::store`).
     async fn check_leases(&mut self) -> SqlResult<()> {
         let (catalog, read_ts) = (&mut self.open.catalog, self.open.txn.read_ts());
         match catalog.covers(read_ts) {
@@ -443,8 +444,8 @@ impl Work<'_> {
         }
     }
 
-    /// Runs a plan with what a statement is run with. Constraints that are checked when it is done are noted. What is ours needs
-    /// no rights: whoever refers to a table need not be allowed to read it.
+    /// Runs a plan and queues its constraint checks. Internal plans (`is_ours`) skip privilege
+    /// checks, since referencing a table does not require SELECT.
     async fn execute_noting(
         &mut self,
         params: &[Datum],
@@ -454,7 +455,7 @@ impl Work<'_> {
     ) -> SqlResult<RunResult> {
         let bound = match &mode {
             _ if is_ours => self.acting().await?.bound,
-            // Whoever has begun may go on.
+            // Privileges were checked when the execution began.
             RunMode::Fetch(execution, _) if execution.is_begun() => self.acting().await?.bound,
             _ => self.check_needs(plan).await?,
         };
@@ -543,7 +544,7 @@ impl Work<'_> {
             RunMode::Fetch(execution, _) => execution.memory().clone(),
             _ => engine.memory.statement(present.work_mem),
         };
-        // It may outlive the statement, whose memory is its own.
+        // The change log may outlive the statement, so it has its own memory pool.
         let changes = ChangeLog::new(&engine.memory.statement(usize::MAX));
         let changes = changes.after(open.constraints.begun()).for_replica(settings.is_replica());
         let absent = BTreeSet::new();
@@ -582,7 +583,7 @@ impl Work<'_> {
             locks: &locks,
             routines: &routines,
             changes: &changes,
-            // The rows of a COPY are not sent twice.
+            // The client cannot resend COPY rows.
             may_repeat: open.alone && open.restarts == 0 && !matches!(mode, RunMode::Each(_)),
         };
         let txn = &mut open.txn;
@@ -598,7 +599,7 @@ impl Work<'_> {
     }
 
     fn check_writable(&self, plan: &Plan, what: &str) -> SqlResult<()> {
-        // What is temporary is nobody else's affair.
+        // Read-only transactions may write temporary tables.
         let is_temporary = match &plan.root {
             Node::Insert(node::Insert { table, .. })
             | Node::Update(node::Update { table, .. })
@@ -606,7 +607,7 @@ impl Work<'_> {
             _ => false,
         };
         let is_own = is_temporary && plan.ctes.is_empty();
-        // What functions write is looked at when they do.
+        // Writes by functions are checked when they run.
         let writes = plan.writes && plan.ctes.iter().chain([&plan.root]).any(writes_itself);
         if writes && !is_own { self.check_not_read_only(what) } else { Ok(()) }
     }
@@ -635,7 +636,7 @@ impl Work<'_> {
         }
     }
 
-    /// Looks at the constraints of a COPY's rows before it has ended, as far as those to come cannot matter to them.
+    /// Checks a COPY batch's constraints early, unless later rows could affect the result.
     pub(crate) async fn settle_portion(&mut self, plan: &Plan) -> SqlResult<()> {
         let Node::Insert(node::Insert { table, .. }) = &plan.root else { return Ok(()) };
         if table.foreign_keys.iter().any(|key| key.target == table.id) {
@@ -644,8 +645,8 @@ impl Work<'_> {
         self.look_at_constraints().await
     }
 
-    /// Runs an INSERT of one row of parameters once for each list of them, as one statement. An error comes with the
-    /// number of the list that it is about, from zero.
+    /// Runs a single-row INSERT for each parameter list, as one statement. Errors carry the list's
+    /// index.
     pub(crate) async fn run_each(
         &mut self,
         plan: &Plan,
@@ -658,7 +659,7 @@ impl Work<'_> {
         }
     }
 
-    /// The next rows of a portal with their names behind them, `max` at most; none at its end.
+    /// Fetches up to `max` rows, with object names appended. An empty result marks the end.
     pub(crate) async fn fetch_rows(
         &mut self,
         plan: &Plan,
@@ -674,24 +675,24 @@ impl Work<'_> {
         }
     }
 
-    /// Runs a query of our own in the transaction and returns its rows.
+    /// Runs an internal query and returns its rows.
     pub(crate) async fn query(&mut self, text: &str) -> SqlResult<Vec<Row>> {
-        // Not cached: nobody asks it twice.
+        // One-off queries are not cached.
         let plan = self.own_plan(text).await?;
         let mut rows = Collected::default();
         self.run(&plan, &[], &mut rows).await?;
         Ok(rows.0)
     }
 
-    /// The plan of such a query: whoever makes us ask needs no rights for it.
+    /// Plans an internal query without privilege requirements.
     async fn own_plan(&mut self, text: &str) -> SqlResult<Arc<Plan>> {
         let mut plan = self.bind(&own_query(text)?, &[]).await?;
         plan.needs.clear();
         Ok(Arc::new(plan))
     }
 
-    /// Fills a table that is made by a query of a user's, who needs the rights for that, and none on the table: it may already have
-    /// been said that others have them. Returns how many rows it wrote.
+    /// Fills a new table from a user's query and returns the row count. Checks privileges on the
+    /// sources only, since the table's may already have been assigned to other roles.
     pub(crate) async fn run_filling(&mut self, table: TableId, text: &str) -> SqlResult<u64> {
         self.load_named(text).await?;
         let mut plan = self.bind(&own_query(text)?, &[]).await?;
@@ -704,14 +705,14 @@ impl Work<'_> {
         filled
     }
 
-    /// Binds a query of our own, for its errors.
+    /// Binds an internal query only to report errors.
     pub(crate) async fn bind_only(&mut self, text: &str) -> SqlResult<()> {
         self.bind_text(text).await.map(|_| ())
     }
 
-    /// Binds a query of our own.
+    /// Binds an internal query.
     pub(crate) async fn bind_text(&mut self, text: &str) -> SqlResult<Plan> {
-        // Places in a text that the user has not written help nobody.
+        // Positions in generated SQL mean nothing to the user.
         let bound = self.bind(&own_query(text)?, &[]).await;
         bound.map_err(|error| SqlError { position: None, ..error })
     }
@@ -754,7 +755,7 @@ impl Work<'_> {
         self.row_of(exprs, types.to_vec()).await
     }
 
-    /// The table of a name as a user writes it, stored or not.
+    /// Resolves a name to a user or system relation.
     pub(crate) async fn find_table(
         &mut self,
         name: &Name,
@@ -777,7 +778,7 @@ impl Work<'_> {
         Ok(None)
     }
 
-    /// What has a name that is not a system table's.
+    /// Resolves a name to a non-system object.
     pub(crate) async fn find_object(&mut self, name: &Name) -> SqlResult<Option<Object>> {
         let schemas = self.schemas_for(name).await?;
         for schema in schemas.iter().filter(|schema| !system::is_virtual_schema(schema)) {
@@ -789,7 +790,8 @@ impl Work<'_> {
         Ok(None)
     }
 
-    /// The stored table of a name; or 42P01, 42809 for what is no table, 42501 for a system table.
+    /// Resolves a stored table. Fails with 42P01 if missing, 42809 for other kinds or 42501 for a
+    /// system table.
     pub(crate) async fn stored_table(&mut self, name: &Name) -> SqlResult<Arc<TableDescriptor>> {
         let Some(table) = self.find_table(name).await? else {
             return Err(match self.find_object(name).await? {
@@ -811,14 +813,14 @@ impl Work<'_> {
         Ok(table)
     }
 
-    /// Makes ready to change a table, which whoever does it must own.
+    /// Shuts a table's gate for a change and checks ownership.
     pub(crate) async fn begin_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
         let table = self.follow_change(id).await?;
         self.check_owns(&table)?;
         Ok(table)
     }
 
-    /// The same of one that has to follow the change of something else.
+    /// Shuts the gate for a dependent change, without checking ownership.
     pub(crate) async fn follow_change(&mut self, id: TableId) -> SqlResult<Arc<TableDescriptor>> {
         if self.open.constraints.triggers.are_of(id) {
             let table = self.open.catalog.known_by_id(id);
@@ -833,7 +835,7 @@ impl Work<'_> {
     }
 }
 
-/// Who is asking, and where.
+/// Builds the session context for catalog lookups.
 fn identity<'a>(who: &'a Who<'a>, database: &'a str, present: &'a Present) -> Identity<'a> {
     Identity {
         user: who.name(present),
@@ -847,7 +849,7 @@ fn identity<'a>(who: &'a Who<'a>, database: &'a str, present: &'a Present) -> Id
     }
 }
 
-/// A query of our own.
+/// Parses an internal query.
 fn own_query(text: &str) -> SqlResult<Query> {
     match parse::parse(text)?.pop() {
         Some(parse::Parsed { statement: Statement::Query(query), .. }) => Ok(*query),
@@ -855,12 +857,12 @@ fn own_query(text: &str) -> SqlResult<Query> {
     }
 }
 
-/// A table's name as SQL.
+/// Returns a table's quoted, qualified name.
 pub(crate) fn quoted(table: &TableDescriptor) -> String {
     format!("{}.{}", quote(&table.schema), quote(&table.name))
 }
 
-/// A name as SQL.
+/// Quotes an identifier.
 pub(crate) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
@@ -901,7 +903,7 @@ async fn run_as(
     }
 }
 
-/// 42P01.
+/// Returns the undefined table error (42P01).
 pub(crate) fn undefined(name: &Name) -> SqlError {
     let qualified = match &name.schema {
         Some(schema) => format!("{schema}.{}", name.name),
@@ -915,7 +917,7 @@ pub(crate) fn undefined(name: &Name) -> SqlError {
     }
 }
 
-/// The time, or a microsecond after what was told before: identifiers of rows ascend by it.
+/// Returns a strictly increasing time in microseconds, so that row IDs ascend.
 fn later(told: &AtomicI64, now: i64) -> i64 {
     let next = |before: i64| now.max(before.saturating_add(1));
     let before =
@@ -931,7 +933,7 @@ fn inserted(plan: &Plan) -> BTreeSet<TableId> {
     plan.needs.iter().filter(inserts).map(|need| need.table).collect()
 }
 
-/// A plan has something that writes, apart from what functions do.
+/// Returns whether a plan writes, ignoring function calls.
 fn writes_itself(node: &Node) -> bool {
     grow_stack(|| {
         let mut writes =
@@ -941,7 +943,7 @@ fn writes_itself(node: &Node) -> bool {
     })
 }
 
-/// What a plan does, as PostgreSQL's errors call it.
+/// Returns the command name for errors.
 fn verb(plan: &Plan) -> &'static str {
     match &plan.root {
         Node::Insert(_) => "INSERT",
@@ -952,7 +954,7 @@ fn verb(plan: &Plan) -> &'static str {
     }
 }
 
-/// True iff a text has a word for a type whose values name objects: wherever they go, they may be shown.
+/// Returns whether `text` mentions an OID alias type, whose values may be displayed as names.
 fn has_names(text: &str) -> bool {
     let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
     let mut words =

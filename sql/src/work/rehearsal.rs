@@ -1,4 +1,4 @@
-//! What an ALTER TABLE would do to a table's rows, noted instead of done: `ddl::transition` makes a job of it.
+//! Records the row work that an ALTER TABLE dry run skips, so `ddl::transition` can plan a job.
 
 use sql_catalog::descriptor::layout::CARRIER_SIGN;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, TableDescriptor, TableId};
@@ -7,45 +7,45 @@ use sql_values::error::SqlResult;
 
 use super::Work;
 
-/// The notes of one statement.
+/// The record of one dry run.
 pub(crate) struct Rehearsal {
     table: TableId,
-    /// What columns get, in the statement's order.
+    /// Column assignments, in statement order.
     pub(crate) values: Vec<Value>,
-    /// The names of the checks that rows would be looked at for.
+    /// Names of the checks to validate.
     pub(crate) checks: Vec<String>,
-    /// The same of foreign keys, of this table or to it: the tables that have them, and their oids.
+    /// Incoming and outgoing foreign keys to validate, by owning table and OID.
     pub(crate) foreign_keys: Vec<(TableId, u32)>,
-    /// Something is done that writers could not do in a job's place.
+    /// The statement cannot run online, because concurrent writers could not reproduce its work.
     pub(crate) is_beyond_jobs: bool,
-    /// At a job's end: the carriers that rows have.
+    /// At job completion, the shadow columns that the rows already have.
     prepared: Vec<ColumnDescriptor>,
 }
 
-/// The values that a column gets.
+/// An assignment to a column.
 pub(crate) struct Value {
-    /// The column, as it is then. One that is new has its default.
+    /// The resulting column, including its default if it is new.
     pub(crate) column: ColumnDescriptor,
-    /// What they are, over the columns of before and the carriers of the values before this one.
+    /// The expression, over the old columns and earlier shadow columns.
     pub(crate) text: String,
     pub(crate) origin: Origin,
 }
 
 /// Where a column's values come from.
 pub(crate) enum Origin {
-    /// It is new, and all rows that are there have the same: its `missing`.
+    /// A new column whose `missing` value applies to all existing rows.
     Constant,
-    /// It is new, as this says, and each row has its own.
+    /// A new column with a value per row.
     New(Box<ColumnSpec>),
-    /// It has another type, whose values are stored as those of before are.
+    /// A type change that keeps the stored representation.
     Same,
-    /// It has another type, and each value equals the one before.
+    /// A type change that preserves equality.
     Equal,
-    /// It has other values.
+    /// A change of values.
     Other,
 }
 
-/// The name of the carrier of the value at a place.
+/// Returns the shadow column name for assignment `at`.
 pub(crate) fn carrier_name(at: usize) -> String {
     format!("{CARRIER_SIGN}{at}")
 }
@@ -56,12 +56,12 @@ impl Rehearsal {
         Rehearsal { table, values, checks, foreign_keys, is_beyond_jobs: false, prepared }
     }
 
-    /// The places of the values that a column gets, the last one first.
+    /// Returns a column's assignments with their indexes, last first.
     pub(crate) fn values_of(&self, id: ColumnId) -> impl Iterator<Item = (usize, &Value)> {
         self.values.iter().enumerate().rev().filter(move |(_, value)| value.column.id == id)
     }
 
-    /// An expression over the columns that a table has by now, as one over those of before and carriers.
+    /// Rewrites an expression to read shadow columns instead of changed columns.
     pub(crate) fn over_carriers(&self, table: &TableDescriptor, text: &str) -> SqlResult<String> {
         let mut text = text.to_owned();
         for column in table.columns.iter().filter(|column| !column.hidden) {
@@ -72,7 +72,7 @@ impl Rehearsal {
         Ok(text)
     }
 
-    /// A column gets the values of an expression over a table as it is by now.
+    /// Records an assignment of an expression over the current `table`.
     pub(crate) fn note(
         &mut self,
         table: &TableDescriptor,
@@ -85,14 +85,14 @@ impl Rehearsal {
         Ok(())
     }
 
-    /// The carrier that has the values of a new column already.
+    /// Returns the already backfilled shadow column for a new column.
     pub(crate) fn prepared(&self, id: ColumnId) -> Option<&ColumnDescriptor> {
         self.prepared.iter().find(|carrier| carrier.id == id)
     }
 }
 
 impl Work<'_> {
-    /// The notes, if a table's rows are to be left alone.
+    /// Returns the dry run in progress for `table`, if any.
     pub(crate) fn rehearsal(&mut self, table: TableId) -> Option<&mut Rehearsal> {
         self.open.rehearsal.as_deref_mut().filter(|rehearsal| rehearsal.table == table)
     }

@@ -1,10 +1,11 @@
-//! Functions that users wrote: their statements run within the one that calls them.
+//! Runs user-defined functions within their calling statement.
 //!
-//! - F1. The caller's transaction is lent to them, and goes back whatever becomes of them (S1 of `session`). What they see depends on
-//!   their volatility (`nested`); the caller sees nothing of what they write.
-//! - F2. Each is a statement like others: it is planned, run, and its constraints are looked at, before the next one.
-//! - F3. What they have found out of the catalog, and what waits for the commit, is the transaction's when the caller is done.
-//! - F4. Calls within calls are bounded (54001).
+//! - F1. A function borrows the caller's transaction, which is returned even on cancellation
+//!   (S1 of `session`). Its volatility determines its snapshot (`nested`). The calling statement
+//!   does not see its writes.
+//! - F2. Each nested statement is planned, run and constraint-checked before the next.
+//! - F3. Catalog dependencies and deferred work pass to the transaction when the caller ends.
+//! - F4. Call depth is limited (54001).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -44,7 +45,7 @@ use crate::catalog::view::StatementCatalog;
 use crate::notify::Listening;
 use crate::settings::Settings;
 
-/// How many calls may be under way, each within the one before.
+/// Maximum call depth.
 const MAX_CALLS: usize = 100;
 /// At READ COMMITTED, this many calls of one statement take new snapshots. Each new snapshot
 /// revalidates the statement's reads, which would be quadratic for one call per row.
@@ -52,7 +53,7 @@ const MAX_CALLS_WITH_SNAPSHOTS: usize = 100;
 
 /// The statements of a function.
 pub(crate) fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
-    // Places in it help nobody who reads the caller's text.
+    // Positions in the body do not apply to the caller's text.
     bind::statements_of(routine).map_err(|error| SqlError { position: None, ..error })
 }
 
@@ -70,12 +71,12 @@ pub(crate) fn arguments_of(name: &str, routine: &RoutineDescriptor) -> Arc<Argum
     Arc::new(Arguments { function: name.to_owned(), names, ..Arguments::default() })
 }
 
-/// The types of a function's columns are known, whatever it is given.
+/// Returns whether the result column types are known regardless of the arguments.
 pub(crate) fn has_types(columns: &[SqlType]) -> bool {
     !columns.is_empty() && !columns.contains(&SqlType::Unknown)
 }
 
-/// It has fields.
+/// Returns whether `ty` is a composite or record type.
 pub(crate) fn is_row(ty: SqlType) -> bool {
     matches!(ty.underlying(), SqlType::Composite(_) | SqlType::Record)
 }
@@ -84,7 +85,7 @@ pub(crate) fn is_row(ty: SqlType) -> bool {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Depth {
     all: usize,
-    /// Those of triggers' functions.
+    /// The number of nested trigger calls.
     pub(super) triggers: i32,
     /// The function is STABLE or IMMUTABLE.
     pub(super) is_read_only: bool,
@@ -100,7 +101,7 @@ impl Depth {
         self.keeps_snapshot |= number > MAX_CALLS_WITH_SNAPSHOTS;
     }
 
-    /// With one more. 54001 if that is too many.
+    /// Adds a call level, or fails with 54001 at the limit.
     pub(super) fn deeper(self, is_trigger: bool) -> SqlResult<Depth> {
         if self.all < MAX_CALLS {
             return Ok(Depth {
@@ -117,7 +118,7 @@ impl Depth {
     }
 }
 
-/// What a statement's calls are run with. Its parts are a session's, as [`Work`] has them.
+/// The context for a statement's function calls. Its fields mirror [`Work`].
 pub(super) struct StatementRoutines<'a> {
     pub(super) engine: &'a Arc<SqlEngine>,
     pub(super) settings: &'a Settings,
@@ -132,9 +133,9 @@ pub(super) struct StatementRoutines<'a> {
     pub(super) listening: &'a Listening,
     pub(super) temporary: Option<&'a TemporarySchema>,
     pub(super) outer: Outer<'a>,
-    /// Calls that the statement is run by.
+    /// The enclosing function calls.
     pub(super) calls: Depth,
-    /// The tables that the statement is about.
+    /// The statement's tables and their versions.
     pub(super) tables: &'a [(TableId, u64)],
     pub(super) inner: Mutex<Progress>,
     pub(super) has_changed_settings: AtomicBool,
@@ -149,15 +150,15 @@ pub(super) struct Progress {
     calls: usize,
 }
 
-/// What is called.
+/// The target of a call.
 enum Called<'c> {
     Written(WrittenCall),
-    /// The function of a trigger, which gives the values of a row or nothing.
+    /// A trigger function, which returns a row or nothing.
     Trigger(Firing<'c>),
     Setting(SettingChange),
 }
 
-/// A transaction that is lent. Dropped, it goes back (F1).
+/// A borrowed transaction, returned on drop (F1).
 struct Lent<'t> {
     txn: &'t mut Txn,
     open: &'t mut OpenTxn,
@@ -180,7 +181,7 @@ impl Drop for Lent<'_> {
 }
 
 impl StatementRoutines<'_> {
-    /// What all calls have left behind, if there were any.
+    /// Returns the transaction state accumulated by the calls, if any ran.
     pub(super) fn end(self, txn: &mut Txn) -> Option<Box<OpenTxn>> {
         let progress = self.inner.into_inner().unwrap_or_else(PoisonError::into_inner);
         if let Some(savepoint) = progress.savepoint {
@@ -308,7 +309,7 @@ impl Routines for StatementRoutines<'_> {
 }
 
 impl Work<'_> {
-    /// The values that a call gives.
+    /// Runs a user-defined function and returns its results.
     async fn run_written(mut self, call: WrittenCall) -> SqlResult<Vec<Datum>> {
         let Body::Written(written) = call.function.body else {
             return Err(SqlError::internal("a function without statements"));
@@ -394,7 +395,7 @@ impl Work<'_> {
         let (plan, names) = set_config::using(self, settings).plan_of_result(last, call).await?;
         let outcome =
             nested::run_plan(self, settings, query_of(last)?, plan, &call.args, wanted).await?;
-        // Whoever calls takes rows for what they consist of, or for what they are.
+        // Unwrap a record if the caller expects a single scalar column.
         let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
         let mut values = Vec::new();
         for mut row in outcome.rows {
@@ -433,7 +434,7 @@ impl Work<'_> {
         Ok(result)
     }
 
-    /// The plan of the last statement; with the names of the fields if its columns are those of what it gives.
+    /// Plans the last statement. Also returns field names if its columns form the result row.
     async fn plan_of_result(
         &mut self,
         statement: &Parsed,
@@ -481,7 +482,7 @@ impl Work<'_> {
         }
     }
 
-    /// A value as one of another type.
+    /// Casts a value.
     pub(super) async fn cast(
         &mut self,
         value: Datum,

@@ -1,21 +1,22 @@
-//! Sequences as statements use them: values are taken in transactions of their own, a block at a time.
+//! Sequence functions. Values are reserved in blocks, in separate transactions.
 //!
 //! ```text
-//!  nextval ─▶ of the statement's block ─▶ of the session's (CACHE) ─▶ a transaction: lock, read, write   one phase
-//!  statement ends ─▶ what is left of its blocks goes back, if nobody has been there since
+//!  nextval ─▶ statement's block ─▶ session's CACHE ─▶ one-phase transaction: lock, read, write
+//!  statement ends ─▶ unused values are returned if the sequence is unchanged
 //! ```
 //!
-//! - N1. No value is given twice. A block belongs to who has committed its taking; where the outcome is unknown its values are
-//!   nobody's, and others are taken.
-//! - N2. A statement takes blocks of 1, 1, 2, 4, … values of the same sequence ([`MAX_BLOCK`]), so that many rows do not cost
-//!   as many commits. What is left goes back at its end: the next value is then what it would be without blocks. It goes
-//!   back only if the sequence's stamp says that nobody has changed it since.
-//! - N3. What CACHE says is taken at a time and stays the session's, as in PostgreSQL, until the sequence is changed.
-//! - N4. A transaction that has changed a sequence (created, altered, restarted it) takes its values itself: another one
-//!   would wait for it, and must not see it.
+//! - N1. No value is issued twice. A block is used only after its reservation commits. After an
+//!   ambiguous commit, it is abandoned and another is reserved.
+//! - N2. A statement reserves blocks of 1, 1, 2, 4, … values ([`MAX_BLOCK`]) to avoid a commit per
+//!   row. It returns unused values at its end, leaving no gap, but only if the sequence's stamp is
+//!   unchanged.
+//! - N3. As in PostgreSQL, a session reserves CACHE values at once and keeps them until the
+//!   sequence is altered.
+//! - N4. A transaction that created, altered or restarted a sequence reserves values itself. A
+//!   separate one would block on it and must not see the change.
 //!
-//! HAZARD: nobody sees that a transaction waits for the one that its session takes values in. So that one holds no lock
-//! but its own sequence's, and waits for nothing else.
+//! HAZARD: deadlock detection does not see the wait for the reserving transaction. That transaction
+//! must therefore lock and wait for nothing but its sequence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,21 +38,21 @@ use txn::db::{Db, Txn, TxnError, TxnOptions};
 use crate::catalog::sequence::{self, Stored, not_a_sequence};
 use crate::catalog::store::TxnCatalog;
 
-/// Values that a statement takes at a time at most.
+/// Maximum block size.
 const MAX_BLOCK: u64 = 1_024;
 /// Sequences that a session remembers.
 const MAX_KNOWN: usize = 10_000;
-/// How often values are taken anew whose taking has an unknown outcome.
+/// Maximum retries after an ambiguous reservation.
 const MAX_TRIES: usize = 5;
 
-/// What a session knows of the sequences that it has used.
+/// A session's state for the sequences it has used.
 #[derive(Default)]
 pub(crate) struct SessionSequences(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
     sequences: BTreeMap<TableId, Used>,
-    /// From which a value was taken last.
+    /// The most recently used sequence, for `lastval`.
     latest: Option<TableId>,
 }
 
@@ -61,10 +62,10 @@ struct Used {
     cached: Option<Cached>,
 }
 
-/// What CACHE has left (N3).
+/// A session's unused CACHE values (N3).
 struct Cached {
     block: Block,
-    /// Of the descriptor that the values were taken by.
+    /// The descriptor version at reservation.
     version: u64,
 }
 
@@ -101,12 +102,12 @@ impl Known {
     }
 }
 
-/// What a statement has taken of a sequence (N2).
+/// A statement's reserved block (N2).
 struct Taken {
     rest: Block,
-    /// The last value that it has given.
+    /// The last value issued.
     last: i64,
-    /// Where the sequence stands since.
+    /// The sequence state after the reservation.
     state: SequenceState,
     /// The next block's size.
     size: u64,
@@ -119,28 +120,28 @@ pub(crate) struct StatementSequences<'a> {
     pub(crate) session: &'a SessionSequences,
     pub(crate) read_only: bool,
     pub(crate) lock_timeout: Option<Duration>,
-    /// Who asks, if not everything is allowed; and the tables that the statement inserts into.
+    /// Privilege context; `None` for a superuser.
     bound: Option<Bound>,
     taken: Mutex<BTreeMap<TableId, Taken>>,
 }
 
-/// Who asks, and the tables that it inserts into.
+/// The current role's privileges and the tables that the statement inserts into.
 type Bound = (Arc<Authority>, BTreeSet<TableId>);
 
-/// A step of a transaction about a sequence.
+/// A transactional operation on a sequence.
 type Step<T> = for<'t> fn(&'t mut Txn, Request) -> BoxFuture<'t, Result<SqlResult<T>, TxnError>>;
 
-/// What a step is asked for.
+/// The arguments of a `Step`.
 #[derive(Clone, Copy)]
 struct Request {
     database: DatabaseId,
     id: TableId,
-    /// So many values, or those that CACHE says.
+    /// Number of values to reserve, unless CACHE applies.
     size: u64,
-    /// To stand here.
+    /// The value to set.
     value: i64,
     is_called: bool,
-    /// As long as it stands here.
+    /// Set the value only if the stamp still matches.
     stamp: Option<u64>,
     lock_timeout: Option<Duration>,
 }
@@ -149,7 +150,7 @@ fn missing(id: TableId) -> SqlError {
     SqlError::new(SqlState::INTERNAL_ERROR, format!("could not open relation with OID {}", id.0))
 }
 
-/// A sequence that is there.
+/// Unwraps a stored sequence, failing if it is missing or another kind.
 fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(TableDescriptor, SequenceState)> {
     let Stored { table, state } = stored.ok_or_else(|| missing(id))?;
     let sequence = table.sequence().ok_or_else(|| not_a_sequence(&table))?;
@@ -157,7 +158,7 @@ fn found(stored: Option<Stored>, id: TableId) -> SqlResult<(TableDescriptor, Seq
     Ok((table, state))
 }
 
-/// Values, where the sequence stands behind them, and the version of its descriptor if they are the session's.
+/// A reserved block, the new state and, for session-cached values, the descriptor version.
 type Taking = (Block, SequenceState, Option<u64>);
 
 fn take(txn: &mut Txn, request: Request) -> BoxFuture<'_, Result<SqlResult<Taking>, TxnError>> {
@@ -244,7 +245,7 @@ impl<'a> StatementSequences<'a> {
     }
 
     fn check_may_write(&self, id: TableId, what: &str) -> SqlResult<()> {
-        // What is temporary is nobody else's affair.
+        // Read-only transactions may advance temporary sequences.
         let is_own = || self.catalog.known_by_id(id).is_some_and(|table| table.is_temporary());
         if !self.read_only || is_own() {
             return Ok(());
@@ -253,7 +254,7 @@ impl<'a> StatementSequences<'a> {
         Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, text))
     }
 
-    /// 42501 unless whoever asks may.
+    /// Fails with 42501 unless the current role may perform the request.
     async fn check_may(&self, txn: &mut Txn, request: &SequenceRequest) -> SqlResult<()> {
         let Some((authority, inserted)) = &self.bound else { return Ok(()) };
         let (id, wanted) = match request {
@@ -273,7 +274,7 @@ impl<'a> StatementSequences<'a> {
             Some(table) => table.clone(),
             None => Arc::new(self.read(txn, id).await?.0),
         };
-        // An identity column's is part of its table.
+        // The table's privileges cover its identity sequences.
         let owner = table.sequence().and_then(|sequence| sequence.owner);
         let is_part = matches!(request, SequenceRequest::Next(_))
             && owner.is_some_and(|owner| owner.identity && inserted.contains(&owner.table));
@@ -299,7 +300,7 @@ impl<'a> StatementSequences<'a> {
         }
     }
 
-    /// A step in the transaction that it belongs in (N4).
+    /// Runs a step in a separate transaction, or in `txn` if that changed the sequence (N4).
     async fn step<T: Send + 'static>(
         &self,
         txn: &mut Txn,
@@ -314,14 +315,14 @@ impl<'a> StatementSequences<'a> {
             let options = TxnOptions::default();
             let done = self.db.run(options, move |txn| step(txn, request)).await;
             match done {
-                // Nothing of the statement's own has become uncertain (N1).
+                // Only the abandoned block is ambiguous, not the statement's outcome (N1).
                 Err(TxnError::Ambiguous) if tries < MAX_TRIES => tries += 1,
                 Err(TxnError::Ambiguous) => return Err(from_txn(TxnError::Unavailable)),
                 done => {
                     let done = done.or_sql()?;
                     if let Err(error) = &done {
                         self.check_no_other(request.id)?;
-                        // It may have gone with the column whose default asks for it (seed 449).
+                        // The sequence may have been dropped with the column whose default uses it.
                         if *error == missing(request.id) {
                             Box::pin(self.catalog.check_current()).await?;
                         }
@@ -332,7 +333,7 @@ impl<'a> StatementSequences<'a> {
         }
     }
 
-    /// What a sequence is and where it stands, whoever has changed it.
+    /// Reads a sequence's latest descriptor and state.
     async fn read(
         &self,
         txn: &mut Txn,
@@ -373,7 +374,7 @@ impl<'a> StatementSequences<'a> {
         let (mut block, state, cached) = self.step(txn, request, take).await?;
         let value = block.next().ok_or_else(|| SqlError::internal("a block without values"))?;
         let cached = cached.map(|version| Cached { block, version });
-        // What is kept for later would outlive a transaction that is rolled back.
+        // Values cached from an uncommitted change would outlive its rollback.
         if cached.is_none() && !is_own {
             let mut all = self.taken();
             let size = all.get(&id).map_or(1, |before| (before.size * 2).min(MAX_BLOCK));
@@ -383,7 +384,7 @@ impl<'a> StatementSequences<'a> {
         Ok(value)
     }
 
-    /// A value that the session has kept.
+    /// Takes a value from the session's cache.
     async fn of_cache(&self, txn: &mut Txn, id: TableId) -> SqlResult<Option<i64>> {
         let has_some = |known: &Known| {
             let used = known.sequences.get(&id);
@@ -447,7 +448,7 @@ impl<'a> StatementSequences<'a> {
         })
     }
 
-    /// The statement is done: what is left of its blocks goes back (N2). If that fails the values are left out.
+    /// Returns unused values at statement end (N2). A failure leaves a gap.
     pub(crate) async fn give_back(&self) {
         let taken = std::mem::take(&mut *self.taken());
         for (id, Taken { rest, last, state, .. }) in taken {
@@ -499,7 +500,7 @@ impl Sequences for StatementSequences<'_> {
     }
 }
 
-/// Where all sequences stand, by id: those that the transaction has changed as it has left them.
+/// Returns all sequence states, including this transaction's changes.
 pub(crate) async fn all_states(
     db: &Db,
     catalog: &TxnCatalog,

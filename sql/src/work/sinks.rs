@@ -1,4 +1,4 @@
-//! Sinks of work: rows with names in them, and rows for ourselves.
+//! Result sinks that resolve OIDs to names or collect rows internally.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -10,7 +10,7 @@ use sql_plan::{OutputColumn, Plan};
 use sql_values::error::SqlResult;
 use sql_values::types::Datum;
 
-/// Puts the names of a row's oids behind its columns, which only the catalog knows. [`give`] shows them.
+/// Appends the catalog names of a row's OID values, for [`give`] to display.
 pub(crate) fn append_names(
     row: &mut Row,
     columns: &[OutputColumn],
@@ -29,7 +29,7 @@ pub(crate) fn append_names(
     Ok(())
 }
 
-/// Gives a row, with names instead of oids where a column is sent as text.
+/// Sends a row, replacing OIDs with names in text-format columns.
 pub(crate) fn give(
     sink: &mut dyn ResultSink,
     columns: &[OutputColumn],
@@ -54,7 +54,7 @@ pub(crate) fn give(
     sink.row(&shown)
 }
 
-/// Gives oids as the names of what they stand for.
+/// A sink that displays OIDs as object names.
 pub(crate) struct Named<'a> {
     pub(crate) sink: &'a mut dyn ResultSink,
     pub(crate) plan: &'a Plan,
@@ -102,7 +102,7 @@ impl ResultSink for Named<'_> {
     }
 }
 
-/// Keeps rows for whoever asked from within.
+/// A sink that collects an internal query's rows.
 #[derive(Default)]
 pub(crate) struct Collected(pub(crate) Vec<Row>);
 

@@ -1,18 +1,20 @@
-//! LOCK TABLE. Statements take no locks on tables, they have leases; so a lock has two parts.
+//! LOCK TABLE. Ordinary statements hold schema leases instead of table locks, so a lock has two
+//! parts.
 //!
-//! | mode | against other locks | against statements |
+//! | Mode | Against other locks | Against statements |
 //! |---|---|---|
-//! | ACCESS SHARE | | uses the table, as a query does |
-//! | ROW SHARE, ROW EXCLUSIVE | shares the table's advisory lock | the same |
-//! | SHARE UPDATE EXCLUSIVE | shares that, and has a second one alone | the same |
-//! | SHARE and stronger | has the first alone | closes the table's gate, as a schema change does |
+//! | ACCESS SHARE | | uses the table, like a query |
+//! | ROW SHARE, ROW EXCLUSIVE | shared advisory lock | the same |
+//! | SHARE UPDATE EXCLUSIVE | that lock, plus a second, exclusive one | the same |
+//! | SHARE and stronger | the first lock, exclusively | closes the table's gate |
 //!
-//! - K1. No mode lets more happen beside it than in PostgreSQL. The strong ones let less: they are all ACCESS EXCLUSIVE.
-//! - K2. Who waits for a table's advisory lock has no lease on that table, for which its owner might wait. So those who wait for each
-//!   other's locks are in the graph of waits, where deadlocks are found.
-//! - K3. Waits at gates and for leases are not in that graph. A cycle through both has a transaction that waits while it has a strong lock, or
-//!   waits for a table's lock while it has something else: these waits end after [`PATIENCE`].
-//! - K4. Privileges are checked before anybody is kept waiting.
+//! - K1. No mode is weaker than in PostgreSQL. SHARE and above all act as ACCESS EXCLUSIVE.
+//! - K2. A transaction waiting for a table's advisory lock holds no lease on it that could block
+//!   the owner. Mutual lock waits thus appear in the deadlock detector's graph.
+//! - K3. Gate and lease waits are not in that graph. A mixed cycle includes a transaction that
+//!   waits while holding a strong lock, or waits for a table lock while holding something else.
+//!   Such waits time out after [`PATIENCE`].
+//! - K4. Privileges are checked before any other transaction is blocked.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,19 +33,19 @@ use super::authority::denied_for;
 use super::transaction::OpenTxn;
 use super::{Work, undefined};
 
-/// See K3.
+/// Timeout for waits that could form an undetected cycle (K3).
 const PATIENCE: Duration = Duration::from_secs(30);
-/// What NOWAIT waits at a gate: nodes that do not use a table any more need a moment to give back their leases.
+/// How long NOWAIT waits at a gate, so that idle nodes can release their leases.
 const MOMENT: Duration = Duration::from_secs(1);
 
 impl OpenTxn {
-    /// How long the transaction waits for others, if the client says this (K3).
+    /// Returns `lock_timeout`, capped while a strong table lock is held (K3).
     pub(crate) fn patience(&self, lock_timeout: Option<Duration>) -> Option<Duration> {
         lock_timeout.into_iter().chain(self.has_locked_table.then_some(PATIENCE)).min()
     }
 }
 
-/// Any of these is enough to lock a table.
+/// Returns the privileges of which any one permits this lock mode.
 fn privileges_for(mode: TableLockMode) -> Privileges {
     let changes = Privileges::UPDATE.and(Privileges::DELETE).and(Privileges::TRUNCATE);
     match mode {
@@ -62,7 +64,7 @@ impl Work<'_> {
     /// LOCK TABLE.
     pub(crate) async fn lock_tables(&mut self, lock: &LockTable) -> SqlResult<()> {
         if self.open.past().is_some() {
-            // Nobody changes the past.
+            // A historical snapshot needs no lock.
             for (name, _) in &lock.tables {
                 self.find_table(name).await?.ok_or_else(|| undefined(name))?;
             }
@@ -88,7 +90,7 @@ impl Work<'_> {
                         _ => error,
                     })?;
                 }
-                // As it is now, under the lock.
+                // Use the descriptor read under the lock.
                 let table = self.open.catalog.known_by_id(id).ok_or_else(|| undefined(name))?;
                 let children = table
                     .family
@@ -103,7 +105,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// The table or view of a name; none for one of the system's, which nobody writes.
+    /// Resolves a table or view. Returns `None` for a system table, which is never written.
     async fn find_lockable(
         &mut self,
         name: &Name,

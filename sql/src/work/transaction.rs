@@ -1,12 +1,13 @@
 //! A session's transaction.
 //!
-//! - T1. A session has at most one transaction; every statement runs in it, or in an implicit one of its own batch.
-//! - T2. In a failed block nothing runs but what ends it or goes back to a savepoint.
-//! - T3. A transaction is begun anew only while it has done nothing that the client knows of: in its first
-//!   statement, with a sink that can take back what it was given.
-//! - T4. An outcome that is unknown is reported as unknown, and ends the transaction.
-//! - T5. At READ COMMITTED a statement sees the present, and begins anew by itself, within its transaction and with what it has
-//!   locked, when what it has read has changed meanwhile. What earlier statements have read binds nothing.
+//! - T1. A session has at most one transaction. Every statement runs in it, or in its batch's
+//!   implicit transaction.
+//! - T2. A failed block accepts only statements that end it or roll back to a savepoint.
+//! - T3. A transaction restarts only before the client has seen any result: in its first statement,
+//!   while the sink can discard its output.
+//! - T4. An ambiguous outcome is reported as such and ends the transaction.
+//! - T5. At READ COMMITTED, each statement takes a new snapshot. If its reads change, it restarts
+//!   within the transaction and keeps its locks. Earlier statements' reads are not validated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ use crate::notify::Notes;
 use crate::settings::{Assignment, Assignments, Modes, Saved};
 use crate::system::SessionShown;
 
-/// What PostgreSQL's levels are here. It knows no READ UNCOMMITTED either.
+/// Maps an isolation level. As in PostgreSQL, READ UNCOMMITTED acts as READ COMMITTED.
 fn of_txn(level: IsolationLevel) -> Isolation {
     match level {
         IsolationLevel::Serializable => Isolation::Serializable,
@@ -44,24 +45,24 @@ const MAX_SAVEPOINTS: usize = 1_000;
 /// Bytes of settings that a transaction's savepoints keep.
 const MAX_SAVED_BYTES: usize = 16 << 20;
 
-/// Where a session stands.
+/// A session's transaction state.
 #[derive(Default)]
 pub(crate) enum State {
     /// No transaction.
     #[default]
     Idle,
-    /// A transaction that may go on.
+    /// An active transaction.
     Open(Box<OpenTxn>),
-    /// A block that has failed; the transaction is kept for its savepoints, unless it is dead.
+    /// A failed block. The transaction is kept for its savepoints unless it was aborted.
     Failed(Option<Box<OpenTxn>>),
 }
 
-/// A time that a transaction reads instead of the present.
+/// A historical read timestamp.
 #[derive(Clone)]
 pub(crate) struct Past {
-    /// As it was said.
+    /// The AS OF SYSTEM TIME clause.
     pub(crate) as_of: Arc<AsOf>,
-    /// What that meant.
+    /// The evaluated timestamp.
     pub(crate) ts: Timestamp,
 }
 
@@ -69,13 +70,13 @@ pub(crate) struct Past {
 /// pipelines, for which the session does not know whether the failed attempt only read.
 const STABLE_AFTER_RESTARTS: u32 = 3;
 
-/// A savepoint, with what else there was.
+/// A savepoint and the SQL state to restore with it.
 struct Mark {
     name: String,
     savepoint: Savepoint,
     constraints: Constraints,
     read_only: bool,
-    /// How much had been said.
+    /// The number of queued notification actions.
     notes: usize,
     asked: Vec<Assignment>,
     cursors: u64,
@@ -96,48 +97,48 @@ pub(crate) struct OpenTxn {
     pub(crate) deferrable: bool,
     /// When it began, in microseconds since 2000.
     pub(crate) started: i64,
-    /// How often it was begun anew.
+    /// The number of restarts.
     pub(crate) restarts: u32,
     /// Statements that have run in it.
     pub(crate) statements: usize,
     /// Settings that `set_config` asked for.
     pub(crate) asked: Assignments,
     pub(crate) call_state: CallState,
-    /// The statement that runs is all of an implicit transaction.
+    /// The running statement is the whole implicit transaction.
     pub(crate) alone: bool,
-    /// Its text, if it is a change of the schema: a job may have to run it again.
+    /// That statement's text if it is a schema change, which a job may rerun.
     pub(crate) change: Option<String>,
-    /// While an ALTER TABLE leaves the rows alone.
+    /// Set during an ALTER TABLE dry run.
     pub(crate) rehearsal: Option<Box<Rehearsal>>,
-    /// Jobs that want a runner when it is committed, and whether its client waits for their ends.
+    /// Jobs to run after the commit, and whether the client waits for each.
     pub(crate) jobs: Vec<(JobKey, bool)>,
-    /// Constraints that are still to be looked at.
+    /// Pending constraint checks.
     pub(crate) constraints: Constraints,
-    /// How many savepoints there are around it, of one that is lent (`work::routines`).
+    /// The caller's savepoint depth, when lent to a function (`work::routines`).
     below: usize,
-    /// What the present statement reads of its session, if it does.
+    /// Prepared statements and cursors, if the current statement lists them.
     pub(crate) shown: Option<Arc<SessionShown>>,
-    /// Temporary tables that the commit has to do with: it drops them, or deletes what was written.
+    /// Temporary tables with a pending ON COMMIT action.
     pub(crate) temporary: BTreeSet<TableId>,
-    /// It has made or read something temporary.
+    /// The transaction created or used a temporary object.
     pub(crate) uses_temporary: bool,
-    /// It keeps all others away from a table (`work::table_locks`).
+    /// The transaction holds an exclusive table lock (`work::table_locks`).
     pub(crate) has_locked_table: bool,
     /// Its first statement was the victim of a deadlock.
     pub(crate) is_deadlock_victim: bool,
-    /// What it says, and on what its session listens then.
+    /// Pending NOTIFY, LISTEN and UNLISTEN actions.
     pub(crate) notes: Notes,
-    /// Of one that is lent to a trigger's function: what the statement around it has not written yet.
+    /// In a trigger function, the calling statement's buffered writes.
     pub(crate) unwritten: Option<Unwritten>,
     savepoints: Vec<Mark>,
-    /// Where the present statement began, at READ COMMITTED; and what had been said by then.
+    /// At READ COMMITTED, the savepoint and notification count at statement start.
     mark: Option<(Savepoint, usize)>,
     past: Option<Past>,
     ending: bool,
     committing: bool,
 }
 
-/// What statements must know that another calls.
+/// The calling statement's state that nested statements inherit.
 pub(crate) struct Outer<'a> {
     pub(crate) catalog: &'a TxnCatalog,
     pub(crate) constraints: &'a Constraints,
@@ -151,7 +152,7 @@ pub(crate) struct Outer<'a> {
 }
 
 impl OpenTxn {
-    /// Begins. `time` is its own from then on, in microseconds since 2000: what `now()` says.
+    /// Begins a transaction. `time` is its `now()`, in microseconds since 2000.
     pub(crate) fn begin(
         engine: &Arc<SqlEngine>,
         explicit: bool,
@@ -161,7 +162,7 @@ impl OpenTxn {
         Self::begin_again(engine, explicit, modes, time, 0)
     }
 
-    /// Begins, with precedence over those that were begun anew less often.
+    /// Begins a transaction whose priority grows with `restarts`.
     pub(crate) fn begin_again(
         engine: &Arc<SqlEngine>,
         explicit: bool,
@@ -212,7 +213,7 @@ impl OpenTxn {
         })
     }
 
-    /// The same transaction from its beginning, with precedence over younger ones (T3).
+    /// Restarts the transaction with a higher priority (T3).
     pub(crate) fn restarted(&self, engine: &Arc<SqlEngine>, attempt: u32) -> Box<OpenTxn> {
         let (modes, time) = (self.modes(), self.started);
         let mut open = Self::begin_again(engine, self.explicit, modes, time, attempt);
@@ -220,13 +221,13 @@ impl OpenTxn {
             open.txn.require_stable_snapshot();
         }
         if let Some(past) = self.past.clone() {
-            // It has done nothing yet.
+            // This cannot fail on a new transaction.
             let _ = open.look_back(past);
         }
         open
     }
 
-    /// For the statements that one of a transaction calls, which is lent to them: what it knows and demands of them.
+    /// Creates the state for nested statements, which borrow the caller's transaction.
     pub(crate) fn within(engine: &Arc<SqlEngine>, outer: &Outer<'_>) -> Box<OpenTxn> {
         let mut open = Self::begin(engine, true, outer.modes, outer.started);
         open.catalog = outer.catalog.fork();
@@ -239,11 +240,11 @@ impl OpenTxn {
         open
     }
 
-    /// A statement is about to run within another, which has not written all that it has: if one of the two could tell, that is written
-    /// before.
+    /// Flushes the calling statement's buffered writes if they could interact with the nested
+    /// `plan`.
     pub(crate) fn show_unwritten(&mut self, plan: &Plan) -> SqlResult<()> {
         let Some(unwritten) = &mut self.unwritten else { return Ok(()) };
-        // What is called in turn may look at any table.
+        // Further calls may read any table.
         let calls = |id: TableId| {
             let table = self.catalog.known_by_id(id);
             table.is_some_and(|table| {
@@ -259,7 +260,7 @@ impl OpenTxn {
         Ok(())
     }
 
-    /// What they leave behind.
+    /// Merges the state of nested statements.
     pub(crate) fn join(&mut self, inner: OpenTxn, memory: &Memory) -> SqlResult<()> {
         self.catalog.join(inner.catalog);
         self.constraints.join(inner.constraints);
@@ -268,13 +269,13 @@ impl OpenTxn {
         self.notes.join(memory, &inner.notes)
     }
 
-    /// A statement reads these tables or writes to them.
+    /// Records whether any accessed table is temporary.
     pub(crate) fn note_used(&mut self, mut tables: impl Iterator<Item = TableId>) {
         let is_temporary = |id| self.catalog.known_by_id(id).is_some_and(|t| t.is_temporary());
         self.uses_temporary = self.uses_temporary || tables.any(is_temporary);
     }
 
-    /// A statement writes to these tables.
+    /// Records written tables that have an ON COMMIT action.
     pub(crate) fn note_temporary(&mut self, tables: impl Iterator<Item = TableId>) {
         let ends = |id: &TableId| {
             let table = self.catalog.known_by_id(*id);
@@ -288,7 +289,7 @@ impl OpenTxn {
         self.temporary.extend(tables.filter(ends));
     }
 
-    /// Reads the past from here on, the catalog's too, and only reads. It has done nothing yet.
+    /// Switches a new transaction, including its catalog, to read-only historical reads.
     pub(crate) fn look_back(&mut self, past: Past) -> SqlResult<()> {
         self.txn.look_back(past.ts).or_sql()?;
         self.catalog.look_back();
@@ -296,7 +297,7 @@ impl OpenTxn {
         Ok(())
     }
 
-    /// It only reads, or writes too; 42601 if it reads the past.
+    /// Sets the access mode. READ WRITE fails with 42601 for historical reads.
     pub(crate) fn set_read_only(&mut self, read_only: bool) -> SqlResult<()> {
         if !read_only && self.past.is_some() {
             let text = "AS OF SYSTEM TIME specified with READ WRITE mode";
@@ -306,17 +307,17 @@ impl OpenTxn {
         Ok(())
     }
 
-    /// The time that it reads, if not the present.
+    /// Returns the historical timestamp, if any.
     pub(crate) fn past(&self) -> Option<&Past> {
         self.past.as_ref()
     }
 
-    /// How it runs.
+    /// Returns the transaction modes.
     pub(crate) fn modes(&self) -> Modes {
         Modes { read_only: self.read_only, isolation: self.isolation, deferrable: self.deferrable }
     }
 
-    /// Runs at another level from here on; 25001 if it has run a statement.
+    /// Changes the isolation level. Fails with 25001 after the first statement.
     pub(crate) fn set_isolation(&mut self, isolation: IsolationLevel) -> SqlResult<()> {
         if self.isolation != isolation && self.statements > 0 {
             let text = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
@@ -327,12 +328,12 @@ impl OpenTxn {
         Ok(())
     }
 
-    /// True iff each statement sees the present.
+    /// Returns whether each statement takes a new snapshot.
     pub(crate) fn is_read_committed(&self) -> bool {
         self.past.is_none() && of_txn(self.isolation) == Isolation::ReadCommitted
     }
 
-    /// A statement begins (T5).
+    /// Takes a new statement snapshot at READ COMMITTED (T5).
     pub(crate) async fn begin_statement(&mut self) -> SqlResult<()> {
         if !self.is_read_committed() {
             return Ok(());
@@ -340,20 +341,20 @@ impl OpenTxn {
         self.end_statement();
         self.txn.begin_statement().await.or_sql()?;
         self.catalog.forget_read();
-        // Whoever has more than this statement commits by locks that nothing takes away.
+        // A multi-statement transaction needs locks that survive a leaseholder change.
         self.txn.replicate_locks(true);
         self.mark = Some((self.txn.savepoint().or_sql()?, self.notes.len()));
         Ok(())
     }
 
-    /// The statement that runs is all of the transaction, or is not.
+    /// Records whether the running statement is the whole transaction.
     pub(crate) fn note_whole(&mut self, alone: bool) {
         self.alone = alone;
-        // If its commit finds that a lock was lost, it runs again.
+        // A single statement can simply retry if its commit finds a lock lost.
         self.txn.replicate_locks(self.is_read_committed() && !alone);
     }
 
-    /// The present statement has succeeded.
+    /// Ends a successful statement.
     pub(crate) fn end_statement(&mut self) {
         self.txn.set_restartable(false);
         if let Some((mark, _)) = self.mark.take() {
@@ -367,7 +368,7 @@ impl OpenTxn {
         self.mark.is_some() && self.txn.can_repeat_statement()
     }
 
-    /// Goes back to where the present statement began. What it has locked stays so.
+    /// Rolls back to the statement's start, keeping its locks.
     pub(crate) async fn repeat_statement(&mut self) -> SqlResult<()> {
         let Some((mark, notes)) = self.mark else { return Ok(()) };
         self.catalog.forget_read();
@@ -379,12 +380,12 @@ impl OpenTxn {
         self.txn.repeat_statement(mark).await.or_sql()
     }
 
-    /// Its commit has been asked for, and begins with what may still fail.
+    /// Marks the start of pre-commit work, which may still fail.
     pub(crate) fn begin_end(&mut self) {
         self.ending = true;
     }
 
-    /// Commits, and says when that was. The transaction has ended whatever comes back.
+    /// Commits and returns the timestamp. The transaction ends even on failure.
     pub(crate) async fn commit(&mut self) -> SqlResult<Timestamp> {
         self.ending = true;
         self.catalog.bind_commit(&mut self.txn).await?;
@@ -400,17 +401,17 @@ impl OpenTxn {
         result.or_sql()
     }
 
-    /// Its commit has been asked for: whatever comes of it, the transaction has ended.
+    /// Returns whether a commit was requested, which ends the transaction regardless of outcome.
     pub(crate) fn is_ending(&self) -> bool {
         self.ending
     }
 
-    /// A commit is on its way, and nobody has heard of its outcome.
+    /// Returns whether a commit is in flight.
     pub(crate) fn is_committing(&self) -> bool {
         self.committing
     }
 
-    /// SAVEPOINT. An older one of the same name is hidden, not gone.
+    /// Creates a savepoint, shadowing any older one of the same name.
     pub(crate) fn savepoint(&mut self, name: &str, saved: Saved) -> SqlResult<()> {
         let (settings, settings_size) = match self.savepoints.last() {
             Some(last) if *last.settings == saved => (last.settings.clone(), last.settings_size),
@@ -423,7 +424,7 @@ impl OpenTxn {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "too many savepoints"));
         }
         if let Some(unwritten) = &mut self.unwritten {
-            // What was written before is not to be undone with what follows.
+            // Flush earlier writes, so that a rollback to this savepoint keeps them.
             unwritten.give(&mut self.txn)?;
         }
         self.savepoints.push(Mark {
@@ -452,7 +453,7 @@ impl OpenTxn {
         self.below + self.savepoints.len()
     }
 
-    /// RELEASE SAVEPOINT. Returns its place.
+    /// Releases a savepoint and returns its index.
     pub(crate) fn release(&mut self, name: &str) -> SqlResult<usize> {
         let at = self.position(name)?;
         self.txn.release(self.savepoints[at].savepoint).or_sql()?;
@@ -461,8 +462,7 @@ impl OpenTxn {
         Ok(at)
     }
 
-    /// ROLLBACK TO SAVEPOINT. The savepoint stays. What was locked since is free for others when this is done.
-    /// Returns its place.
+    /// Rolls back to a savepoint, keeping it and releasing later locks. Returns its index.
     pub(crate) async fn rollback_to(&mut self, name: &str) -> SqlResult<usize> {
         let at = self.position(name)?;
         self.txn.rollback_to(self.savepoints[at].savepoint).or_sql()?;
@@ -482,11 +482,11 @@ impl OpenTxn {
         self.savepoints.last().map(|mark| &*mark.settings)
     }
 
-    /// A statement has failed: as in PostgreSQL others do not have to wait until the client goes back to a savepoint or
-    /// ends the block. Nothing can be done before that but these two. True if there is no savepoint.
+    /// After an error, rolls back to the last savepoint at once, so that others need not wait for
+    /// the client, as in PostgreSQL. Without a savepoint, rolls back fully and returns true.
     pub(crate) fn give_back(&mut self) -> bool {
         match self.savepoints.last() {
-            // Fails if the transaction is dead by now, and then everything has been given back.
+            // This fails only if the transaction was aborted, which released everything.
             Some(last) => drop(self.txn.rollback_to(last.savepoint)),
             None => {
                 self.txn.rollback();

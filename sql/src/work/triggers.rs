@@ -1,13 +1,14 @@
-//! Triggers: those that fire when a statement is done, and how any of them is called.
+//! Trigger invocation and the AFTER trigger queue.
 //!
-//! Flow: the executor calls those BEFORE and INSTEAD OF in the turn of their rows (`sql_exec::write`), by way of `work::routines`.
-//! Those AFTER it notes, and here they are called, one after the other, when the statement has written everything and its constraints
-//! have been looked at. What foreign keys write then is a part of the statement: its triggers stand behind.
+//! The executor calls BEFORE and INSTEAD OF triggers as it processes rows (`sql_exec::write`),
+//! through `work::routines`. It queues AFTER triggers, which fire in order after the statement's
+//! writes and constraint checks. Referential actions are part of the statement, and their triggers
+//! join the end of the queue.
 //!
-//! - T1. What a function's statements note is theirs, and is done when each of them is. Only what waits for the commit is left.
-//! - T2. A trigger FOR EACH STATEMENT fires once for a table and an event, however many statements of our own did it: behind all
-//!   rows, and seeing all of them.
-//! - T3. A trigger that has been dropped since does not fire.
+//! - T1. Each statement in a function drains its own queue. Only deferred triggers remain.
+//! - T2. A statement trigger fires once per table and event, however many internal statements ran.
+//!   It fires after all rows and sees them all.
+//! - T3. A trigger dropped in the meantime does not fire.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use super::set_config::Clauses;
 /// `suppress_redundant_updates_trigger`, the only one that is built in.
 const SUPPRESS: u32 = 1_291;
 
-/// Triggers that are to fire, and what they are to see.
+/// Queued triggers and their transition tables.
 #[derive(Clone, Default)]
 pub(crate) struct Waiting {
     now: VecDeque<Arc<Fired>>,
@@ -44,7 +45,7 @@ impl Waiting {
     pub(super) fn take(&mut self, calls: Calls) {
         for fired in calls.fired {
             if fired.old.is_none() && fired.new.is_none() {
-                // T2.
+                // Fire a statement trigger only once, after all rows (T2).
                 let is_same =
                     |known: &Fired| (known.trigger, known.event) == (fired.trigger, fired.event);
                 self.now.retain(|known| !is_same(known));
@@ -64,7 +65,7 @@ impl Waiting {
         &self.begun
     }
 
-    /// The next one. When there is none, the statement is done.
+    /// Pops the next trigger, or resets the statement's state if none remains.
     pub(super) fn next(&mut self) -> Option<Arc<Fired>> {
         let next = self.now.pop_front();
         self.calls += 1;
@@ -79,13 +80,13 @@ impl Waiting {
         next
     }
 
-    /// The statement has failed.
+    /// Discards a failed statement's triggers.
     pub(super) fn forget(&mut self) {
         self.now.clear();
         self.next();
     }
 
-    /// Those that wait for the commit are to be looked at again.
+    /// Requeues deferred triggers.
     pub(super) fn wake(&mut self) {
         self.now.extend(self.later.drain(..));
     }
@@ -94,7 +95,7 @@ impl Waiting {
         !self.later.is_empty()
     }
 
-    /// A trigger of the table waits for the commit.
+    /// Returns whether `table` has deferred trigger events.
     pub(crate) fn are_of(&self, table: TableId) -> bool {
         self.later.iter().any(|fired| fired.table == table)
     }
@@ -106,7 +107,7 @@ impl Waiting {
 }
 
 impl Work<'_> {
-    /// Calls what was noted, unless it waits for the commit.
+    /// Fires or defers a queued trigger.
     pub(super) fn fire_noted(&mut self, fired: Arc<Fired>) -> BoxFuture<'_, SqlResult<()>> {
         Box::pin(GrowStack::new(async move {
             let table = self.open.catalog.table_by_id(&mut self.open.txn, fired.table).await?;
@@ -136,7 +137,7 @@ impl Work<'_> {
         }))
     }
 
-    /// Triggers FOR EACH STATEMENT of something that no plan does.
+    /// Fires statement triggers for an operation that has no plan.
     pub(crate) async fn fire_statement(
         &mut self,
         table: &TableDescriptor,
@@ -166,7 +167,7 @@ impl Work<'_> {
     /// Calls a trigger's function between statements.
     async fn call_trigger(&mut self, firing: &Firing<'_>) -> SqlResult<()> {
         let (around, within) = (self.calls, self.calls.deeper(true)?);
-        // T1.
+        // The function's statements get their own queue (T1).
         let own = self.open.constraints.fork();
         let outside = std::mem::replace(&mut self.open.constraints, own);
         let arguments = self.arguments.take();
@@ -180,7 +181,7 @@ impl Work<'_> {
         done.map(|_| ())
     }
 
-    /// What a trigger's function gives: a row, or NULL.
+    /// Runs a trigger function, which returns a row or NULL.
     pub(super) async fn run_trigger(&mut self, firing: &Firing<'_>) -> SqlResult<Datum> {
         let function = firing.trigger.function;
         if function.group == 0 {
@@ -201,7 +202,7 @@ impl Work<'_> {
     }
 }
 
-/// An UPDATE that changes nothing is left.
+/// Skips an UPDATE that changes nothing.
 fn suppress(firing: &Firing<'_>) -> SqlResult<Datum> {
     let violated = |what: &str| {
         let text = format!("suppress_redundant_updates_trigger: must be called {what}");

@@ -1,4 +1,4 @@
-//! A catalog for the tests of whatever plans and runs statements. No part of a database: a dependency of tests alone.
+//! A fixed catalog for planner and executor tests. This crate is a test-only dependency.
 
 use std::sync::Arc;
 
@@ -79,7 +79,7 @@ impl Maker {
 }
 
 impl TestCatalog {
-    /// The tables: what pgbench has, three of our own, and two of the system's.
+    /// Creates the pgbench tables, three test tables and two system tables.
     pub fn new() -> Self {
         let public = |id, name, columns: &[(&str, &str)]| Maker::new(id, "public", name, columns);
         let makers =

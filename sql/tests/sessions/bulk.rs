@@ -1,4 +1,4 @@
-//! Statements of many rows: COPY, and what they cost in requests.
+//! Tests COPY and the request counts of bulk statements.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl World {
         self.run(text).await.unwrap_or_else(|error| panic!("{text}: {error} {:?}", error.detail))
     }
 
-    /// The requests that a statement sends, each with everything that it asks for.
+    /// Counts the batch requests that a statement sends.
     async fn requests_of(&mut self, text: &str) -> usize {
         let before = self.cluster.sent().len();
         self.ok(text).await;
@@ -57,7 +57,7 @@ fn lines(numbers: impl Iterator<Item = u32>) -> Vec<String> {
     numbers.map(|number| format!("{number}\t{number}")).collect()
 }
 
-/// Caught: only statements of several writes made room, so that the rows of a dump by INSERTs ended with 54000.
+/// Single-row INSERTs must also flush the write buffer, or restoring a dump fails with 54000.
 #[tokio::test(start_paused = true)]
 async fn a_block_of_single_rows_may_be_larger_than_its_buffer() {
     let cluster = LocalCluster::new();
@@ -95,12 +95,12 @@ async fn no_statement_sends_a_request_a_row() {
     ];
     for text in statements {
         let requests = world.requests_of(text).await;
-        // An index of so many rows is built in steps, each by a few requests, between two gates.
+        // A large index takes two gate cycles and a few requests per batch.
         let most = if text.starts_with("create") { 60 } else { 30 };
         assert!(requests < most, "{requests} for {text}");
     }
     world.ok("create table h (a int, b int)").await;
-    // With the table's description at hand: nothing is asked of a table without a key of its own.
+    // With a cached descriptor, inserting into a table without a primary key needs no read.
     world.ok("insert into h values (1, 2)").await;
     tokio::time::sleep(Duration::from_millis(10)).await;
     assert_eq!(world.requests_of("insert into h values (1, 2)").await, 1, "the commit");
@@ -111,7 +111,7 @@ async fn no_statement_sends_a_request_a_row() {
         "drop table h",
     ] {
         let requests = world.requests_of(text).await;
-        // A new key is a job too, which writes the rows twice and removes those of before.
+        // A new primary key is also a job, which writes the rows twice and deletes the old ones.
         let most = if text.starts_with("alter") { 90 } else { 60 };
         assert!(requests < most, "{requests} for {text}");
     }
@@ -132,13 +132,13 @@ async fn copy_inserts_in_portions_and_names_the_line_that_fails() {
         let context = error.object.and_then(|object| object.context).unwrap_or_default();
         (error.state.0, error.detail.unwrap_or_default(), context)
     };
-    // In the table, and within the data.
+    // Duplicate an existing row, then a row of the input.
     let (state, detail, context) = failure(&mut world, &lines((3_001..4_200).chain([7]))).await;
     assert_eq!((state, context.as_str()), ("23505", "COPY t, line 1200"));
     assert_eq!(detail, "Key (a)=(7) already exists.");
     let (state, _, context) = failure(&mut world, &lines((3_001..4_500).chain([3_005]))).await;
     assert_eq!((state, context.as_str()), ("23505", "COPY t, line 1500"));
-    // What comes first is reported first.
+    // The earliest error is reported.
     let mut mixed = lines((3_001..3_400).chain([7]).chain(3_401..3_500));
     mixed[450] = "x\ty".into();
     let (state, _, context) = failure(&mut world, &mixed).await;
@@ -149,7 +149,7 @@ async fn copy_inserts_in_portions_and_names_the_line_that_fails() {
     assert_eq!(world.ok("select count(*) from t").await, ["2500", "SELECT 1"]);
 }
 
-/// In one transaction with what made the table empty, as pgbench does it.
+/// TRUNCATE and COPY share a transaction, as in pgbench.
 #[tokio::test(start_paused = true)]
 async fn copy_after_truncate_in_one_transaction() {
     let mut world = World::new();
@@ -162,8 +162,8 @@ async fn copy_after_truncate_in_one_transaction() {
     assert_eq!(told, ["1401", "SELECT 1", "600", "SELECT 1"]);
 }
 
-/// A DELETE of everything is an entry an index, by whichever protocol, if it is a transaction by itself; where it cannot be,
-/// the rows go one by one.
+/// A standalone full-table DELETE writes one range tombstone per index, in either protocol.
+/// Otherwise it deletes row by row.
 #[tokio::test(start_paused = true)]
 async fn a_table_is_emptied_by_an_entry_an_index() {
     let cluster = LocalCluster::new();
@@ -180,7 +180,7 @@ async fn a_table_is_emptied_by_an_entry_an_index() {
     assert_eq!(ok(&mut session, look).await, ["0,,0", "SELECT 1"]);
     ok(&mut session, fill).await;
     assert_eq!(ok(&mut session, look).await, ["1500,1125750,1500", "SELECT 1"]);
-    // The extended protocol: of a statement behind which Sync comes, and of one that others follow.
+    // Use the extended protocol, followed by Sync or by another statement.
     session.parse("d", "delete from t", &[]).await.unwrap();
     for last in [true, false] {
         session.bind("", "d", &[]).await.unwrap();
@@ -206,7 +206,7 @@ async fn a_table_is_emptied_by_an_entry_an_index() {
         erased(4);
     }
     assert_eq!(ok(&mut session, look).await, ["100,5050,100", "SELECT 1"]);
-    // Somebody has a lock: the statement runs again, and nobody notices.
+    // A conflicting lock causes a transparent retry.
     ok(&mut session, "delete from t").await;
     ok(&mut session, fill).await;
     let mut other = crate::session(&engine);

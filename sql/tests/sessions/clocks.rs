@@ -1,4 +1,4 @@
-//! A gateway whose clock is behind what it reads and commits, and is not moved by that.
+//! Tests a gateway whose clock stays behind the timestamps that it reads and commits at.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl TimeSource for Behind {
     }
 }
 
-/// Another node, with such a clock.
+/// Creates a node with a slow clock.
 fn node_behind(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
     let clock = Clock::new(Arc::new(Behind(cluster.env.clock.clone())), MAX_OFFSET);
     let env = Env { node_id: NodeId(2), clock, ..cluster.env.clone() };
@@ -41,19 +41,19 @@ fn node_behind(cluster: &Arc<LocalCluster>) -> Arc<SqlEngine> {
     SqlEngine::new(db, env, Memory::new(DEFAULT_NODE_BYTES))
 }
 
-/// A session there.
+/// Opens a session on a node with a slow clock.
 fn behind(cluster: &Arc<LocalCluster>) -> Session {
     session(&node_behind(cluster))
 }
 
-/// Caught by seed 21: the job read the table as of its own clock, before its statement's commit, and took the constraint for dropped.
+/// A job that read below its statement's commit would consider the constraint dropped.
 #[tokio::test(start_paused = true)]
 async fn a_constraint_is_validated_by_a_node_whose_clock_is_behind_its_commit() {
     let cluster = LocalCluster::new();
     let mut other = session(&engine(&cluster));
     ok(&mut other, "create table t (a int primary key)").await;
     ok(&mut other, "insert into t select generate_series(1, 3000)").await;
-    // Until its lease on the table has ended.
+    // Let its lease expire.
     drop(other);
     pause(60_000).await;
     let mut behind = behind(&cluster);
@@ -62,8 +62,9 @@ async fn a_constraint_is_validated_by_a_node_whose_clock_is_behind_its_commit() 
     assert_eq!(youngest(&mut behind).await.1, "succeeded");
 }
 
-/// Caught by seeds 644, 663, 777 and 910 at SERIALIZABLE: a lease on the table with its new index began by the gateway's clock, and so a
-/// block that was too old to be uncertain of the index's entries found no row by it. L9 of `catalog::lease`.
+/// A lease must not start before its descriptor's read timestamp (L9 of `catalog::lease`).
+/// Otherwise an old transaction could use a new index whose entries lie beyond its uncertainty
+/// interval.
 #[tokio::test(start_paused = true)]
 async fn an_index_is_not_used_below_its_entries() {
     let cluster = LocalCluster::new();
@@ -79,7 +80,7 @@ async fn an_index_is_not_used_below_its_entries() {
     assert_eq!(ok(&mut behind, query).await, rows);
 }
 
-/// The session's schema is made beside its block, which has to come after that.
+/// A separate transaction creates the temporary schema, after the block began.
 #[tokio::test(start_paused = true)]
 async fn an_old_block_makes_its_first_temporary_table() {
     let cluster = LocalCluster::new();
@@ -90,7 +91,7 @@ async fn an_old_block_makes_its_first_temporary_table() {
     ok(&mut behind, "create temporary table t (a int); commit").await;
 }
 
-/// The table `t` with so many rows, on which nobody has a lease, and an empty `u`.
+/// Creates an unleased table `t` with `rows` rows, and an empty table `u`.
 async fn tables(cluster: &Arc<LocalCluster>, rows: u32) {
     let mut maker = session(&engine(cluster));
     ok(&mut maker, "create table t (a int primary key, b int); create table u (a int)").await;
@@ -104,7 +105,8 @@ async fn rows_where(session: &mut Session, condition: &str) -> usize {
     lines.iter().filter(|line| line.contains("found")).count()
 }
 
-/// Commits a row of `t` with `b = -1` ahead of its node's clock, by a lease that `meanwhile` may wait for. Gives how many rows that has made.
+/// Commits a row with `b = -1` ahead of the node's clock, under a lease that may block `meanwhile`.
+/// Returns the rows inserted.
 async fn commit_pushed(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> usize {
     let mut writer = behind(cluster);
     ok(&mut writer, "begin; insert into t values (100001, -1); insert into u values (1)").await;
@@ -136,12 +138,12 @@ async fn read_new_row(cluster: &Arc<LocalCluster>, user: &mut Session) {
     assert_eq!(ok(user, "delete from v where a = 1").await, ["DELETE 1"]);
 }
 
-/// Commits a row of `t` with `b = -1`: ahead of its node's clock, three seconds on its way, and without a lease, so that nobody waits for it.
-/// `meanwhile` begins when it has left. Gives how many rows that has made.
+/// Commits a row with `b = -1` without a lease, ahead of the node's clock and delayed by three
+/// seconds. Runs `meanwhile` during the delay. Returns the rows inserted.
 async fn commit_late(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> usize {
     ok(&mut session(&engine(cluster)), "insert into u values (1)").await;
     let mut writer = behind(cluster);
-    // Within a job's first portion, and beyond the rows that its statement counts.
+    // This key is in the job's first batch, but beyond the rows that its statement counts.
     begin_without_lease(cluster, &mut writer, "insert into t values (901, -1)").await;
     read_new_row(cluster, &mut writer).await;
     pause(10).await;
@@ -153,7 +155,7 @@ async fn commit_late(cluster: &Arc<LocalCluster>, meanwhile: impl Future) -> usi
     usize::from(committed.is_ok())
 }
 
-/// What a change makes of a row with `b = -1` that was committed before it.
+/// The expected effect of a change on an earlier row with `b = -1`.
 #[derive(Clone, Copy)]
 enum Outcome {
     /// It is found by this condition.
@@ -162,7 +164,7 @@ enum Outcome {
     Refused(&'static str),
 }
 
-/// One for each way in which a change goes through rows.
+/// One change for each way of processing rows.
 const CHANGES: [(&str, Outcome); 7] = [
     ("create index on t (b)", Outcome::Found("b = -1")),
     ("create index on t ((b + 1))", Outcome::Found("b + 1 = 0")),
@@ -173,7 +175,7 @@ const CHANGES: [(&str, Outcome); 7] = [
     ("alter table t add foreign key (b) references t", Outcome::Refused("23503")),
 ];
 
-/// Makes each change beside a commit: at each level, of so few rows that its statement goes through them, and of so many that a job does.
+/// Races each change against a commit, at each isolation level, with and without a job.
 async fn change_beside(commit: impl AsyncFn(&Arc<LocalCluster>, LocalBoxFuture<'_, ()>) -> usize) {
     let mut wrong = Vec::new();
     for level in ["serializable", "repeatable read", "read committed"] {
@@ -201,15 +203,15 @@ async fn change_beside(commit: impl AsyncFn(&Arc<LocalCluster>, LocalBoxFuture<'
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// Caught by seed 281: a job looked for rows by its node's clock, below its statement's commit, and one came to lie between the two.
-/// U6 of `ddl::backfill`.
+/// A job must scan above its statement's commit, or it misses rows in between
+/// (U6 of `ddl::backfill`).
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_change_has_been() {
     change_beside(async |cluster, change| commit_late(cluster, change).await).await;
 }
 
-/// U6 of `ddl::backfill` for a job that gets no lease, whose start would have made it wait: each commit of the change's node is lost
-/// in turn.
+/// The scan timestamp rule (U6 of `ddl::backfill`) also holds without a lease to wait for. The test
+/// loses each of the node's commits in turn.
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
     for spared in 1..16 {
@@ -220,7 +222,7 @@ async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
             for (fate, times) in [(Way::Late(0), spared), (Way::Unreachable, 1)] {
                 cluster.meet(Meeting { request: "commit".into(), fate, times });
             }
-            // If it fails there is no index to lack a row.
+            // A failed build leaves no index, which is also correct.
             let _ = run(&mut changer, "create index on t (b)").await;
         })
         .await;
@@ -228,13 +230,14 @@ async fn no_row_arrives_where_a_job_without_a_lease_has_been() {
     }
 }
 
-/// L10 of `catalog::lease`: given back by its node's clock, the lease would let the change go on below the commit.
+/// A lease released at the local time would let the change run below the commit
+/// (L10 of `catalog::lease`).
 #[tokio::test(start_paused = true)]
 async fn a_change_sees_the_row_of_a_commit_that_it_has_waited_for() {
     change_beside(async |cluster, change| commit_pushed(cluster, change).await).await;
 }
 
-/// Who could not be waited for commits before the lock's owner looks, or not at all.
+/// An unleased writer commits before the lock's owner reads, or not at all.
 #[tokio::test(start_paused = true)]
 async fn no_row_arrives_in_a_table_that_is_locked() {
     let cluster = LocalCluster::new();
@@ -248,7 +251,7 @@ async fn no_row_arrives_in_a_table_that_is_locked() {
     assert_eq!(rows_where(&mut behind, "b = -1").await, before);
 }
 
-/// A transaction without a lease whose reads are later than a lock has nothing to refresh: it has to find the fence.
+/// An unleased writer that reads above the lock has nothing to refresh, so it must see the fence.
 #[tokio::test(start_paused = true)]
 async fn a_table_that_was_locked_below_a_writers_reads_is_not_written() {
     let cluster = LocalCluster::new();
@@ -261,7 +264,7 @@ async fn a_table_that_was_locked_below_a_writers_reads_is_not_written() {
     assert_eq!(state(&mut writer, "insert into t values (1, -1); commit").await, "40001");
 }
 
-/// Who gives its lease back to wait for a lock goes on as if it had read the descriptor: no change may come to lie below its reads.
+/// After a transaction releases its lease to wait for a lock, no change may commit below its reads.
 #[tokio::test(start_paused = true)]
 async fn a_lease_is_not_given_up_below_the_reads_of_its_transaction() {
     let cluster = LocalCluster::new();
@@ -278,7 +281,7 @@ async fn a_lease_is_not_given_up_below_the_reads_of_its_transaction() {
     assert_eq!(rows_where(&mut changer, "b = -1").await, usize::from(committed.is_ok()));
 }
 
-/// Who had an advisory lock has written something for who has it next.
+/// An advisory lock's new holder sees the previous holder's writes.
 #[tokio::test(start_paused = true)]
 async fn who_has_waited_for_a_lock_sees_what_was_committed_meanwhile() {
     let cluster = LocalCluster::new();

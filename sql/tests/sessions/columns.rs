@@ -1,4 +1,4 @@
-//! Columns that jobs fill beside writers, and integers that get wider without any row being written.
+//! Tests online column backfills and integer widening without a rewrite.
 
 use std::cell::Cell;
 
@@ -13,7 +13,7 @@ async fn first(session: &mut Session, text: &str) -> String {
     ok(session, text).await.swap_remove(0)
 }
 
-/// Names, numbers and types of the table's columns, and what its indexes are.
+/// Returns the table's column and index definitions.
 async fn shape(session: &mut Session) -> Vec<String> {
     let text = "select attnum || attname || ' ' || format_type(atttypid, atttypmod) || ' ' || attnotnull from pg_attribute \
                 where attrelid = 't'::regclass and attnum > 0 and not attisdropped \
@@ -54,7 +54,7 @@ async fn another_node_goes_on_where_a_filler_has_died() {
             for other in ["alter table t drop b", "drop index by_job", "create index on t (c, b)"] {
                 assert_eq!(state(&mut one, other).await, "55006", "{other}");
             }
-            // Their texts are no bytes.
+            // The writers' text values do not suit a `bytea` column.
             stop.set(change.contains("bytea"));
             pause(1_000).await;
             drop(lock);
@@ -149,7 +149,7 @@ async fn a_view_that_comes_meanwhile_keeps_its_columns_type() {
     assert_eq!(first(&mut one, "select max(n) from v").await, "700");
 }
 
-/// Each time its values are under another number, and rows have those of the times before.
+/// Each change uses a new stored column ID, while rows retain the earlier values.
 #[tokio::test(start_paused = true)]
 async fn a_column_changes_its_type_again_and_again() {
     let mut one = session(&engine(&LocalCluster::new()));
@@ -178,7 +178,7 @@ async fn integers_get_wider_where_they_lie() {
     large(&mut one).await;
     ok(&mut one, "alter table t add d smallint default 7, add unique (a, b); create table u (a int references t)").await;
     ok(&mut one, "insert into u values (5)").await;
-    // No row is written, or even read: nobody gets past this one.
+    // This lock would block any pass over the rows.
     let lock = lock_row(&cluster, &mut one, 1300).await;
     ok(
         &mut one,

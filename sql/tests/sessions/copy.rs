@@ -162,7 +162,8 @@ async fn names_are_looked_up() {
     );
 }
 
-/// What PostgreSQL 15 gives for `copy (select 1::int4, 'ab'::text, null::int8, '{1,null}'::int2[]) to stdout binary`.
+/// PostgreSQL 15's binary COPY output for
+/// `select 1::int4, 'ab'::text, null::int8, '{1,null}'::int2[]`.
 const BINARY: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0\
     \0\x04\0\0\0\x04\0\0\0\x01\0\0\0\x02ab\xff\xff\xff\xff\
     \0\0\0\x1e\0\0\0\x01\0\0\0\x01\0\0\0\x15\0\0\0\x02\0\0\0\x01\0\0\0\x02\0\x01\xff\xff\xff\xff\
@@ -231,7 +232,7 @@ async fn only_rows_that_satisfy_a_condition_are_taken() {
     }
 }
 
-/// The option was read and not heeded: bytes of UTF-8 went out under another name.
+/// The ENCODING option converts data in both directions.
 #[tokio::test(start_paused = true)]
 async fn lines_are_in_the_encoding_that_is_said() {
     let mut session = filled().await;

@@ -1,4 +1,4 @@
-//! Cursors and blocks as clients of either protocol use them, with PostgreSQL 15's answers; what SQL alone shows is in
+//! Tests cursors in both protocols against PostgreSQL 15's answers. SQL-only cases are in
 //! `testdata/logic/cursors.slt`.
 
 use sql::session::{Session, TxnStatus};
@@ -86,7 +86,7 @@ async fn a_text_of_several_statements_is_a_block() {
         ok(&mut session, what).await;
     }
     ok(&mut session, "discard plans; select 1").await;
-    // Its COMMIT does not end the text.
+    // Statements after the COMMIT are still in an implicit block.
     let text = format!("select 1; commit; {declare}; fetch 1 from c");
     assert_eq!(ok(&mut session, &text).await.last().unwrap(), "FETCH 1");
 }
@@ -157,10 +157,10 @@ async fn what_cursors_keep_has_a_bound() {
     assert_eq!(state(&mut session, "move last from c").await, "53200");
     ok(&mut session, &format!("rollback; begin; declare c cursor for {many}")).await;
     assert_eq!(ok(&mut session, "move 99999 from c").await, ["MOVE 99999"]);
-    // Far enough back for a look, and no further.
+    // The default buffer allows only a short backward scroll.
     assert_eq!(ok(&mut session, "move backward 100 from c").await, ["MOVE 100"]);
     assert_eq!(state(&mut session, "move absolute 1 from c").await, "55000");
-    // A write does not fail because of a cursor; the cursor gives what it has, and fails then.
+    // The write succeeds. The cursor returns its buffered rows and then fails.
     ok(&mut session, &format!("rollback; begin; declare c cursor for {many}")).await;
     ok(&mut session, "insert into t values (7, 'x7')").await;
     assert_eq!(ok(&mut session, "move 1000 from c").await, ["MOVE 1000"]);

@@ -1,4 +1,4 @@
-//! What the catalog stores, damaged.
+//! Tests decoding of corrupted catalog records.
 
 use bytes::Bytes;
 use kv::sim::damage::damaged;
@@ -8,7 +8,7 @@ use txn::testing::LocalCluster;
 
 use super::{db, engine, ok, session};
 
-/// Something of each kind that a descriptor can say.
+/// A schema that uses every descriptor feature.
 const SCHEMA: [&str; 19] = [
     "create role ann",
     "create type mood as enum ('low', 'high')",

@@ -10,8 +10,8 @@ async fn pause(millis: u64) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
-/// Another node knows the type by its lease on the table. A change waits for its block; then it may write what was
-/// added, and sees the new names of what it wrote before.
+/// An enum change waits for another node's open block, which leases the table. That node can then
+/// write new labels and sees renamed ones.
 #[tokio::test(start_paused = true)]
 async fn labels_change_behind_open_blocks() {
     let cluster = LocalCluster::new();
@@ -41,7 +41,7 @@ async fn labels_change_behind_open_blocks() {
     }
 }
 
-/// A table that is made of a type while the type changes: one waits for the other, and the table knows all labels.
+/// CREATE TABLE and a concurrent enum change serialize, and the table gets all labels.
 #[tokio::test(start_paused = true)]
 async fn a_table_that_is_being_made_hears_of_a_new_label() {
     let cluster = LocalCluster::new();
@@ -65,7 +65,7 @@ async fn a_table_that_is_being_made_hears_of_a_new_label() {
     }
 }
 
-/// What is rolled back was never there.
+/// A rolled-back label is invisible to all sessions.
 #[tokio::test(start_paused = true)]
 async fn a_label_that_is_rolled_back_is_gone() {
     let cluster = LocalCluster::new();

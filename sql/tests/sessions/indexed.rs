@@ -1,4 +1,4 @@
-//! What indexes find, and how large they are.
+//! Tests index lookups and sizes.
 
 mod catalog;
 mod conditions;
@@ -8,7 +8,7 @@ use txn::testing::LocalCluster;
 use super::schema::large;
 use super::{engine, ok, run, session};
 
-/// Their keys do not say how a value was written.
+/// Index keys normalize equal values with different representations.
 #[tokio::test(start_paused = true)]
 async fn floats_and_padded_strings_are_found_by_their_indexes() {
     let mut one = session(&engine(&LocalCluster::new()));
@@ -29,7 +29,7 @@ async fn floats_and_padded_strings_are_found_by_their_indexes() {
         assert_eq!(ok(&mut one, &query).await[0], expected, "{condition}");
     }
     assert_eq!(ok(&mut one, "select f from t where f = 0 and c = 'a'").await[0], "-0");
-    // It is compared as a float8, which it is not equal to.
+    // The float4 value differs from 1.1 when compared as float8.
     assert_eq!(ok(&mut one, "select count(*) from t where r = 1.1").await[0], "0");
 }
 

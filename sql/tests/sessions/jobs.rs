@@ -1,4 +1,4 @@
-//! Jobs: indexes that are built and constraints that are validated beside writers, by nodes that die, and by whoever is told to pause.
+//! Tests index builds and validation under concurrent writes, node crashes and PAUSE JOB.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -52,7 +52,7 @@ pub(super) async fn comes_to(session: &mut Session, status: &str) {
     panic!("not {status}: {:?}", ok(session, "show jobs").await);
 }
 
-/// A query reads the index that a job has built, and finds there what another finds in the table.
+/// Asserts that the built index and a table scan return the same rows.
 pub(super) async fn agrees(session: &mut Session, by_index: &str, by_table: &str) {
     let plan = ok(session, &format!("explain select a from t where {by_index}")).await.join(" ");
     assert!(plan.contains("by_job"), "{plan}");
@@ -63,7 +63,7 @@ pub(super) async fn agrees(session: &mut Session, by_index: &str, by_table: &str
     assert_eq!(found, ok(session, &rows(by_table)).await);
 }
 
-/// Eight clients insert, change, move and delete rows, but for those that the tests lock, until they are told to stop. None of them fails.
+/// Runs eight writers until `stop`, avoiding the rows that tests lock. No write may fail.
 pub(super) async fn write(engine: &Arc<SqlEngine>, stop: &Cell<bool>) {
     let writer = |number: i32| async move {
         let mut session = session(engine);
@@ -110,10 +110,10 @@ async fn another_node_goes_on_where_a_builder_has_died() {
             builder.crash();
             let (_, status, rows) = youngest(&mut one).await;
             assert!(status == "running" && (500..1400).contains(&rows), "{status} {rows}");
-            // Rows that have not got their computed values yet are found all the same.
+            // Queries find rows whose expression values are not yet backfilled.
             let late = "select a from t where upper(c) = 'X1399' and a + 0 > 0";
             assert_eq!(ok(&mut one, late).await, ["1399", "SELECT 1"]);
-            // What is done is not done again: nobody comes to this row any more.
+            // The resumed job must not revisit this row.
             let _first = lock_row(&cluster, &mut one, 5).await;
             drop(lock);
             comes_to(&mut one, "succeeded").await;
@@ -138,7 +138,7 @@ async fn a_job_is_paused_resumed_and_canceled() {
         let client = begin(&here, change);
         pause(1_000).await;
         let (id, ..) = youngest(&mut one).await;
-        // It is part of its transaction.
+        // CANCEL JOB is transactional.
         ok(&mut one, &format!("begin; cancel job {id}; rollback")).await;
         ok(&mut one, &format!("pause job {id}")).await;
         let paused = youngest(&mut one).await;
@@ -163,7 +163,7 @@ async fn a_job_is_paused_resumed_and_canceled() {
     assert_eq!(run(&mut one, "cancel job 1").await.unwrap_err().state.0, "42704");
 }
 
-/// The build has passed a row whose duplicate it has not come to. That one goes: the entry stays the first one's.
+/// Deleting a duplicate ahead of the backfill must keep the already indexed row's entry.
 #[tokio::test(start_paused = true)]
 async fn a_duplicate_that_goes_takes_no_other_rows_entry_along() {
     let cluster = LocalCluster::new();
@@ -252,7 +252,7 @@ async fn a_constraint_that_a_row_violates_is_not_added() {
     }
 }
 
-/// The check takes a while for each row, so that something can happen in the midst of its job.
+/// A slow check lets the test act in the middle of the job.
 #[tokio::test(start_paused = true)]
 async fn a_validation_goes_on_after_a_crash_and_keeps_its_table_as_it_is() {
     let cluster = LocalCluster::new();
@@ -278,7 +278,8 @@ async fn a_validation_goes_on_after_a_crash_and_keeps_its_table_as_it_is() {
     );
 }
 
-/// Whenever the deletes begin, the key is either there and holds, or was refused because it did not.
+/// Regardless of timing, the foreign key is either added and valid, or rejected for a real
+/// violation.
 #[tokio::test(start_paused = true)]
 async fn a_foreign_key_is_added_under_deletes() {
     let mut outcomes = Vec::new();
@@ -291,7 +292,7 @@ async fn a_foreign_key_is_added_under_deletes() {
         ok(&mut one, "select count(*) from t, p where false").await;
         let client = begin(&there, "alter table t add constraint k foreign key (b) references p");
         for b in 0..30 {
-            // With their rows, which is always allowed; then also without.
+            // Delete keys with their referencing rows, and later also without them.
             ok(&mut one, &format!("delete from t where b = {b}; delete from p where b = {b}"))
                 .await;
             if b * 20 >= delay {

@@ -24,7 +24,7 @@ async fn state_of(session: &mut Session, text: &str) -> String {
     }
 }
 
-/// True iff nobody else has a lock on the row that keeps FOR UPDATE out.
+/// Returns whether FOR UPDATE can lock the row immediately.
 async fn is_free(session: &mut Session, row: u32) -> bool {
     let text = format!("begin; select 1 from t where a = {row} for update nowait; rollback");
     let state = state_of(session, &text).await;
@@ -99,14 +99,14 @@ async fn a_deadlock_ends_one_block_at_once() {
     assert_eq!(two.status(), TxnStatus::Failed);
     ok(&mut one, "commit").await;
     ok(&mut two, "rollback").await;
-    // A statement of its own is repeated, as after any conflict.
+    // An implicit transaction is retried, as after any conflict.
     ok(&mut one, "begin; update t set n = n + 1 where a = 3").await;
     let text = "update t set n = n + 1 where a in (2, 3)";
     let (second, first) = tokio::join!(run(&mut two, text), async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         run(&mut one, "update t set n = n + 1 where a = 2; commit").await
     });
-    // The older one stays.
+    // The older transaction wins.
     first.unwrap();
     second.unwrap();
     assert_eq!(ok(&mut one, "select n from t order by a").await[..3], ["1", "3", "2"]);
@@ -158,7 +158,7 @@ async fn workers_take_different_rows_from_a_queue() {
     assert_eq!(lines[1..], ["1", "4", "SELECT 2"], "{lines:?}");
     let error = run(&mut one, "select a from t for update nowait").await.unwrap_err();
     assert_eq!(error.message, "could not obtain lock on row in relation \"t\"");
-    // The locked rows are not read, and whoever changes them is in nobody's way.
+    // Skipped rows are not read, so updating them causes no conflict.
     ok(&mut two, "update t set n = 1 where a = 4").await;
     ok(&mut three, "update t set n = 1 where a = 3; commit").await;
     ok(&mut two, "commit").await;

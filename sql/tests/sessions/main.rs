@@ -1,5 +1,5 @@
-//! Sessions as the protocol uses them: the extended protocol, COPY, retries, statements of many rows, and schema leases
-//! between two nodes that share the data.
+//! Tests the session API: the extended protocol, COPY, retries, bulk statements and schema leases
+//! on two nodes.
 
 #![allow(clippy::disallowed_methods, reason = "plays clients, on tokio's paused clock")]
 
@@ -125,7 +125,7 @@ async fn copy_takes_and_gives_lines() {
     let mut told = Told::default();
     let step = session.simple_query("copy t from stdin; select count(*) from t", &mut told).await;
     assert!(matches!(step, Ok(Step::CopyIn { columns: 2, .. })));
-    // Pieces need not end with lines.
+    // Chunks need not end at line boundaries.
     for piece in ["1\to", "ne\n2\t", "\\N\n3\ta\\tb", "\n\\.\n"] {
         session.copy_data(piece.as_bytes()).await.unwrap();
     }
@@ -146,8 +146,8 @@ async fn copy_takes_and_gives_lines() {
     assert_eq!(ok(&mut session, "select count(*) from t").await, ["3", "SELECT 1"]);
 }
 
-/// Two sessions that read what the other writes: one commits, the other's first statement is not to blame and its
-/// block fails with 40001, while an implicit transaction is simply run again.
+/// Under write skew, one block commits and the other fails with 40001. Implicit transactions are
+/// retried instead.
 #[tokio::test(start_paused = true)]
 async fn conflicts_are_retried_while_nobody_has_seen_anything() {
     let engine = engine(&LocalCluster::new());
@@ -174,7 +174,7 @@ async fn conflicts_are_retried_while_nobody_has_seen_anything() {
     assert_eq!(ok(&mut one, "select n from t where a = 1").await, ["10", "SELECT 1"]);
 }
 
-/// A batch of one statement is repeated with its commit: drivers send autocommit statements like this.
+/// A single-statement pipeline, as drivers send for autocommit, is retried with its commit.
 #[tokio::test(start_paused = true)]
 async fn the_commit_of_a_batch_is_retried_with_its_last_statement() {
     let engine = engine(&LocalCluster::new());
@@ -196,7 +196,7 @@ async fn the_commit_of_a_batch_is_retried_with_its_last_statement() {
     let mut rows = Vec::new();
     for result in futures::future::join_all(tasks).await {
         let lines = result.unwrap();
-        // Rows of the attempts that failed were taken back.
+        // Output from failed attempts was discarded.
         assert_eq!((lines.len(), lines[1].as_str()), (2, "INSERT 0 1"));
         rows.push(lines[0].clone());
     }
@@ -204,7 +204,7 @@ async fn the_commit_of_a_batch_is_retried_with_its_last_statement() {
     assert_eq!(rows, ["1", "2", "3", "4", "5"]);
 }
 
-/// A prepared statement has a plan of its own, which is another's as soon as anything that it says has changed.
+/// A prepared statement is replanned when any object that it names changes.
 #[tokio::test(start_paused = true)]
 async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
     async fn execute(session: &mut Session, name: &str) -> Result<Vec<String>, SqlError> {
@@ -222,7 +222,7 @@ async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
     for _ in 0..3 {
         assert_eq!(execute(&mut one, "s").await.unwrap(), ["10", "SELECT 1"]);
     }
-    // Another session's change, and one of its own that is rolled back: its version comes again, for something else.
+    // A rolled-back change's version number is reused by another session's change.
     ok(&mut two, "alter table t add column m int").await;
     assert_eq!(execute(&mut one, "s").await.unwrap(), ["10", "SELECT 1"]);
     ok(&mut one, "begin").await;
@@ -233,7 +233,7 @@ async fn a_prepared_statement_is_planned_anew_when_what_it_names_has_changed() {
     assert_eq!(execute(&mut one, "s").await.unwrap_err().state.0, "42703");
     ok(&mut two, "alter table t add column n text default 'x'").await;
     assert_eq!(execute(&mut one, "s").await.unwrap_err().state.0, "0A000");
-    // Its names are looked up where the session looks now.
+    // Names resolve with the current search path.
     ok(&mut one, "set search_path to information_schema").await;
     one.parse("p", "select count(*) > 0 from schemata", &[]).await.unwrap();
     assert_eq!(execute(&mut one, "p").await.unwrap(), ["t", "SELECT 1"]);
@@ -256,7 +256,7 @@ async fn a_leased_descriptor_is_not_read() {
     assert_eq!(cluster.sent().len() - before, 1);
 }
 
-/// A block outlives the leases that it began with, as long as nobody changes its tables.
+/// A block can outlive its initial leases if its tables do not change.
 #[tokio::test(start_paused = true)]
 async fn a_block_may_stay_open_for_longer_than_a_lease() {
     let engine = engine(&LocalCluster::new());
@@ -295,8 +295,7 @@ async fn a_cancelled_statement_fails_its_block() {
     assert_eq!(two.status(), TxnStatus::Idle);
 }
 
-/// A COMMIT that is cancelled before anything of it has left has not committed; like any COMMIT that fails, it ends
-/// its block.
+/// A COMMIT cancelled before it is sent does not commit. Like any failed COMMIT, it ends the block.
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_commit_ends_its_block() {
     let cluster = LocalCluster::new();
@@ -306,7 +305,7 @@ async fn a_cancelled_commit_ends_its_block() {
     ok(&mut session, "select * from t").await;
     tokio::time::sleep(Duration::from_millis(10)).await;
     ok(&mut session, "begin; insert into t values (1)").await;
-    // Nothing can be written for long enough that the table's lease ends: the commit renews it first.
+    // Stall writes until the lease expires, so the commit must renew it first.
     cluster.set_apply_delay(Duration::from_secs(20));
     tokio::time::sleep(Duration::from_secs(60)).await;
     {

@@ -1,4 +1,4 @@
-//! Schema changes beside other sessions, of the same node and of others.
+//! Tests schema changes with concurrent local and remote sessions.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use txn::testing::{LocalCluster, Mortal};
 
 use super::{engine, ok, run, session};
 
-/// A change that waits for nobody's transaction: looks for closed gates, and a few requests.
+/// Time limit for an unblocked change: gate polling and a few requests.
 const SHORT: Duration = Duration::from_secs(2);
 
 pub(super) async fn pause(millis: u64) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
-/// Another node has used the table, and keeps a block open that relies on its lease. The change waits for the block and
-/// for nothing else; who comes meanwhile waits for the change. Nobody fails, and the index misses no row.
+/// A change waits only for another node's open block, and new statements wait for the change.
+/// Nothing fails, and the index is complete.
 #[tokio::test(start_paused = true)]
 async fn a_change_waits_for_open_blocks_and_new_statements_for_the_change() {
     let cluster = LocalCluster::new();
@@ -69,8 +69,8 @@ async fn a_change_waits_for_open_blocks_and_new_statements_for_the_change() {
     }
 }
 
-/// C4 of `catalog::store`. Caught, by seed 3: a node that was cut off for longer than its lease read rows that had been written anew
-/// by what it knew of their table, and took a column for NULL.
+/// A node whose lease expired must not read newer rows with a stale descriptor
+/// (C4 of `catalog::store`).
 #[tokio::test(start_paused = true)]
 async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
     let cluster = LocalCluster::new();
@@ -83,7 +83,7 @@ async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
     let query = "select a from t where b = 7";
     ok(&mut reader, "begin isolation level read committed").await;
     assert_eq!(ok(&mut reader, query).await, ["1", "SELECT 1"]);
-    // Nobody renews its lease any more.
+    // Stop lease renewal.
     life.crash();
     pause(30_000).await;
     assert_eq!(ok(&mut reader, query).await, ["1", "SELECT 1"]);
@@ -92,7 +92,7 @@ async fn who_has_outlived_a_lease_reads_on_only_if_the_table_is_the_same() {
     assert_eq!(run(&mut reader, query).await.map_err(|error| error.state.0), Err("40001"));
 }
 
-/// On a table that every node uses, but nobody right now.
+/// Every node holds an idle lease on the table.
 #[tokio::test(start_paused = true)]
 async fn a_change_of_an_idle_table_is_quick() {
     let cluster = LocalCluster::new();
@@ -129,7 +129,7 @@ async fn write_until(session: &mut Session, first: u32, end: &Cell<bool>) -> Res
     Ok(next - first)
 }
 
-/// Writers on every node do not stop for a moment. Every change ends soon, and no statement fails for it.
+/// Under continuous writes on every node, changes finish promptly and no statement fails.
 #[tokio::test(start_paused = true)]
 async fn changes_under_load_end_and_fail_nobody() {
     let cluster = LocalCluster::new();
@@ -173,8 +173,7 @@ async fn changes_under_load_end_and_fail_nobody() {
     assert_eq!(nulls, ["0", "SELECT 1"]);
 }
 
-/// Blocks that use several tables, and changes of several tables in blocks: whatever waits for each other, nobody waits
-/// for ever.
+/// Mutual waits between multi-table blocks and schema changes always end.
 #[tokio::test(start_paused = true)]
 async fn blocks_and_changes_that_wait_for_each_other_end() {
     let cluster = LocalCluster::new();
@@ -199,7 +198,7 @@ async fn blocks_and_changes_that_wait_for_each_other_end() {
     ok(&mut two, "insert into u (a, b) values (2, 2)").await;
 }
 
-/// A rolled back change was never there, and nobody waits any longer for it.
+/// A rolled-back change has no effect and stops blocking others.
 #[tokio::test(start_paused = true)]
 async fn a_change_in_a_block_is_rolled_back() {
     let cluster = LocalCluster::new();
@@ -219,7 +218,7 @@ async fn a_change_in_a_block_is_rolled_back() {
     assert_eq!(run(&mut one, "select c from t").await.unwrap_err().state.0, "42703");
 }
 
-/// The waits for a change, and a change's own, are bounded as others are.
+/// Timeouts bound both waits for a change and waits by it.
 #[tokio::test(start_paused = true)]
 async fn lock_timeout_and_statement_timeout_end_the_waits() {
     let cluster = LocalCluster::new();
@@ -259,7 +258,7 @@ async fn a_change_is_not_retried_after_a_long_lock_timeout() {
     assert_eq!(super::state(&mut changer, "alter table t add b int").await, "55P03");
 }
 
-/// Locks a row beside everything that sessions do.
+/// Locks a row directly, bypassing SQL sessions.
 pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session, a: i32) -> Txn {
     let oid = ok(session, "select 't'::regclass::oid").await[0].parse().expect("an oid");
     let mut key = index_prefix(DatabaseId::FIRST.place(TableId(oid)), FIRST_INDEX);
@@ -270,14 +269,14 @@ pub(super) async fn lock_row(cluster: &Arc<LocalCluster>, session: &mut Session,
     txn
 }
 
-/// More rows than a change's own transaction indexes.
+/// Creates a table large enough to require a job.
 pub(super) async fn large(session: &mut Session) {
     ok(session, "create table t (a int primary key, b int, c text)").await;
     let rows = "insert into t select g, g % 700, 'x' || g from generate_series(1, 1400) g";
     ok(session, rows).await;
 }
 
-/// A unique index that cannot be: an error as for a small table, and nothing is left of it.
+/// A failed online unique index reports the usual error and leaves nothing behind.
 #[tokio::test(start_paused = true)]
 async fn a_large_unique_index_with_duplicates_is_refused() {
     let cluster = LocalCluster::new();
@@ -306,7 +305,7 @@ async fn writers_maintain_an_index_that_is_being_built() {
     let (here, there) = (engine(&cluster), engine(&cluster));
     let (mut one, mut two) = (session(&here), session(&there));
     large(&mut one).await;
-    // It waits for a row that is locked, with the first ones done.
+    // Block the backfill after its first batches.
     let lock = lock_row(&cluster, &mut one, 1300).await;
     let (built, ()) = futures::join!(run(&mut one, "create unique index t_c on t (c)"), async {
         pause(1_000).await;
@@ -333,7 +332,7 @@ async fn writers_maintain_an_index_that_is_being_built() {
     assert_eq!(ok(&mut two, "select a from t where c = 'x1351'").await, ["SELECT 0"]);
 }
 
-/// A block that has failed holds nothing any more, as in PostgreSQL: neither what it used nor what it was changing.
+/// As in PostgreSQL, a failed block stops blocking others: it releases its leases and gates.
 #[tokio::test(start_paused = true)]
 async fn a_failed_block_is_not_waited_for() {
     let cluster = LocalCluster::new();
@@ -374,7 +373,8 @@ async fn a_build_that_is_cancelled_is_undone() {
     ok(&mut one, "drop index t_b; drop table t").await;
 }
 
-/// A column with a constant default touches no row, however many there are; rows of before have the default of then.
+/// Adding a column with a constant default touches no row. Existing rows keep that original
+/// default.
 #[tokio::test(start_paused = true)]
 async fn rows_of_before_have_the_default_of_then() {
     let cluster = LocalCluster::new();
@@ -388,7 +388,7 @@ async fn rows_of_before_have_the_default_of_then() {
     ok(&mut one, "insert into t (a) values (0); update t set b = 1 where a = 1").await;
     let query = "select a, d from t where a < 3 order by a";
     assert_eq!(ok(&mut one, query).await, ["0,9.00", "1,2.50", "2,2.50", "SELECT 3"]);
-    // A NULL that was written is one.
+    // An explicit NULL is not replaced by the default.
     ok(&mut one, "alter table t alter column d drop not null; update t set d = null where a = 2")
         .await;
     assert_eq!(ok(&mut one, "select a from t where d is null").await, ["2", "SELECT 1"]);
@@ -398,8 +398,8 @@ async fn rows_of_before_have_the_default_of_then() {
     assert_eq!(ok(&mut one, "select count(distinct e) from t").await, ["1401", "SELECT 1"]);
 }
 
-/// What a change has read is remembered as coarsely as can be, and the counter of ids lies between its reads. Others read the catalog meanwhile,
-/// so that the change has to look whether all of it is still so: the ids that it has taken are not in its way.
+/// Coalesced read spans cover the ID counter, and concurrent catalog reads force a refresh. The
+/// change's own ID allocation must not fail it.
 #[tokio::test(start_paused = true)]
 async fn a_change_commits_although_new_ids_lie_between_its_reads() {
     let cluster = LocalCluster::new();

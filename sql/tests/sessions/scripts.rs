@@ -1,10 +1,10 @@
-//! Scripts over several sessions: `sql/testdata/sessions`; `UPDATE_GOLDENFILES=1` writes what they show.
-//! `ONLY=part` runs only the scripts whose names contain `part`.
+//! Runs the multi-session scripts in `sql/testdata/sessions`. `UPDATE_GOLDENFILES=1` records their
+//! output, and `ONLY=part` filters by name.
 //!
-//! `a: "SQL"` runs a text in A's session and shows what comes back, rows as their values between commas. With the tag `[bg]`
-//! it goes on by itself, until `wait a`. A name with `@2` is of a client of another node. The time is tokio's, paused: it
-//! passes only where everybody waits. Notifications are shown behind whatever a session is asked, if only `""`.
-//! `connect a DATABASE [ROLE]` begins a session elsewhere than in the first database, or as another than the first role.
+//! `a: "SQL"` runs a query in session `a` and prints rows as comma-separated values. With `[bg]`,
+//! it runs in the background until `wait a`. A name ending in `@2` connects to a second node.
+//! Tokio's paused clock advances only when all tasks wait. Notifications print after any query,
+//! including `""`. `connect a DATABASE [ROLE]` opens a session with another database or role.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -63,7 +63,7 @@ impl World {
         World { runtime, cluster, engines, sessions, running }
     }
 
-    /// Lets everybody go on who can, without time passing.
+    /// Runs all ready tasks without advancing time.
     fn settle(&self) {
         self.runtime.block_on(async {
             for _ in 0..500 {
@@ -123,7 +123,7 @@ impl goldenscript::Runner for World {
     type Command = goldenscript::Command;
 
     fn run(&mut self, line: &Self::Command, context: &goldenscript::Context) -> Answer {
-        // Outside of the runtime its time would be the real one.
+        // Enter the runtime to use its paused clock.
         let runtime = self.runtime.handle().clone();
         let _within = runtime.enter();
         if let Some(name) = &context.prefix {
@@ -140,7 +140,7 @@ impl goldenscript::Runner for World {
                 let database = args.next_pos().ok_or("no database")?;
                 return Ok(self.connect(first, database, args.next_pos()));
             }
-            // How many keys there are of the databases but the first: of their catalogs, and of their tables.
+            // Count the catalog and table keys outside the first database.
             "keys" => {
                 let mut txn = super::db(&self.cluster).begin(txn::db::TxnOptions::default());
                 let mut count = |prefix: &[u8]| {
@@ -156,14 +156,14 @@ impl goldenscript::Runner for World {
                 self.runtime.block_on(tokio::time::sleep(pause));
                 self.settle();
             }
-            // All leases pass to another node and back: memory of locks and reads is void.
+            // Transfer range leases away and back, losing in-memory locks and read timestamps.
             "leases" => [b"\x02", b"\x03"].iter().for_each(|key| self.cluster.change_lease(*key)),
-            // What lies more than so many milliseconds back is collected.
+            // Set the GC threshold this many milliseconds in the past.
             "floor" => {
                 let back = Duration::from_millis(first.parse()?);
                 self.cluster.keep_since(self.cluster.env.clock.now().saturating_sub(back));
             }
-            // The client is gone.
+            // Disconnect the client.
             "close" => {
                 let session = self.sessions.remove(first).ok_or("no such session")?;
                 self.runtime.block_on(async { session.lock().await.close() });

@@ -1,4 +1,4 @@
-//! Sequences beside other sessions, of the same node and of others.
+//! Tests sequences with concurrent local and remote sessions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,8 +14,8 @@ async fn take(session: &mut Session, text: &str) -> Vec<i64> {
     lines.iter().filter_map(|line| line.parse().ok()).collect()
 }
 
-/// Eight sessions on two nodes take values one by one and by blocks, some in transactions that roll back. No value is
-/// given twice.
+/// Eight sessions on two nodes take values singly and in blocks, with some rollbacks. No value is
+/// issued twice.
 #[tokio::test(start_paused = true)]
 async fn no_value_is_given_twice() {
     let cluster = LocalCluster::new();
@@ -51,7 +51,7 @@ async fn no_value_is_given_twice() {
     }
 }
 
-/// What a statement takes in blocks and does not need goes back, unless another has been there since.
+/// A statement returns unused values unless another session has advanced the sequence.
 #[tokio::test(start_paused = true)]
 async fn what_is_left_of_a_block_goes_back() {
     let cluster = LocalCluster::new();
@@ -63,7 +63,7 @@ async fn what_is_left_of_a_block_goes_back() {
         ok(&mut one, &text).await;
         assert_eq!(take(&mut one, "select nextval('s')").await, [next]);
     }
-    // The statement is in its midst when the other takes a value.
+    // Another session takes values mid-statement.
     ok(&mut one, "select setval('s', 1, false)").await;
     ok(&mut one, "begin; declare c cursor for select nextval('s') from generate_series(1, 10)")
         .await;
@@ -77,7 +77,7 @@ async fn what_is_left_of_a_block_goes_back() {
     ok(&mut one, "commit").await;
 }
 
-/// A value that is rolled back is gone; one of a sequence that is rolled back never was.
+/// A rolled-back `nextval` leaves a gap, unless the sequence change itself is rolled back.
 #[tokio::test(start_paused = true)]
 async fn what_is_rolled_back_leaves_a_gap() {
     let cluster = LocalCluster::new();
@@ -85,7 +85,7 @@ async fn what_is_rolled_back_leaves_a_gap() {
     let (mut one, mut two) = (session(&engine), session(&engine));
     ok(&mut one, "create table t (id serial primary key, v int)").await;
     ok(&mut one, "begin; insert into t (v) values (1)").await;
-    // Nobody waits for the block.
+    // The open block does not block other sessions.
     assert_eq!(take(&mut two, "insert into t (v) values (2) returning id").await, [2]);
     ok(&mut one, "rollback").await;
     assert_eq!(take(&mut two, "insert into t (v) values (3) returning id").await, [3]);
@@ -95,8 +95,7 @@ async fn what_is_rolled_back_leaves_a_gap() {
     assert_eq!(take(&mut two, "insert into t (v) values (5) returning id").await, [4]);
 }
 
-/// A sequence is altered while others have kept values of it, and use it in a block: the change waits for the block, and
-/// what was kept is not given any more.
+/// ALTER SEQUENCE waits for blocks that use the sequence and invalidates cached values.
 #[tokio::test(start_paused = true)]
 async fn a_change_voids_what_sessions_have_kept() {
     let cluster = LocalCluster::new();

@@ -7,7 +7,7 @@ use super::{engine, ok, run, session, state};
 
 const BEGIN: &str = "begin isolation level repeatable read";
 
-/// An exporter with an open transaction, two sessions of another node, and the statement that imports.
+/// Returns an open exporter, two sessions on another node, and the import statement.
 async fn exported() -> ([Session; 3], String) {
     let cluster = LocalCluster::new();
     let (mut exporter, there) = (session(&engine(&cluster)), engine(&cluster));

@@ -1,4 +1,4 @@
-//! What is temporary, beside other sessions.
+//! Tests temporary objects with concurrent sessions.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use txn::testing::LocalCluster;
 
 use super::{engine, ok, run, session};
 
-/// Two sessions have a table of one name each, and a third sees the one that all share. What the first had is gone soon after it.
+/// Two sessions shadow a permanent table, which a third still sees. Temporary tables are dropped
+/// soon after their session ends.
 #[tokio::test(start_paused = true)]
 async fn each_session_has_its_own_temporary_tables() {
     let cluster = LocalCluster::new();
@@ -31,7 +32,7 @@ async fn each_session_has_its_own_temporary_tables() {
     assert_eq!(ok(&mut two, "select a from t").await, ["2", "SELECT 1"]);
 }
 
-/// A block that is rolled back leaves nothing, and one that is committed drops what it was told to.
+/// Rollback removes a new temporary table, and commit honours ON COMMIT DROP.
 #[tokio::test(start_paused = true)]
 async fn temporary_tables_belong_to_their_transaction() {
     let engine = engine(&LocalCluster::new());

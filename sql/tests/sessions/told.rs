@@ -1,4 +1,4 @@
-//! A sink that writes down what it is told.
+//! A result sink that records its input.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -7,7 +7,7 @@ use sql::plan::OutputColumn;
 use sql::session::{Notice, ResultSink};
 use sql::types::{Datum, SqlType, TextFormat};
 
-/// What a session gave, as lines.
+/// A session's output as lines.
 #[derive(Default)]
 pub(crate) struct Told {
     types: Vec<SqlType>,
@@ -15,7 +15,7 @@ pub(crate) struct Told {
     /// The bytes of COPY TO STDOUT.
     pub(crate) copied: Vec<u8>,
     pub(crate) discards: usize,
-    /// Where the present statement's lines begin, and those that may be taken back together.
+    /// Start offsets of the current statement and retry scope.
     statement: usize,
     marked: usize,
     /// Asks for all columns in binary form.

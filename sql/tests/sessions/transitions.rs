@@ -1,4 +1,5 @@
-//! ALTER TABLE by a job gives what it gives in a block: the same rows, definitions and errors, whatever was written meanwhile.
+//! Online ALTER TABLE must yield the same rows, definitions and errors as in a block, despite
+//! concurrent writes.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use super::jobs::{begin, comes_to, on_mortal_node, youngest};
 use super::schema::pause;
 use super::{db, engine, ok, run, session, state};
 
-/// Of `t` the first two thirds lie before a job that is held up, the last third behind.
+/// Returns the setup SQL. A blocked job has processed about two thirds of `t`.
 fn tables(key: &str) -> String {
     format!(
         "create domain known as int not null; create domain lot as uuid default gen_random_uuid(); create domain three as known default 3;
@@ -24,7 +25,7 @@ fn tables(key: &str) -> String {
     )
 }
 
-/// On both sides of the job, and from one to the other.
+/// Writes before, after and across the job's checkpoint.
 const WRITES: &[&str] = &[
     "update t set e = e + 1 where a in (3, 1390)",
     "update t set a = -a where a in (4, 1391)",
@@ -43,7 +44,7 @@ async fn place(session: &mut Session) -> TablePlace {
     DatabaseId::FIRST.place(TableId(oid))
 }
 
-/// Keeps a job from its third portion.
+/// Blocks a job at its third batch.
 async fn hold_up(cluster: &Arc<LocalCluster>, session: &mut Session) -> Txn {
     let span = index_span(place(session).await, FIRST_INDEX);
     let rows = db(cluster).begin(TxnOptions::default()).scan(span.start, span.end, 1_050).await;
@@ -52,7 +53,7 @@ async fn hold_up(cluster: &Arc<LocalCluster>, session: &mut Session) -> Txn {
     txn
 }
 
-/// All that is to be seen of the tables, by every index; and how many keys `t` has, when its debris has gone.
+/// Returns the definitions, the rows through each index, and the key count of `t` after cleanup.
 async fn everything(cluster: &Arc<LocalCluster>, session: &mut Session) -> Vec<String> {
     let mut all = Vec::new();
     for text in [
@@ -134,7 +135,7 @@ async fn a_job_makes_of_a_table_what_a_block_does() {
         let mut writer = session(&there);
         ok(&mut writer, &format!("pause job {}", youngest(&mut one).await.0)).await;
         drop(lock);
-        // What a writer has set has no say in what its rows become.
+        // The writer's settings must not affect the converted values.
         ok(&mut writer, "set timezone = 'Asia/Tokyo'; set datestyle = 'German'").await;
         for text in WRITES {
             ok(&mut writer, text).await;
@@ -182,7 +183,7 @@ async fn a_job_that_fails_says_what_a_block_says_and_leaves_nothing() {
         ok(&mut one, "rollback").await;
         assert_eq!((by_job.state, by_job.message), (by_block.state, by_block.message), "{change}");
     }
-    // Rows have marks and carriers of those jobs.
+    // The rows still hold marks and shadow columns from the failed jobs.
     ok(&mut one, "alter table t add d int default 5, add primary key (a, d)").await;
     assert_eq!(ok(&mut one, "select sum(d) from t where a > 0").await[0], "7000");
 }
@@ -215,7 +216,7 @@ async fn writers_obey_both_forms_and_see_the_first() {
         );
     }
     assert!(run(&mut one, "select U&\"\\00000\" from t").await.is_err());
-    // A duplicate that the job has not come to goes again, and takes nothing of the other row's along.
+    // Deleting a duplicate ahead of the backfill must keep the other row's entries.
     ok(&mut one, "insert into t (a, b) values (1399, 699); delete from t where c = 'x1399'").await;
     drop(lock);
     client.await.unwrap().unwrap();
@@ -225,7 +226,7 @@ async fn writers_obey_both_forms_and_see_the_first() {
     );
 }
 
-/// The deletion has found no row that refers to its key, and does not look again.
+/// The DELETE found no referencing row and does not check again.
 #[tokio::test(start_paused = true)]
 async fn a_job_makes_no_row_refer_to_a_key_that_is_being_deleted() {
     let cluster = LocalCluster::new();

@@ -1,8 +1,9 @@
-//! What PostgreSQL has a name for, and is not here. Who names it is told so (0A000), and not that there is no such thing.
+//! PostgreSQL functions and types that Meridian lacks. Using one reports "not supported" (0A000)
+//! instead of "does not exist".
 
 use crate::error::SqlError;
 
-/// A line is `types` or `functions`, a feature, and names, with `|` between the three.
+/// Each line has three `|`-separated fields: `types` or `functions`, a feature, and names.
 const ABSENT: &str = include_str!("absent.txt");
 
 /// The names of one kind, each with its feature.
@@ -13,23 +14,23 @@ fn names(kind: &'static str) -> impl Iterator<Item = (&'static str, &'static str
     lines.flat_map(|(feature, names)| names.split(' ').map(move |name| (name, feature)))
 }
 
-/// The functions, each with the feature that it belongs to.
+/// Returns the unsupported functions, each with its feature.
 pub fn functions() -> impl Iterator<Item = (&'static str, &'static str)> {
     names("functions")
 }
 
-/// The types, likewise.
+/// Returns the unsupported types, each with its feature.
 pub fn types() -> impl Iterator<Item = (&'static str, &'static str)> {
     names("types")
 }
 
-/// 0A000 if a function of this name is among them.
+/// Returns a 0A000 error if the function is listed as unsupported.
 pub fn function(name: &str) -> Option<SqlError> {
     let (_, feature) = functions().find(|(known, _)| *known == name)?;
     Some(SqlError::unsupported(format!("function {name} ({feature})")))
 }
 
-/// 0A000 if a type of this name is among them.
+/// Returns a 0A000 error if the type is listed as unsupported.
 pub fn type_named(name: &str) -> Option<SqlError> {
     let (_, feature) = types().find(|(known, _)| *known == name)?;
     Some(SqlError::unsupported(format!("type {name} ({feature})")))

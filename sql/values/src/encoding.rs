@@ -1,4 +1,4 @@
-//! Encodings. Texts are UTF-8; what comes or goes in an encoding with one byte for each character is converted.
+//! Character encodings. Text is stored as UTF-8 and converted from and to single-byte encodings.
 
 use std::borrow::Cow;
 use std::sync::OnceLock;
@@ -8,17 +8,17 @@ use crate::error::{SqlError, SqlResult, SqlState};
 /// How bytes become characters.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// They are UTF-8.
+    /// Treated as UTF-8, without conversion.
     Same,
-    /// A part of ISO 8859: controls from 0x80 to 0x9f, and above them what this has.
+    /// An ISO 8859 encoding: control characters from 0x80 to 0x9f, and this table above them.
     Iso(&'static encoding_rs::Encoding),
-    /// A code page, in which the web's standard fills gaps with controls.
+    /// A code page. Its WHATWG table maps undefined bytes to control characters.
     Page(&'static encoding_rs::Encoding),
-    /// Nothing is converted.
+    /// Conversion is not supported.
     Absent,
 }
 
-/// PostgreSQL's, in the order of their numbers: name, other names without signs, kind.
+/// PostgreSQL's encodings by number: name, aliases without punctuation, and kind.
 #[rustfmt::skip]
 static ALL: [(&str, &str, Kind); 42] = {
     use Kind::{Absent, Iso, Page, Same};
@@ -56,7 +56,7 @@ static ALL: [(&str, &str, Kind); 42] = {
         ("WIN1250", "windows1250", Page(&web::WINDOWS_1250_INIT)),
         ("WIN1253", "windows1253", Page(&web::WINDOWS_1253_INIT)),
         ("WIN1254", "windows1254", Page(&web::WINDOWS_1254_INIT)),
-        // The web's tables of this and of KOI8-U are not PostgreSQL's.
+        // The WHATWG tables for this encoding and KOI8-U differ from PostgreSQL's.
         ("WIN1255", "windows1255", Absent),
         ("WIN1257", "windows1257", Page(&web::WINDOWS_1257_INIT)),
         ("KOI8U", "", Absent),
@@ -78,10 +78,10 @@ type Upper = [Option<char>; 128];
 pub struct Encoding(usize);
 
 impl Encoding {
-    /// That of texts.
+    /// The database encoding.
     pub const UTF8: Encoding = Encoding(6);
 
-    /// By any of its names, whatever their case and signs.
+    /// Looks up an encoding by name or alias, ignoring case and punctuation.
     pub fn named(name: &str) -> Option<Encoding> {
         let plain = |name: &str| {
             let letters = name.chars().filter(char::is_ascii_alphanumeric);
@@ -94,27 +94,27 @@ impl Encoding {
         ALL.iter().position(is_it).map(Encoding)
     }
 
-    /// By its number.
+    /// Looks up an encoding by number.
     pub fn numbered(number: i32) -> Option<Encoding> {
         usize::try_from(number).ok().filter(|at| *at < ALL.len()).map(Encoding)
     }
 
-    /// Its number in the catalog.
+    /// Returns the encoding's number in the catalog.
     pub fn number(self) -> i32 {
         self.0 as i32
     }
 
-    /// Its name.
+    /// Returns the canonical name.
     pub fn name(self) -> &'static str {
         ALL[self.0].0
     }
 
-    /// 0A000 unless texts can be converted from and to it.
+    /// Fails with 0A000 if conversion is not supported.
     pub fn check(self) -> SqlResult<()> {
         self.upper().map(drop)
     }
 
-    /// None if there is nothing to convert.
+    /// Returns the table for bytes from 0x80, or `None` if no conversion is needed.
     fn upper(self) -> SqlResult<Option<&'static Upper>> {
         static TABLES: [OnceLock<Upper>; ALL.len()] = [const { OnceLock::new() }; ALL.len()];
         let (web, has_controls) = match ALL[self.0].2 {
@@ -135,8 +135,8 @@ impl Encoding {
         Ok(Some(TABLES[self.0].get_or_init(make)))
     }
 
-    /// Bytes in this encoding as bytes of UTF-8, three for one at most. What claims to be UTF-8 already is not looked at. 22P05 for a
-    /// byte that stands for nothing.
+    /// Converts to UTF-8, with at most three output bytes per input byte. UTF-8 input is not
+    /// validated. Fails with 22P05 for an undefined byte.
     pub fn decode(self, bytes: &[u8]) -> SqlResult<Cow<'_, [u8]>> {
         let Some(upper) = self.upper()? else { return Ok(Cow::Borrowed(bytes)) };
         let character = |byte: &u8| match byte.checked_sub(0x80) {
@@ -148,7 +148,7 @@ impl Encoding {
         Ok(Cow::Owned(bytes.iter().map(character).collect::<SqlResult<String>>()?.into_bytes()))
     }
 
-    /// A text in this encoding. 22P05 for a character that it has not.
+    /// Converts from UTF-8. Fails with 22P05 for a character that the encoding lacks.
     pub fn encode(self, text: &str) -> SqlResult<Cow<'_, [u8]>> {
         let Some(upper) = self.upper()? else { return Ok(Cow::Borrowed(text.as_bytes())) };
         let byte = |character: char| {

@@ -23,67 +23,67 @@ states! {
     ACTIVE_SQL_TRANSACTION = "25001";
     /// The transaction is aborted until its end.
     IN_FAILED_SQL_TRANSACTION = "25P02";
-    /// The client was silent in a transaction for too long.
+    /// The session was idle in a transaction for too long.
     IDLE_IN_TRANSACTION_SESSION_TIMEOUT = "25P03";
-    /// Text that is no name.
+    /// Invalid name syntax.
     INVALID_NAME = "42602";
-    /// Nobody of this name may connect.
+    /// The user is not allowed to connect.
     INVALID_AUTHORIZATION_SPECIFICATION = "28000";
     /// A write in a read-only transaction.
     READ_ONLY_SQL_TRANSACTION = "25006";
-    /// The statement cannot be done as asked.
+    /// The feature is not supported.
     FEATURE_NOT_SUPPORTED = "0A000";
     /// The client broke the protocol.
     PROTOCOL_VIOLATION = "08P01";
-    /// A statement meets a row that a trigger of its own has changed.
+    /// A statement reached a row that one of its own triggers modified.
     TRIGGERED_DATA_CHANGE_VIOLATION = "27000";
-    /// More or less than one row where one is wanted.
+    /// Exactly one row was expected.
     CARDINALITY_VIOLATION = "21000";
     /// A string too long for its type.
     STRING_DATA_RIGHT_TRUNCATION = "22001";
-    /// A string of bits of another length than its type's.
+    /// A bit string has the wrong length.
     STRING_DATA_LENGTH_MISMATCH = "22026";
-    /// A value that is wrong in no other way.
+    /// A data error without a more specific code.
     DATA_EXCEPTION = "22000";
-    /// A number outside of its type.
+    /// A number is out of range for its type.
     NUMERIC_VALUE_OUT_OF_RANGE = "22003";
     /// A sequence has no further value.
     SEQUENCE_GENERATOR_LIMIT_EXCEEDED = "2200H";
-    /// A share of a table that is none.
+    /// Invalid TABLESAMPLE percentage.
     INVALID_TABLESAMPLE_ARGUMENT = "2202H";
-    /// A sample that can be repeated by no number.
+    /// Invalid TABLESAMPLE REPEATABLE seed.
     INVALID_TABLESAMPLE_REPEAT = "2202G";
-    /// A frame's distance below zero.
+    /// A window frame offset is negative.
     INVALID_PRECEDING_OR_FOLLOWING_SIZE = "22013";
-    /// ntile into less than one part.
+    /// The argument of `ntile` is not positive.
     INVALID_ARGUMENT_FOR_NTILE = "22014";
-    /// nth_value of a row before the first.
+    /// The argument of `nth_value` is not positive.
     INVALID_ARGUMENT_FOR_NTH_VALUE = "22016";
-    /// width_bucket with bounds or a count that make no buckets.
+    /// Invalid bounds or count for `width_bucket`.
     INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION = "2201G";
-    /// A date or time outside of its type.
+    /// A date or time is out of range.
     DATETIME_FIELD_OVERFLOW = "22008";
-    /// Text that is no date or time.
+    /// Invalid date or time syntax.
     INVALID_DATETIME_FORMAT = "22007";
-    /// An interval outside of its type.
+    /// An interval field is out of range.
     INTERVAL_FIELD_OVERFLOW = "22015";
-    /// A time zone's offset beyond a day.
+    /// A time zone offset is out of range.
     INVALID_TIME_ZONE_DISPLACEMENT_VALUE = "22009";
     /// A logarithm of zero or less.
     INVALID_ARGUMENT_FOR_LOGARITHM = "2201E";
-    /// A power that is no real number.
+    /// A power has no real result.
     INVALID_ARGUMENT_FOR_POWER_FUNCTION = "2201F";
     /// A substring of negative length.
     SUBSTRING_ERROR = "22011";
     /// A pattern that ends in its escape character.
     INVALID_ESCAPE_SEQUENCE = "22025";
-    /// A third double quote behind the escape character.
+    /// A SIMILAR pattern has more than two escaped double quotes.
     INVALID_USE_OF_ESCAPE_CHARACTER = "2200C";
-    /// Text that is no regular expression.
+    /// Invalid regular expression.
     INVALID_REGULAR_EXPRESSION = "2201B";
-    /// A subscript or dimensions that an array cannot have.
+    /// Invalid array subscript or dimensions.
     ARRAY_SUBSCRIPT_ERROR = "2202E";
-    /// NULL where none may be.
+    /// NULL is not allowed here.
     NULL_VALUE_NOT_ALLOWED = "22004";
     /// Division by zero.
     DIVISION_BY_ZERO = "22012";
@@ -91,55 +91,55 @@ states! {
     INVALID_ROW_COUNT_IN_LIMIT = "2201W";
     /// A negative OFFSET.
     INVALID_ROW_COUNT_IN_OFFSET = "2201X";
-    /// An argument that a function does not take.
+    /// Invalid argument or parameter value.
     INVALID_PARAMETER_VALUE = "22023";
-    /// Text that is not of the type.
+    /// Invalid text input for the type.
     INVALID_TEXT_REPRESENTATION = "22P02";
-    /// Bytes that are not of the type.
+    /// Invalid binary input for the type.
     INVALID_BINARY_REPRESENTATION = "22P03";
-    /// A COPY line that does not fit.
+    /// Malformed COPY data.
     BAD_COPY_FILE_FORMAT = "22P04";
     /// Bytes that are not UTF-8.
     CHARACTER_NOT_IN_REPERTOIRE = "22021";
-    /// An escape that stands for no character that texts have.
+    /// A character or escape cannot be represented in the target encoding.
     UNTRANSLATABLE_CHARACTER = "22P05";
     /// A string that `.datetime()` cannot read.
     INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION = "22031";
     /// A subscript that a JSON array does not have.
     INVALID_SQL_JSON_SUBSCRIPT = "22033";
-    /// An item where a number is wanted.
+    /// A JSON item is not numeric.
     NON_NUMERIC_SQL_JSON_ITEM = "22036";
-    /// More or less than one JSON item.
+    /// Exactly one JSON item was expected.
     SINGLETON_SQL_JSON_ITEM_REQUIRED = "22038";
-    /// An item where a JSON array is wanted.
+    /// A JSON array was expected.
     SQL_JSON_ARRAY_NOT_FOUND = "22039";
     /// A key that a JSON object does not have.
     SQL_JSON_MEMBER_NOT_FOUND = "2203A";
-    /// An operand that is no number.
+    /// A JSON path operand is not a number.
     SQL_JSON_NUMBER_NOT_FOUND = "2203B";
-    /// An item where a JSON object is wanted.
+    /// A JSON object was expected.
     SQL_JSON_OBJECT_NOT_FOUND = "2203C";
-    /// NULL in a column that takes none.
+    /// A NOT NULL constraint is violated.
     NOT_NULL_VIOLATION = "23502";
-    /// A row refers to a key that is not there.
+    /// A foreign key constraint is violated.
     FOREIGN_KEY_VIOLATION = "23503";
-    /// A key exists already.
+    /// A unique constraint is violated.
     UNIQUE_VIOLATION = "23505";
-    /// A check is false.
+    /// A check constraint is violated.
     CHECK_VIOLATION = "23514";
-    /// A row that a view would not show.
+    /// A row violates a view's WITH CHECK OPTION.
     WITH_CHECK_OPTION_VIOLATION = "44000";
-    /// A part of a schema that belongs to another.
+    /// An element of CREATE SCHEMA names a different schema.
     INVALID_SCHEMA_DEFINITION = "42P15";
     /// Unknown prepared statement.
     INVALID_SQL_STATEMENT_NAME = "26000";
-    /// A cursor that cannot be as it is declared.
+    /// Invalid cursor declaration.
     INVALID_CURSOR_DEFINITION = "42P11";
-    /// A cursor that is not where it should be.
+    /// The cursor is in the wrong state or position.
     INVALID_CURSOR_STATE = "24000";
     /// Unknown cursor or portal.
     INVALID_CURSOR_NAME = "34000";
-    /// A function that PostgreSQL has as an extension refuses its arguments.
+    /// An extension function rejected its arguments.
     EXTERNAL_ROUTINE_EXCEPTION = "39000";
     /// Unknown savepoint.
     INVALID_SAVEPOINT_SPECIFICATION = "3B001";
@@ -147,39 +147,39 @@ states! {
     INVALID_CATALOG_NAME = "3D000";
     /// Unknown schema.
     INVALID_SCHEMA_NAME = "3F000";
-    /// Run the transaction again.
+    /// The client should retry the transaction.
     SERIALIZATION_FAILURE = "40001";
     /// The outcome is unknown.
     STATEMENT_COMPLETION_UNKNOWN = "40003";
     /// Two transactions waited for each other.
     DEADLOCK_DETECTED = "40P01";
-    /// A value for a column that takes none but its own.
+    /// A value was given for a GENERATED ALWAYS column.
     GENERATED_ALWAYS = "428C9";
-    /// The text is not a statement.
+    /// Invalid SQL syntax.
     SYNTAX_ERROR = "42601";
     /// No permission.
     INSUFFICIENT_PRIVILEGE = "42501";
-    /// Columns that cannot be referred to.
+    /// Invalid referenced columns in a foreign key.
     INVALID_FOREIGN_KEY = "42830";
-    /// Not every cast exists.
+    /// No cast exists between the types.
     CANNOT_COERCE = "42846";
     /// A column outside of GROUP BY.
     GROUPING_ERROR = "42803";
-    /// A window, or a window function, that cannot be where or as it is.
+    /// An invalid or misplaced window or window function.
     WINDOWING_ERROR = "42P20";
-    /// A recursive query that is not of the form that such have.
+    /// A malformed recursive query.
     INVALID_RECURSION = "42P19";
-    /// Types that do not fit.
+    /// The types do not match.
     DATATYPE_MISMATCH = "42804";
-    /// A type that cannot be found out.
+    /// A type cannot be inferred.
     INDETERMINATE_DATATYPE = "42P18";
     /// Unknown column.
     UNDEFINED_COLUMN = "42703";
     /// Unknown function or operator.
     UNDEFINED_FUNCTION = "42883";
-    /// A function of these arguments exists.
+    /// A function with this signature already exists.
     DUPLICATE_FUNCTION = "42723";
-    /// A function cannot be so.
+    /// Invalid function definition.
     INVALID_FUNCTION_DEFINITION = "42P13";
     /// Unknown table.
     UNDEFINED_TABLE = "42P01";
@@ -187,65 +187,65 @@ states! {
     UNDEFINED_PARAMETER = "42P02";
     /// Unknown object of another kind.
     UNDEFINED_OBJECT = "42704";
-    /// A column twice.
+    /// Duplicate column name.
     DUPLICATE_COLUMN = "42701";
-    /// A cursor twice.
+    /// The cursor already exists.
     DUPLICATE_CURSOR = "42P03";
-    /// A prepared statement twice.
+    /// The prepared statement already exists.
     DUPLICATE_PREPARED_STATEMENT = "42P05";
-    /// A table twice.
+    /// The table already exists.
     DUPLICATE_TABLE = "42P07";
-    /// A table name twice in FROM.
+    /// Duplicate table name in FROM.
     DUPLICATE_ALIAS = "42712";
-    /// A schema twice.
+    /// The schema already exists.
     DUPLICATE_SCHEMA = "42P06";
-    /// Two collations where one is needed.
+    /// Conflicting collations.
     COLLATION_MISMATCH = "42P21";
-    /// None where one is needed.
+    /// A collation cannot be determined.
     INDETERMINATE_COLLATION = "42P22";
     /// A database of this name exists.
     DUPLICATE_DATABASE = "42P04";
-    /// A privilege that there is not on such a thing.
+    /// The privilege does not apply to this kind of object.
     INVALID_GRANT_OPERATION = "0LP01";
-    /// Somebody who cannot be a role here.
+    /// The role is not valid in this context.
     INVALID_ROLE_SPECIFICATION = "0P000";
-    /// A name that is the system's.
+    /// The name is reserved.
     RESERVED_NAME = "42939";
-    /// An object of another kind twice.
+    /// An object of another kind already exists.
     DUPLICATE_OBJECT = "42710";
-    /// A column name that fits several.
+    /// A name matches several columns.
     AMBIGUOUS_COLUMN = "42702";
     /// A parameter with two types.
     AMBIGUOUS_PARAMETER = "42P08";
-    /// A call that fits several functions.
+    /// A call matches several functions.
     AMBIGUOUS_FUNCTION = "42725";
-    /// A column reference that cannot be one.
+    /// Invalid column reference.
     INVALID_COLUMN_REFERENCE = "42P10";
-    /// A table that cannot be one.
+    /// Invalid table definition.
     INVALID_TABLE_DEFINITION = "42P16";
-    /// A column that cannot be one.
+    /// Invalid column definition.
     INVALID_COLUMN_DEFINITION = "42611";
-    /// A definition that refers to itself.
+    /// Invalid object definition, such as one that refers to itself.
     INVALID_OBJECT_DEFINITION = "42P17";
     /// An object of the wrong kind.
     WRONG_OBJECT_TYPE = "42809";
     /// More memory than the statement may have.
     OUT_OF_MEMORY = "53200";
-    /// A statement beyond a bound.
+    /// An implementation limit was exceeded.
     PROGRAM_LIMIT_EXCEEDED = "54000";
     /// More columns than a table or index may have.
     TOO_MANY_COLUMNS = "54011";
     /// More arguments than a function may have.
     TOO_MANY_ARGUMENTS = "54023";
-    /// Something else needs the object.
+    /// Other objects depend on the object.
     DEPENDENT_OBJECTS_STILL_EXIST = "2BP01";
     /// A statement nested too deeply.
     STATEMENT_TOO_COMPLEX = "54001";
-    /// An object that is not ready for it.
+    /// The object is not in the required state.
     OBJECT_NOT_IN_PREREQUISITE_STATE = "55000";
-    /// Somebody is at it.
+    /// The object is in use.
     OBJECT_IN_USE = "55006";
-    /// A lock that is not to be had in time.
+    /// A lock could not be acquired in time.
     LOCK_NOT_AVAILABLE = "55P03";
     /// A setting that cannot be changed.
     CANT_CHANGE_RUNTIME_PARAM = "55P02";
@@ -255,32 +255,32 @@ states! {
     ADMIN_SHUTDOWN = "57P01";
     /// The data could not be reached.
     SYSTEM_ERROR = "58000";
-    /// What was to be read as of a time is no longer kept.
+    /// The versions at the read timestamp were garbage-collected.
     SNAPSHOT_TOO_OLD = "72000";
     /// A bug.
     INTERNAL_ERROR = "XX000";
-    /// What was read cannot be what was written.
+    /// Stored data is corrupt.
     DATA_CORRUPTED = "XX001";
 }
 
-/// An error or a notice, in PostgreSQL's form: the primary message in lower case without a full stop.
+/// An error or notice. As in PostgreSQL, the primary message is lower case and has no full stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SqlError {
     /// The code that programs branch on.
     pub state: SqlState,
     /// The primary message.
     pub message: String,
-    /// More about it.
+    /// The DETAIL field.
     pub detail: Option<String>,
-    /// What the user could do.
+    /// The HINT field, which suggests a fix.
     pub hint: Option<String>,
-    /// Where in the statement's text, in characters from 1.
+    /// The 1-based character position in the statement.
     pub position: Option<u32>,
-    /// Table, column and constraint that are concerned.
+    /// The table, column and constraint involved.
     pub object: Option<Box<ErrorObject>>,
 }
 
-/// What an error is about, and where in a command's data; drivers read the constraint's name.
+/// Optional error fields: the affected object and the context. Drivers read the constraint name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ErrorObject {
     /// Schema of the table.
@@ -293,11 +293,11 @@ pub struct ErrorObject {
     pub datatype: Option<String>,
     /// The constraint.
     pub constraint: Option<String>,
-    /// The line of a COPY, for people.
+    /// Human-readable context, such as a COPY line.
     pub context: Option<String>,
-    /// PostgreSQL's function that reports it, where drivers go by that.
+    /// The reporting function's name in PostgreSQL, for drivers that match on it.
     pub routine: Option<String>,
-    /// What a notice is, if its code does not say it.
+    /// A notice's severity, overriding the one implied by its code.
     pub severity: Option<&'static str>,
 }
 
@@ -314,25 +314,25 @@ impl SqlError {
         }
     }
 
-    /// With a detail.
+    /// Sets the detail.
     pub fn detail(mut self, detail: impl Into<String>) -> Self {
         self.detail = Some(detail.into());
         self
     }
 
-    /// With a hint.
+    /// Sets the hint.
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// With a place in the text, in characters from 1; an earlier one is kept.
+    /// Sets the 1-based character position, unless one is already set.
     pub fn at(mut self, position: u32) -> Self {
         self.position.get_or_insert(position);
         self
     }
 
-    /// With a place in the text if one is known; an earlier one is kept.
+    /// Like `at`, for an optional position.
     pub fn at_if(self, position: Option<u32>) -> Self {
         match position {
             Some(position) => self.at(position),
@@ -340,29 +340,29 @@ impl SqlError {
         }
     }
 
-    /// With the objects concerned.
+    /// Sets the affected objects.
     pub fn about(mut self, object: ErrorObject) -> Self {
         self.object = Some(Box::new(object));
         self
     }
 
-    /// With a place in the data of a command.
+    /// Sets the context, such as a position in COPY data.
     pub fn context(mut self, place: impl Into<String>) -> Self {
         self.object.get_or_insert_default().context = Some(place.into());
         self
     }
 
-    /// Something exists in PostgreSQL, but not here.
+    /// Creates a 0A000 error for a PostgreSQL feature that Meridian lacks.
     pub fn unsupported(what: impl fmt::Display) -> Self {
         SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{what} is not supported"))
     }
 
-    /// Its transaction is dead through no fault of its own, and may succeed from its beginning.
+    /// True if a conflict aborted the transaction and a retry may succeed.
     pub fn asks_for_another_attempt(&self) -> bool {
         [SqlState::SERIALIZATION_FAILURE, SqlState::DEADLOCK_DETECTED].contains(&self.state)
     }
 
-    /// As a notice, whether it is more than that. A code of class 00 or 42 is not.
+    /// True if this notice has severity WARNING, the default outside classes 00 and 42.
     pub fn is_warning(&self) -> bool {
         if let Some(severity) = self.object.as_ref().and_then(|object| object.severity) {
             return severity == "WARNING";
@@ -370,7 +370,7 @@ impl SqlError {
         !self.state.0.starts_with("00") && !self.state.0.starts_with("42")
     }
 
-    /// A bug: says what was expected.
+    /// Creates an internal error, which indicates a bug.
     pub fn internal(what: impl Into<String>) -> Self {
         SqlError::new(SqlState::INTERNAL_ERROR, what)
     }
@@ -384,5 +384,5 @@ impl fmt::Display for SqlError {
 
 impl std::error::Error for SqlError {}
 
-/// What may fail as PostgreSQL reports it.
+/// A result with an SQL error.
 pub type SqlResult<T> = Result<T, SqlError>;

@@ -1,21 +1,22 @@
-//! Identifiers, and the words that are none without quotes.
+//! Identifier quoting and SQL keywords.
 
 use std::sync::LazyLock;
 
-/// A word of PostgreSQL 15's grammar.
+/// A PostgreSQL 15 keyword.
 #[derive(Clone, Copy, Debug)]
 pub struct Keyword {
     /// In lower case.
     pub word: &'static str,
-    /// As `pg_get_keywords` has it: `U` may be any name, `C` none of a function or type, `T` none but those, `R` none.
+    /// The `pg_get_keywords` category: `U` unreserved, `C` not a function or type name, `T` only a
+    /// function or type name, `R` reserved.
     pub category: char,
-    /// It may name a column of a query without AS.
+    /// True if it can be a column label without AS.
     pub is_bare_label: bool,
 }
 
-/// All of them, by their words.
+/// Returns all keywords in alphabetical order.
 pub fn keywords() -> &'static [Keyword] {
-    // A line is a category and words, with `!` behind those that need AS.
+    // Each line has a category and its words. A `!` suffix marks words that need AS.
     static ALL: LazyLock<Vec<Keyword>> = LazyLock::new(|| {
         let mut all = Vec::new();
         for line in include_str!("identifier/keywords.txt").lines() {

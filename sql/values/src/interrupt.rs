@@ -1,21 +1,21 @@
-//! Stopping statements, and sharing the processor among them.
+//! Statement cancellation and cooperative scheduling.
 //!
-//! A statement computes within polls of its session's task: while it does, its task hears nothing and its thread runs
-//! nothing else. So everything that can take long counts its work ([`Interrupt::spend`]), and three things follow from
-//! the count alone:
+//! A statement runs inside polls of its session's task. During a poll, the task receives no
+//! messages and the thread runs nothing else. Long-running code therefore reports work units
+//! ([`Interrupt::spend`]), which drive cancellation and yielding.
 //!
-//! - F1. A statement that was asked to stop (by a cancel request, its deadline, the node's end) fails at its next count.
-//!   Whoever asks does so from another task, and need not wait for this one.
-//! - F2. Operators give way to the other tasks of the thread after [`SLICE`] of work: they are asynchronous.
-//! - F3. A single call of a function cannot give way, so after [`HAND_OVER`] of work it hands its thread's other tasks to
-//!   another thread, and goes on.
-//! - F4. A commit that has begun is not given up because its client has gone: the session says while it commits
-//!   ([`Interrupt::commits`]), and who would drop its future waits for that.
-//! - F5. What is counted follows from the statement and its data: the simulator gives way at the same places each time.
-//!   Only the deadline is a matter of the clock.
+//! - F1. An interrupted statement (cancel request, timeout or shutdown) fails the next time it
+//!   reports work. Another task can raise the interrupt without waiting for this one.
+//! - F2. Operators are asynchronous and yield after [`SLICE`] work units.
+//! - F3. A function call cannot yield, so after [`HAND_OVER`] work units it moves its thread's
+//!   other tasks to another thread and continues.
+//! - F4. A client disconnect does not abandon a commit in progress. The session marks the commit
+//!   ([`Interrupt::commits`]), and its future is dropped only after the commit ends.
+//! - F5. Work counts depend only on the statement and its data, so simulations yield at the same
+//!   points in every run. Only the timeout depends on the clock.
 //!
-//! HAZARD: a loop that counts nothing is bounded by the size of a value, which the memory of a statement bounds; a loop
-//! whose work grows faster than its input must count.
+//! HAZARD: a loop that reports no work is bounded only by the size of its input, and so by the
+//! statement's memory limit. Superlinear loops must report work.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -25,21 +25,21 @@ use futures::future::BoxFuture;
 
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Work between two looks at the clock. A unit is about what a function of one row takes: a fraction of a microsecond,
-/// to a few.
+/// Work units between clock reads. A unit is about one function call on one row: up to a few
+/// microseconds.
 const LOOK: u32 = 256;
-/// Work after which an operator lets others go first: one or two milliseconds.
+/// Work units after which an operator yields: one or two milliseconds.
 const SLICE: u32 = 2_048;
-/// Work after which a function that has not given way hands over its thread's other tasks.
+/// Work units without a yield after which the thread's other tasks move to another thread.
 const HAND_OVER: u32 = 16_384;
-/// Bytes that a simple function goes through in a unit of work.
+/// Bytes of a simple scan per work unit.
 const UNIT_BYTES: usize = 4_096;
-/// How long a statement that waits does not look whether it is to stop.
+/// Interval between interrupt checks while a statement sleeps.
 const WAIT: Duration = Duration::from_millis(20);
 /// No deadline.
 const NEVER: u64 = u64::MAX;
 
-/// Why a statement is to stop.
+/// The cause of an interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
     /// A cancel request.
@@ -50,19 +50,20 @@ pub enum Reason {
     Shutdown = 3,
 }
 
-/// What a statement's task runs in: a clock, and other tasks beside it.
+/// The clock and scheduler that a statement runs on.
 pub trait World: Send + Sync {
     /// Time since an arbitrary start; never goes back.
     fn monotonic(&self) -> Duration;
-    /// The calling task cannot give way for a while yet: the others of its thread go on elsewhere, if they can.
+    /// Moves this thread's other tasks elsewhere, if possible, because the caller cannot yield
+    /// soon.
     fn hand_over(&self);
     /// Completes after a time.
     fn sleep(&self, time: Duration) -> BoxFuture<'static, ()>;
-    /// Completes when the other tasks of the caller's thread that can go on have been polled.
+    /// Yields until the thread's other runnable tasks have been polled.
     fn give_way(&self) -> BoxFuture<'static, ()>;
 }
 
-/// What stops a session's statement. Clones share it.
+/// A session's cancellation and work-counting state. Clones share it.
 #[derive(Clone)]
 pub struct Interrupt(Arc<Inner>);
 
@@ -70,29 +71,29 @@ struct Inner {
     /// A [`Reason`], or zero.
     reason: AtomicU8,
     committing: AtomicBool,
-    /// Work since the last time that others went first.
+    /// Work units since the last yield.
     work: AtomicU32,
     /// Microseconds of the monotonic clock.
     deadline: AtomicU64,
-    /// Work before that.
+    /// Work units before the last yield.
     past: AtomicU64,
-    /// All work that may be done, where there is no world.
+    /// Total work budget, enforced only if `world` is `None`.
     bound: u64,
     world: Option<Box<dyn World>>,
 }
 
 impl Interrupt {
-    /// Of a session.
+    /// Creates the state for a session.
     pub fn new(world: impl World + 'static) -> Self {
         Self::make(u64::MAX, Some(Box::new(world)))
     }
 
-    /// For work that nobody asks to stop, of no more than so many units: beyond, it fails with 54000.
+    /// Creates a standalone work budget. Exceeding `units` fails with 54000.
     pub fn bounded(units: u32) -> Self {
         Self::make(u64::from(units), None)
     }
 
-    /// For work that is short whatever it is given.
+    /// Returns a shared instance for work that is short for any input.
     pub(crate) fn none() -> &'static Interrupt {
         static NONE: LazyLock<Interrupt> = LazyLock::new(|| Interrupt::bounded(u32::MAX));
         &NONE
@@ -110,18 +111,18 @@ impl Interrupt {
         }))
     }
 
-    /// Asks the statement to stop. The first reason stays.
+    /// Interrupts the statement. The first reason wins.
     pub fn raise(&self, reason: Reason) {
         let order = Ordering::Relaxed;
         let _ = self.0.reason.compare_exchange(0, reason as u8, order, order);
     }
 
-    /// Takes back what was asked: of a statement that has ended.
+    /// Clears the interrupt after a statement has ended.
     pub fn clear(&self) {
         self.0.reason.store(0, Ordering::Relaxed);
     }
 
-    /// A commit begins; it ends when what is returned is dropped.
+    /// Marks a commit as in progress until the returned guard is dropped.
     pub fn commits(&self) -> Commits {
         self.0.committing.store(true, Ordering::Relaxed);
         Commits(self.clone())
@@ -132,19 +133,19 @@ impl Interrupt {
         self.0.committing.load(Ordering::Relaxed)
     }
 
-    /// From now on the statement may take so long; none is no bound.
+    /// Sets the statement timeout, measured from now. `None` disables it.
     pub fn set_timeout(&self, timeout: Option<Duration>) {
         let deadline = match (timeout, &self.0.world) {
             (Some(timeout), Some(world)) => micros(world.monotonic().saturating_add(timeout)),
             _ => NEVER,
         };
         self.0.deadline.store(deadline, Ordering::Relaxed);
-        // The deadline of a statement before means nothing any more.
+        // Discard a timeout left over from an earlier statement.
         let order = Ordering::Relaxed;
         let _ = self.0.reason.compare_exchange(Reason::Timeout as u8, 0, order, order);
     }
 
-    /// The error of a statement that was asked to stop.
+    /// Fails if the statement was interrupted.
     pub fn check(&self) -> SqlResult<()> {
         match self.0.reason.load(Ordering::Relaxed) {
             0 => Ok(()),
@@ -163,7 +164,7 @@ impl Interrupt {
         if before / LOOK == after / LOOK { Ok(()) } else { self.look(after) }
     }
 
-    /// Counts a simple pass over so many bytes.
+    /// Reports the work of a simple scan over `bytes` bytes.
     #[inline]
     pub fn spend_bytes(&self, bytes: usize) -> SqlResult<()> {
         self.spend(u32::try_from(bytes / UNIT_BYTES).unwrap_or(u32::MAX / 2))
@@ -190,19 +191,19 @@ impl Interrupt {
         Ok(())
     }
 
-    /// True iff all the work has been done that may be.
+    /// True if the work budget is exhausted.
     pub fn is_spent(&self) -> bool {
         let work = u64::from(self.0.work.load(Ordering::Relaxed));
         self.0.past.load(Ordering::Relaxed).saturating_add(work) > self.0.bound
     }
 
-    /// True iff others should go first.
+    /// True if the task should yield.
     #[inline]
     pub fn is_due(&self) -> bool {
         self.0.work.load(Ordering::Relaxed) >= SLICE
     }
 
-    /// Lets others go first.
+    /// Yields to other tasks, then checks for an interrupt.
     pub async fn give_way(&self) -> SqlResult<()> {
         let work = self.0.work.swap(0, Ordering::Relaxed);
         self.0.past.fetch_add(u64::from(work), Ordering::Relaxed);
@@ -214,7 +215,7 @@ impl Interrupt {
 }
 
 impl Interrupt {
-    /// Waits for so long, or until the statement is asked to stop.
+    /// Sleeps for `time`, or until the statement is interrupted.
     pub async fn wait(&self, time: Duration) -> SqlResult<()> {
         let Some(world) = &self.0.world else { return Ok(()) };
         let until = world.monotonic().saturating_add(time);
@@ -230,7 +231,7 @@ impl Interrupt {
     }
 }
 
-/// A commit that is under way.
+/// Guard for a commit in progress.
 #[must_use]
 pub struct Commits(Interrupt);
 

@@ -1,7 +1,7 @@
-//! Values, and what everything that works on them shares: types, errors, and the bounds of a statement's memory, work
-//! and stack.
+//! SQL values, types and errors, and the limits on a statement's memory, work and stack.
 //!
-//! Knows nothing of functions, catalogs, plans, transactions or the network. The modules stand in reading order.
+//! This crate is independent of functions, catalogs, plans, transactions and the network. The
+//! modules are listed in reading order.
 
 pub mod error;
 pub mod identifier;

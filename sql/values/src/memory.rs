@@ -1,22 +1,21 @@
-//! The memory of statements: what is held is counted before it is there, and given back when it is gone.
+//! Memory accounting for statements. Memory is reserved before allocation and released when freed.
 //!
 //! ```text
-//!  Memory (the node's statements) ─▶ Pool (one statement) ┬▶ Reservation: rows that an operator keeps, a batch
-//!                                                         └▶ scratch: values of the row that is being computed
+//!  Memory (node) ─▶ Pool (statement) ┬▶ Reservation: rows or a batch that an operator holds
+//!                                    └▶ scratch: values of the current row
 //! ```
 //!
-//! - M1. Whatever grows with data or with arguments is counted: rows that are kept, values as they are made. What does
-//!   not fit fails with 53200 and a hint; nothing spills to disk (not built).
-//! - M2. Values are counted by the function that makes them, before it does, as *scratch*; whoever keeps a value reserves
-//!   for it, and the scratch of a row goes back to what it was before the row (see [`Pool::scratch`]).
-//! - M3. A statement takes from the node in pieces of [`GRANT_BYTES`], and nothing for its first [`FREE_BYTES`]: a point
-//!   read asks nobody.
+//! - M1. Everything that grows with data or arguments is accounted for: retained rows and computed
+//!   values. Exceeding a limit fails with 53200 and a hint. Spilling to disk is not implemented.
+//! - M2. A function charges a value as *scratch* before creating it. An operator that retains the
+//!   value reserves memory for it. After each row, scratch returns to its previous level (see
+//!   [`Pool::scratch`]).
+//! - M3. A statement takes node memory in multiples of [`GRANT_BYTES`], and none while it stays
+//!   within [`FREE_BYTES`], so point reads never touch the shared counter.
+//! - M4. Syntax trees are charged by token count (`parse`) to the node only, not to `work_mem`.
 //!
-//! - M4. The trees of a text count in the node's memory alone, by their tokens (`parse`): nobody chooses their size by
-//!   `work_mem`.
-//!
-//! Not counted: allocators' overhead, plans that are kept (they have a bound of their own), the buffers of connections, and
-//! what a transaction has buffered.
+//! Not counted: allocator overhead, cached plans (which have their own limit), connection buffers
+//! and transaction buffers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -24,19 +23,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::Datum;
 
-/// Bytes that a statement may hold unless `work_mem` says otherwise.
+/// Default memory limit per statement (`work_mem`).
 pub const DEFAULT_STATEMENT_BYTES: usize = 64 << 20;
-/// Bytes that the statements of a node may hold unless the operator says otherwise.
+/// Default memory limit for all statements on a node.
 pub const DEFAULT_NODE_BYTES: usize = 1 << 30;
 
-/// What a statement holds without asking the node.
+/// Bytes that a statement may use without charging the node.
 const FREE_BYTES: usize = 256 << 10;
-/// What it takes from the node at a time.
+/// Granularity of grants from the node.
 const GRANT_BYTES: usize = 1 << 20;
-/// Values below are not worth counting one by one.
+/// Smaller values are not accounted for individually.
 pub const SMALL_BYTES: usize = 1 << 10;
 
-/// What the statements of a node hold together. Clones share it.
+/// The memory budget for all statements on a node. Clones share it.
 #[derive(Clone)]
 pub struct Memory(Arc<Node>);
 
@@ -46,7 +45,7 @@ struct Node {
 }
 
 impl Memory {
-    /// So many bytes for the statements of a node.
+    /// Creates a budget of `limit` bytes.
     pub fn new(limit: usize) -> Self {
         Memory(Arc::new(Node { used: AtomicUsize::new(0), limit }))
     }
@@ -56,7 +55,7 @@ impl Memory {
         self.0.used.load(Ordering::Relaxed)
     }
 
-    /// A statement's part, of so many bytes at most.
+    /// Creates a statement's pool, limited to `limit` bytes.
     pub fn statement(&self, limit: usize) -> Pool {
         Pool::make(limit, Some(self.clone()))
     }
@@ -78,23 +77,23 @@ impl Memory {
     }
 }
 
-/// The bytes that a statement holds. Clones share it.
+/// One statement's memory budget. Clones share it.
 #[derive(Clone)]
 pub struct Pool(Arc<Statement>);
 
 struct Statement {
-    /// By reservations.
+    /// Bytes held by reservations.
     held: AtomicUsize,
-    /// By values that are being computed.
+    /// Bytes held by values being computed.
     scratch: AtomicUsize,
-    /// Taken from the node.
+    /// Bytes granted by the node.
     granted: AtomicUsize,
     limit: usize,
     node: Option<Memory>,
 }
 
 impl Pool {
-    /// Of a statement that shares with nobody.
+    /// Creates a pool without a node budget.
     pub fn new(limit: usize) -> Self {
         Self::make(limit, None)
     }
@@ -109,27 +108,27 @@ impl Pool {
         }))
     }
 
-    /// Nothing yet, to be grown.
+    /// Creates an empty reservation.
     pub fn reserve(&self) -> Reservation {
         Reservation { pool: self.clone(), held: 0 }
     }
 
-    /// What the statement may hold.
+    /// Returns the statement's limit in bytes.
     pub fn limit(&self) -> usize {
         self.0.limit
     }
 
-    /// What values hold that are being computed.
+    /// Returns the bytes held by values being computed.
     pub fn scratch(&self) -> usize {
         self.0.scratch.load(Ordering::Relaxed)
     }
 
-    /// Values have gone: what is left of them.
+    /// Resets the scratch count after temporary values are freed.
     pub fn set_scratch(&self, bytes: usize) {
         self.0.scratch.store(bytes, Ordering::Relaxed);
     }
 
-    /// Counts a value that is about to be made.
+    /// Charges a value that is about to be created.
     pub fn add_scratch(&self, bytes: usize) -> SqlResult<()> {
         let scratch = self.scratch().saturating_add(bytes);
         self.fits(self.0.held.load(Ordering::Relaxed).saturating_add(scratch))?;
@@ -178,7 +177,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Takes more, or says that the statement is too large and takes nothing.
+    /// Reserves more bytes, or fails without reserving any.
     pub fn grow(&mut self, bytes: usize) -> SqlResult<()> {
         let statement = &*self.pool.0;
         let held = statement.held.load(Ordering::Relaxed).saturating_add(bytes);
@@ -188,24 +187,24 @@ impl Reservation {
         Ok(())
     }
 
-    /// Takes what a row needs.
+    /// Reserves memory for a row.
     pub fn grow_row(&mut self, row: &[Datum]) -> SqlResult<()> {
         self.grow(row_bytes(row))
     }
 
-    /// What it holds.
+    /// Returns the reserved bytes.
     pub fn bytes(&self) -> usize {
         self.held
     }
 
-    /// Gives some back.
+    /// Releases up to `bytes` bytes.
     pub fn shrink(&mut self, bytes: usize) {
         let bytes = bytes.min(self.held);
         self.pool.0.held.fetch_sub(bytes, Ordering::Relaxed);
         self.held -= bytes;
     }
 
-    /// Takes or gives back what lies between two sizes of the same thing.
+    /// Adjusts the reservation for an object whose size changed.
     pub fn resize(&mut self, from: usize, to: usize) -> SqlResult<()> {
         if to > from {
             return self.grow(to - from);
@@ -214,7 +213,7 @@ impl Reservation {
         Ok(())
     }
 
-    /// Gives everything back.
+    /// Releases all reserved bytes.
     pub fn clear(&mut self) {
         self.shrink(self.held);
     }
@@ -226,17 +225,17 @@ impl Drop for Reservation {
     }
 }
 
-/// About the bytes of a row.
+/// Estimates a row's size in bytes.
 pub fn row_bytes(row: &[Datum]) -> usize {
     size_of::<Vec<Datum>>() + row.iter().map(datum_bytes).sum::<usize>()
 }
 
-/// About the bytes of a value.
+/// Estimates a value's size in bytes.
 pub fn datum_bytes(datum: &Datum) -> usize {
     size_of::<Datum>() + heap_bytes(datum)
 }
 
-/// About the bytes of a value beside its own place.
+/// Estimates a value's heap size, excluding the `Datum` itself.
 pub fn heap_bytes(datum: &Datum) -> usize {
     match datum {
         Datum::Text(text) => text.len() + 16,

@@ -1,19 +1,21 @@
-//! Room on the stack. What a client writes decides how deep our recursions go, so none may rely on the stack that a
-//! thread happens to have: one that overflows ends the process, and with it every other session.
+//! Stack overflow protection. Client input determines recursion depth, and an overflow kills the
+//! process with all its sessions, so recursion must not rely on the thread's stack size.
 //!
-//! - S1. How deep anything can be is bounded before there is anything: the parser counts nesting and chains of
-//!   operators in the tokens, and the binder counts levels. Beyond a bound the statement gets 54001, as PostgreSQL's
-//!   does beyond `max_stack_depth`.
-//! - S2. A recursion of ours takes each of its levels through [`grow_stack`], which goes on in a new piece of stack when
-//!   less than [`RED`] is left. This holds for futures too: one that polls its own kind is a [`GrowStack`].
-//! - S3. What the compiler or a library writes cannot do that: clones, comparisons and drops of trees, and sqlparser's
-//!   spans. They get the whole of their room before they begin: [`RED`] is what they need for the deepest tree that
-//!   S1 admits. So trees are owned by what drops them through [`grow_stack`]: [`Tree`] and `Plan`.
+//! - S1. Depth is limited before a tree is built: the parser counts nesting and operator chains in
+//!   the tokens, and the binder counts levels. Exceeding a limit fails with 54001, as with
+//!   PostgreSQL's `max_stack_depth`.
+//! - S2. Each level of a recursion goes through [`grow_stack`], which switches to a new stack
+//!   segment when less than [`RED`] remains. Recursive futures use [`GrowStack`].
+//! - S3. Derived and library code (clones, comparisons and drops of trees, and sqlparser's spans)
+//!   cannot grow the stack, so it gets all it needs up front: [`RED`] covers the deepest tree that
+//!   S1 allows. Trees are therefore owned by [`Tree`] or `Plan`, which drop them through
+//!   [`grow_stack`].
 //!
-//! HAZARD: a new bound in S1, or a much larger `Expr` or `Node`, moves what S3 needs. Tests of the parser and of the
-//! plans build the deepest trees and do with them what S3 names.
+//! HAZARD: changing a limit in S1, or greatly enlarging `Expr` or `Node`, changes the space that S3
+//! needs. Parser and plan tests run those operations on the deepest trees.
 //!
-//! The pieces are reserved, not used: only touched pages cost memory, and a piece goes back when its call ends.
+//! Segments reserve only address space. Only touched pages use memory, and a segment is freed when
+//! its call returns.
 
 use std::fmt;
 use std::future::Future;
@@ -23,29 +25,29 @@ use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 
-/// Frames of a build without optimization are several times as large.
+/// Scale factor for the larger stack frames of debug builds.
 const FRAMES: usize = if cfg!(debug_assertions) { 4 } else { 1 };
 
-/// Bytes of stack that are left wherever [`grow_stack`] runs something.
+/// Minimum free stack that [`grow_stack`] guarantees, in bytes.
 pub const RED: usize = FRAMES * (32 << 20);
 
-/// Bytes of a new piece of stack.
+/// Size of a new stack segment.
 pub const PIECE: usize = 2 * RED;
 
-/// The stack of a thread on which statements seldom need a new piece.
+/// A thread stack size at which statements rarely need a new segment.
 pub const THREAD: usize = RED + (8 << 20);
 
-/// Runs with at least [`RED`] bytes of stack, whatever the caller's thread has left.
+/// Calls `run` with at least [`RED`] bytes of free stack.
 #[inline]
 pub fn grow_stack<T>(run: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(RED, PIECE, run)
 }
 
-/// A syntax tree, cloned and dropped with room.
+/// A syntax tree that grows the stack before it is cloned or dropped.
 pub struct Tree<T>(Option<Box<T>>);
 
 impl<T> Tree<T> {
-    /// Owns a tree.
+    /// Wraps a tree.
     pub fn new(tree: T) -> Self {
         Tree(Some(Box::new(tree)))
     }
@@ -78,11 +80,11 @@ impl<T> Drop for Tree<T> {
     }
 }
 
-/// A future that polls others of its kind, polled and dropped with room.
+/// A recursive future that grows the stack before it is polled or dropped.
 pub struct GrowStack<'f, T>(Option<BoxFuture<'f, T>>);
 
 impl<'f, T> GrowStack<'f, T> {
-    /// Makes it one.
+    /// Wraps a future.
     pub fn new(future: impl Future<Output = T> + Send + 'f) -> Self {
         GrowStack(Some(Box::pin(future)))
     }

@@ -1,4 +1,4 @@
-//! Databases: each has schemas, names and keys of its own. Roles, and the ids of all that there is, are the cluster's.
+//! Databases. Each has its own schemas, names and key space. Roles and object IDs are cluster-wide.
 
 use super::TableId;
 use super::rights::BOOTSTRAP_ROLE;
@@ -8,7 +8,7 @@ use super::rights::BOOTSTRAP_ROLE;
 pub struct DatabaseId(pub u32);
 
 impl DatabaseId {
-    /// The one that a cluster begins with. It is neither dropped nor renamed, so nothing has to be read to get into it.
+    /// The initial database. It cannot be dropped or renamed, so connecting needs no catalog read.
     pub const FIRST: DatabaseId = DatabaseId(5);
 }
 
@@ -18,24 +18,24 @@ impl Default for DatabaseId {
     }
 }
 
-/// What the first database is called.
+/// The name of the initial database.
 pub const FIRST_NAME: &str = "defaultdb";
 
-/// The database that PostgreSQL's tools connect to when they have no other. It is there until somebody drops it.
+/// The default database of PostgreSQL's tools. It can be dropped.
 pub const MAINTENANCE: (DatabaseId, &str) = (DatabaseId(6), "postgres");
 
-/// What new databases may be copies of. Nobody gets into them, so they stay empty.
+/// The template databases. They accept no connections, so they stay empty.
 pub const TEMPLATES: [(DatabaseId, &str); 2] =
     [(DatabaseId(1), "template1"), (DatabaseId(4), "template0")];
 
 /// A database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Database {
-    /// Its id.
+    /// The database ID.
     pub id: DatabaseId,
-    /// Its name.
+    /// The database name.
     pub name: String,
-    /// Whose it is as long as the roles' descriptor says nothing of it ([`super::roles::Roles::of`]).
+    /// The owner, unless the roles descriptor overrides it ([`super::roles::Roles::of`]).
     pub first_owner: u32,
     /// ALLOW_CONNECTIONS.
     pub allows_connections: bool,
@@ -44,7 +44,7 @@ pub struct Database {
 }
 
 impl Database {
-    /// One of the first role's that everybody may connect to.
+    /// Creates a database that the bootstrap role owns and that accepts connections.
     pub fn new(id: DatabaseId, name: &str) -> Self {
         Database {
             id,
@@ -55,23 +55,23 @@ impl Database {
         }
     }
 
-    /// It is as every cluster has it, and stays so: the first one, or a template.
+    /// Returns whether this is the initial database or a built-in template, which cannot change.
     pub fn is_fixed(&self) -> bool {
         self.id == DatabaseId::FIRST || TEMPLATES.iter().any(|(id, _)| *id == self.id)
     }
 }
 
-/// All that says where a table's keys are.
+/// The IDs that determine a table's key prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TablePlace {
-    /// Its database.
+    /// The database ID.
     pub database: DatabaseId,
-    /// Its id.
+    /// The table ID.
     pub id: TableId,
 }
 
 impl DatabaseId {
-    /// The place of one of its tables.
+    /// Returns the location of a table in this database.
     pub fn place(self, id: TableId) -> TablePlace {
         TablePlace { database: self, id }
     }

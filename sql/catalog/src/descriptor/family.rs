@@ -1,8 +1,9 @@
-//! Tables that belong together. A table that is partitioned has no rows itself: each lies in the partition whose bound
-//! holds its key. A table that others inherit from has rows of its own, and shows theirs.
+//! Partitioning and inheritance. A partitioned table stores no rows: each row is in the partition
+//! whose bound contains its key. An inheritance parent stores rows and also exposes its children's.
 //!
-//! - F1. The parent says which children it has and what they hold; a child only whose child it is. Both change together.
-//! - F2. Partitions are in the order of their bounds, the default one last. No row belongs to two.
+//! - F1. A parent records its children and their bounds; a child records only its parents. Both
+//!   descriptors change together.
+//! - F2. Partitions are sorted by bound, with the default last, and do not overlap.
 
 use std::cmp::Ordering;
 
@@ -10,12 +11,12 @@ use sql_values::types::{Datum, SqlType, partition_hash};
 
 use super::{ColumnId, TableId};
 
-/// How a table is related to others.
+/// A table's inheritance and partitioning relationships.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Family {
     /// The tables that it inherits from, in the order in which they were named. A partition has one.
     pub parents: Vec<TableId>,
-    /// It is a partition of its parent.
+    /// True if the table is a partition.
     pub is_partition: bool,
     /// The tables that inherit from it; if it is partitioned, its partitions.
     pub children: Vec<Child>,
@@ -23,37 +24,37 @@ pub struct Family {
     pub partitioning: Option<Partitioning>,
 }
 
-/// A table below another.
+/// A partition or inheritance child.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Child {
     /// The table.
     pub table: TableId,
-    /// What a partition holds; none of a table that inherits.
+    /// The partition bound, or `None` for an inheritance child.
     pub bound: Option<Bound>,
 }
 
-/// How rows are divided.
+/// A partitioning scheme.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Partitioning {
-    /// By what bounds.
+    /// The partitioning method.
     pub strategy: Strategy,
-    /// The key, of one part at least.
+    /// The partition key, never empty.
     pub key: Vec<KeyPart>,
 }
 
-/// What kind of bounds partitions have.
+/// A partitioning method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
-    /// Keys from one to another.
+    /// PARTITION BY RANGE.
     Range,
-    /// Some values.
+    /// PARTITION BY LIST.
     List,
-    /// Keys whose hash has a remainder.
+    /// PARTITION BY HASH.
     Hash,
 }
 
 impl Strategy {
-    /// As `pg_partitioned_table` has it.
+    /// Returns the code used in `pg_partitioned_table`.
     pub fn letter(self) -> char {
         match self {
             Strategy::Range => 'r',
@@ -62,7 +63,7 @@ impl Strategy {
         }
     }
 
-    /// As SQL has it.
+    /// Returns the SQL keyword.
     pub fn keyword(self) -> &'static str {
         match self {
             Strategy::Range => "RANGE",
@@ -75,31 +76,31 @@ impl Strategy {
 /// A part of a partition key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyPart {
-    /// What it is.
+    /// The column or expression.
     pub of: KeyOf,
-    /// Its type.
+    /// The value type.
     pub ty: SqlType,
 }
 
-/// What a part of a partition key is.
+/// The source of a partition key part.
 #[derive(Clone, Debug, PartialEq)]
 pub enum KeyOf {
     /// A column.
     Column(ColumnId),
-    /// An expression over columns, as text that parses and binds again.
+    /// An expression over columns, as bound SQL.
     Expression(String),
 }
 
 /// Which keys a partition holds.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Bound {
-    /// All that no other does.
+    /// All keys outside the other partitions.
     Default,
-    /// These, of which one may be NULL.
+    /// The listed values, which may include NULL.
     List(Vec<Datum>),
-    /// From one (included) to another (not included).
+    /// An inclusive lower bound and an exclusive upper bound.
     Range(Vec<Edge>, Vec<Edge>),
-    /// Those whose hash, divided by the modulus, leaves the remainder.
+    /// Keys whose hash modulo `modulus` equals `remainder`.
     Hash {
         /// Greater than zero.
         modulus: u32,
@@ -108,19 +109,19 @@ pub enum Bound {
     },
 }
 
-/// A part of a range's end.
+/// One component of a range bound.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Edge {
     /// MINVALUE: before all values.
     Least,
     /// A value.
     Value(Datum),
-    /// MAXVALUE: behind all values.
+    /// MAXVALUE: after all values.
     Greatest,
 }
 
-/// What is asked of a partition key: its first parts have these values, the next one lies between bounds. The second of a
-/// bound says whether it is included.
+/// A query's constraint on the partition key: an equality prefix, then bounds on the next part. A
+/// bound's flag is true if it is inclusive.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Asked {
     /// Values of the first parts.
@@ -132,7 +133,7 @@ pub struct Asked {
 }
 
 impl Edge {
-    /// Where a value lies, seen from this end.
+    /// Compares `value` with this bound component.
     fn of_value(&self, value: &Datum, ty: SqlType) -> Ordering {
         match self {
             Edge::Least => Ordering::Greater,
@@ -156,7 +157,7 @@ impl Partitioning {
         self.key.iter().map(|part| part.ty)
     }
 
-    /// The order of two ends of ranges. What stands behind an infinite part does not count.
+    /// Compares two range bounds, ignoring components after an infinite one.
     pub fn compare_edges(&self, a: &[Edge], b: &[Edge]) -> Ordering {
         for ((a, b), ty) in a.iter().zip(b).zip(self.types()) {
             let order = a.compare(b, ty);
@@ -167,14 +168,15 @@ impl Partitioning {
         Ordering::Equal
     }
 
-    /// Where a key without NULLs lies, seen from the end of a range.
+    /// Compares a key without NULLs with a range bound.
     fn beside_edge(&self, key: &[Datum], edge: &[Edge]) -> Ordering {
         let parts = key.iter().zip(edge).zip(self.types());
         let mut orders = parts.map(|((value, edge), ty)| edge.of_value(value, ty));
         orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
     }
 
-    /// The bound holds the key. Of the default one that depends on the others.
+    /// Returns whether `bound` contains `key`. False for the default bound, which depends on its
+    /// siblings.
     fn holds(&self, bound: &Bound, key: &[Datum]) -> bool {
         match bound {
             Bound::Default => false,
@@ -198,7 +200,7 @@ impl Partitioning {
         }
     }
 
-    /// The order in which partitions stand (F2).
+    /// Compares bounds in partition order, with the default last (F2).
     pub fn order(&self, a: &Bound, b: &Bound) -> Ordering {
         let least = |values: &[Datum], ty: SqlType| -> Option<Datum> {
             let values = values.iter().filter(|value| !value.is_null());
@@ -224,7 +226,7 @@ impl Partitioning {
         }
     }
 
-    /// Some key may belong to both; of lists the value that does.
+    /// Returns whether two bounds can contain the same key.
     pub fn overlap(&self, a: &Bound, b: &Bound) -> bool {
         match (a, b) {
             (Bound::Default, Bound::Default) => true,
@@ -238,7 +240,7 @@ impl Partitioning {
                 Bound::Hash { modulus: a, remainder: rest },
                 Bound::Hash { modulus: b, remainder: other },
             ) => {
-                // One of the two divides the other.
+                // One modulus divides the other.
                 let least = (*a).min(*b).max(1);
                 rest % least == other % least
             }
@@ -246,7 +248,7 @@ impl Partitioning {
         }
     }
 
-    /// The bound may hold a key that is asked for.
+    /// Returns whether `bound` may contain a key that satisfies `asked`.
     fn may_hold(&self, bound: &Bound, asked: &Asked) -> bool {
         if asked.equal.iter().any(Datum::is_null) {
             return false;
@@ -275,7 +277,7 @@ impl Partitioning {
             Bound::Range(from, to) => {
                 let next = asked.equal.len();
                 let ty = self.key.get(next).map_or(SqlType::Unknown, |part| part.ty);
-                // Behind the end of the range, or at it: there is nothing there.
+                // Keys at or above the upper bound are outside the partition.
                 let before = match self.beside_edge(&asked.equal, &to[..next]) {
                     Ordering::Less => true,
                     Ordering::Greater => false,
@@ -307,12 +309,13 @@ impl Partitioning {
 }
 
 impl Family {
-    /// The partition that a key belongs to, by its place among the children.
+    /// Returns the position in `children` of the partition for `key`.
     pub fn place(&self, key: &[Datum]) -> Option<usize> {
         let partitioning = self.partitioning.as_ref()?;
         let default = self.children.iter().rposition(|c| c.bound == Some(Bound::Default));
         if partitioning.strategy == Strategy::Range && !key.iter().any(Datum::is_null) {
-            // They are in order, so the last that begins before the key is the only one that may hold it.
+            // Partitions are sorted, so only the last one starting at or before the key can contain
+            // it.
             let begins = |child: &Child| match &child.bound {
                 Some(Bound::Range(from, _)) => partitioning.beside_edge(key, from).is_ge(),
                 _ => false,
@@ -330,7 +333,7 @@ impl Family {
         self.children.iter().position(holds).or(default)
     }
 
-    /// Whether the partition at a place may have rows with a key that is asked for.
+    /// Returns whether partition `at` may have rows that satisfy `asked`.
     pub fn may_have(&self, at: usize, asked: &Asked) -> bool {
         let (Some(partitioning), Some(child)) = (&self.partitioning, self.children.get(at)) else {
             return true;

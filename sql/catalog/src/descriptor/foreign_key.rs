@@ -1,68 +1,69 @@
-//! Foreign keys: each is part of the table whose rows refer, and known to the table that they refer to. Whoever writes either
-//! sees by its descriptor alone what has to be looked at.
+//! Foreign keys. Both the referencing and the referenced table record each key, so a writer finds
+//! the required checks in its own table's descriptor.
 
 use super::{ColumnId, Deferral, TableId};
 
-/// A foreign key, as the referring table has it.
+/// A foreign key, as stored in the referencing table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignKeyDescriptor {
     /// Its oid in `pg_constraint`.
     pub oid: u32,
-    /// Its name.
+    /// The constraint name.
     pub name: String,
-    /// The columns that refer.
+    /// The referencing columns.
     pub columns: Vec<ColumnId>,
-    /// The table that they refer to.
+    /// The referenced table.
     pub target: TableId,
-    /// Its columns, in the order of `columns`.
+    /// The referenced columns, in the order of `columns`.
     pub target_columns: Vec<ColumnId>,
-    /// The oid of the unique index there that makes them a key.
+    /// The OID of the unique index on the referenced columns.
     pub target_index: u32,
     /// MATCH FULL: either all columns are NULL or none.
     pub match_full: bool,
-    /// What happens to rows whose target is deleted.
+    /// The ON DELETE action.
     pub on_delete: ReferentialAction,
     /// The columns that `on_delete` sets, if not all of them.
     pub set_columns: Vec<ColumnId>,
-    /// What happens to rows whose target gets another key.
+    /// The ON UPDATE action.
     pub on_update: ReferentialAction,
     /// When it is checked.
     pub deferral: Deferral,
-    /// Rows of before it satisfy it too.
+    /// True if existing rows have been validated.
     pub validated: bool,
-    /// Of a partition: the oid of the foreign key that it is a part of. Those that are referred to know that one alone.
+    /// On a partition, the OID of the parent foreign key. Referenced tables record only the parent
+    /// key.
     pub parent: Option<u32>,
 }
 
-/// A foreign key, as the table has it that is referred to.
+/// A foreign key, as stored in the referenced table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReferenceDescriptor {
     /// The foreign key's oid.
     pub oid: u32,
-    /// The table whose rows refer.
+    /// The referencing table.
     pub table: TableId,
-    /// The columns here that they refer to, in the order of the foreign key.
+    /// The referenced columns, in foreign key order.
     pub columns: Vec<ColumnId>,
 }
 
-/// What happens to rows that refer to a key that goes.
+/// The action taken when a referenced key is deleted or updated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ReferentialAction {
-    /// It is an error, unless the key is there again when the constraint is checked.
+    /// Fail, unless the key exists again when the constraint is checked.
     #[default]
     NoAction,
-    /// It is an error.
+    /// Fail.
     Restrict,
-    /// They go too, or follow the new key.
+    /// Delete or update the referencing rows.
     Cascade,
-    /// They refer to nothing any more.
+    /// Set the referencing columns to NULL.
     SetNull,
-    /// They refer to the columns' defaults.
+    /// Set the referencing columns to their defaults.
     SetDefault,
 }
 
 impl ReferentialAction {
-    /// As `pg_constraint` has it.
+    /// Returns the code used in `pg_constraint`.
     pub fn letter(self) -> char {
         match self {
             ReferentialAction::NoAction => 'a',
@@ -73,7 +74,7 @@ impl ReferentialAction {
         }
     }
 
-    /// As SQL has it.
+    /// Returns the SQL keyword.
     pub fn keyword(self) -> &'static str {
         match self {
             ReferentialAction::NoAction => "NO ACTION",

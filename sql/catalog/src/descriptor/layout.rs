@@ -1,5 +1,4 @@
-//! How a table's rows lie where that is not simply as its columns say: what changes of types have left, and the form that the
-//! table is on its way to.
+//! Physical row layout: the effects of past type changes, and the state of an online schema change.
 
 use std::borrow::Cow;
 
@@ -7,70 +6,72 @@ use sql_values::types::Datum;
 
 use super::ColumnId;
 
-/// The column in which a row has the [`Transition::mark`].
+/// The column that stores [`Transition::mark`].
 pub const MARK: ColumnId = ColumnId(0);
 
-/// What the names of carriers begin with. No client can say it, so only texts of the catalog's own making read them.
+/// The name prefix of shadow columns. Clients cannot send it, so only catalog-generated SQL can
+/// reference them.
 pub const CARRIER_SIGN: char = '\0';
 
-/// What has to be known beside a table's columns to read and write its rows.
+/// Metadata needed, besides the column list, to read and write rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
-    /// Columns that rows have under other numbers than their own: those of their carriers.
+    /// Maps a column ID to the ID of the former shadow column under which rows store it.
     pub moved: Vec<(ColumnId, ColumnId)>,
-    /// Rows may have integers of narrower types than their columns are now.
+    /// Rows may store integers narrower than their columns' current types.
     pub is_widened: bool,
-    /// Nothing else of the table changes while there is one.
+    /// The online schema change in progress. It blocks other changes to the descriptor.
     pub transition: Option<Box<Transition>>,
 }
 
-/// What writers do for a table's next form, while a job does the same for the rows of before (`sql::ddl::transition`). All indexes that are
-/// being built are of that form.
+/// The extra state that writers maintain for the new schema while a job backfills existing rows
+/// (`sql::ddl::transition`). All indexes being built belong to the new schema.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Transition {
-    /// Hidden columns that are generated, in the order in which they are: what rows will have and do not have yet.
+    /// Shadow columns that hold the new values, in evaluation order.
     pub carriers: Vec<Carrier>,
-    /// A row has its carriers, and its entries in all indexes that are being built, iff its last column, [`MARK`], has this. None: no row has
-    /// to be written for the next form.
+    /// A row has its shadow values and all new index entries iff its last column, [`MARK`], holds
+    /// this value. `None` if no row needs rewriting.
     pub mark: Option<i64>,
-    /// The first index that is being built is the next primary one, and the entries of the others tell its keys.
+    /// True if the first index being built is the new primary index, which the others point into.
     pub moves_rows: bool,
-    /// Columns that will take no NULL.
+    /// Columns that will become NOT NULL.
     pub not_null: Vec<ColumnId>,
-    /// Checks that will hold: their names, and their conditions over columns and carriers.
+    /// Pending checks: names, and conditions over regular and shadow columns.
     pub checks: Vec<(String, String)>,
-    /// The oids of those foreign keys of the table that stand for ones that will hold.
+    /// OIDs of the foreign keys that stand in for pending ones.
     pub foreign_keys: Vec<u32>,
-    /// The time zone that carriers are computed in, whoever writes the row.
+    /// The time zone in which all writers compute shadow columns.
     pub time_zone: String,
-    /// The table's next column number before it had carriers.
+    /// The table's next column ID before shadow columns were added.
     pub next_column: u16,
 }
 
-/// A hidden column with the values that another will have. One with a default gets that once, and keeps it.
+/// A shadow column: a hidden column holding another column's future values. Its default, if any, is
+/// evaluated once per row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Carrier {
-    /// Its number.
+    /// The shadow column's ID.
     pub column: ColumnId,
-    /// What errors call it.
+    /// The name used in error messages.
     pub shown: String,
 }
 
 impl Transition {
-    /// True iff nobody has given a row what the next form needs.
+    /// Returns whether the row still needs backfilling.
     pub fn is_due(&self, row: &[Datum]) -> bool {
         self.mark.is_some_and(|mark| row.last() != Some(&Datum::Int8(mark)))
     }
 }
 
 impl Layout {
-    /// The number under which rows have a column.
+    /// Returns the ID under which rows store a column.
     pub fn stored(&self, column: ColumnId) -> ColumnId {
         let moved = self.moved.iter().find(|(own, _)| *own == column);
         moved.map_or(column, |(_, stored)| *stored)
     }
 
-    /// The same of several.
+    /// Applies `stored` to each column.
     pub fn all_stored<'c>(&self, columns: &'c [ColumnId]) -> Cow<'c, [ColumnId]> {
         match self.moved.is_empty() {
             true => Cow::Borrowed(columns),
@@ -78,7 +79,7 @@ impl Layout {
         }
     }
 
-    /// The carrier that a column is, if it is one.
+    /// Returns the shadow column with this ID, if any.
     pub fn carrier(&self, column: ColumnId) -> Option<&Carrier> {
         self.transition.as_ref()?.carriers.iter().find(|carrier| carrier.column == column)
     }

@@ -1,23 +1,24 @@
-//! What owners let others do, as objects have it.
+//! Object ownership and access control lists (ACLs).
 //!
-//! - R1. Whoever owns an object may do everything to it, and says what others may. What nobody has said anything about has its
-//!   kind's defaults ([`Securable::of_everybody`]).
-//! - R2. A privilege is somebody's from somebody: REVOKE takes back what its own role has given, and what was given on with it.
+//! - R1. The owner controls an object and grants privileges on it. An object without an explicit
+//!   ACL has its kind's defaults ([`Securable::of_everybody`]).
+//! - R2. Each grant records a grantee and a grantor. REVOKE removes the revoking role's grants and
+//!   those that depend on them.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The role that everything belongs to which nobody else has made.
+/// The bootstrap superuser, which owns all objects that no other role created.
 pub const BOOTSTRAP_ROLE: u32 = 10;
 
-/// Who is everybody (PUBLIC).
+/// The PUBLIC pseudo-role.
 pub const EVERYBODY: u32 = 0;
 
 /// Privileges, as a set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Privileges(u32);
 
-/// Each with its letter and its word, in the order in which PostgreSQL shows them.
+/// Each privilege's ACL letter and keyword, in PostgreSQL's display order.
 const NAMES: [(char, &str); 12] = [
     ('a', "INSERT"),
     ('r', "SELECT"),
@@ -34,7 +35,7 @@ const NAMES: [(char, &str); 12] = [
 ];
 
 impl Privileges {
-    /// None.
+    /// The empty set.
     pub const NONE: Privileges = Privileges(0);
     /// INSERT.
     pub const INSERT: Privileges = Privileges(1);
@@ -61,49 +62,49 @@ impl Privileges {
     /// CONNECT.
     pub const CONNECT: Privileges = Privileges(1 << 11);
 
-    /// These and those.
+    /// Returns the union.
     pub const fn and(self, other: Privileges) -> Privileges {
         Privileges(self.0 | other.0)
     }
 
-    /// Those that are in both.
+    /// Returns the intersection.
     pub const fn among(self, other: Privileges) -> Privileges {
         Privileges(self.0 & other.0)
     }
 
-    /// These without those.
+    /// Returns the set difference.
     pub const fn without(self, other: Privileges) -> Privileges {
         Privileges(self.0 & !other.0)
     }
 
-    /// All of those are among these.
+    /// Returns whether `other` is a subset of this set.
     pub const fn has(self, other: Privileges) -> bool {
         self.0 & other.0 == other.0
     }
 
-    /// There are none.
+    /// Returns whether the set is empty.
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// As a number, for whoever stores them.
+    /// Returns the bit mask for storage.
     pub const fn bits(self) -> u32 {
         self.0
     }
 
-    /// Those of a number; bits that mean nothing here are left out.
+    /// Decodes a bit mask, ignoring unknown bits.
     pub fn of_bits(bits: u32) -> Privileges {
         Privileges(bits & ((1 << NAMES.len()) - 1))
     }
 
-    /// The one with this word, in any case.
+    /// Parses a privilege keyword, ignoring case.
     pub fn named(word: &str) -> Option<Privileges> {
         let word = if word.eq_ignore_ascii_case("temp") { "TEMPORARY" } else { word };
         let at = NAMES.iter().position(|(_, known)| known.eq_ignore_ascii_case(word))?;
         Some(Privileges(1 << at))
     }
 
-    /// Each of them with its letter and its word.
+    /// Yields each privilege with its ACL letter and keyword.
     pub fn each(self) -> impl Iterator<Item = (Privileges, char, &'static str)> {
         let all = NAMES.iter().enumerate();
         let one = move |(at, (letter, word)): (usize, &(char, &'static str))| {
@@ -114,12 +115,12 @@ impl Privileges {
     }
 }
 
-/// What privileges are about.
+/// A class of object on which privileges are granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Securable {
     /// A table or a view.
     Table,
-    /// A column of one.
+    /// A table or view column.
     Column,
     /// A sequence.
     Sequence,
@@ -142,7 +143,7 @@ impl Securable {
         Securable::Database,
     ];
 
-    /// All privileges that there are on it.
+    /// Returns all privileges that apply to this class.
     pub const fn all(self) -> Privileges {
         const COLUMN: Privileges = Privileges::SELECT
             .and(Privileges::INSERT)
@@ -165,7 +166,7 @@ impl Securable {
         }
     }
 
-    /// What everybody may as long as nobody has said anything.
+    /// Returns the default privileges of PUBLIC.
     pub const fn of_everybody(self) -> Privileges {
         match self {
             Securable::Routine => Privileges::EXECUTE,
@@ -174,7 +175,7 @@ impl Securable {
         }
     }
 
-    /// What it is called in errors.
+    /// Returns the noun used in error messages.
     pub const fn noun(self) -> &'static str {
         match self {
             Securable::Table => "table",
@@ -187,25 +188,25 @@ impl Securable {
     }
 }
 
-/// What somebody has from somebody.
+/// An ACL entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// Who has it; [`EVERYBODY`] is PUBLIC.
+    /// The receiving role; [`EVERYBODY`] is PUBLIC.
     pub grantee: u32,
-    /// From whom.
+    /// The granting role.
     pub grantor: u32,
-    /// What.
+    /// The granted privileges.
     pub privileges: Privileges,
-    /// Which of these may be given on (WITH GRANT OPTION).
+    /// The subset granted WITH GRANT OPTION.
     pub options: Privileges,
 }
 
-/// Whose an object is, and what others may do with it.
+/// An object's owner and ACL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rights {
     /// The owner.
     pub owner: u32,
-    /// What was said; none if nothing was.
+    /// The explicit ACL, or `None` for the defaults.
     pub grants: Option<Vec<Grant>>,
 }
 
@@ -215,12 +216,12 @@ impl Default for Rights {
     }
 }
 
-/// What was given on, and is in the way of taking it back.
+/// Error: dependent grants prevent a revoke.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GivenOn;
 
 impl Rights {
-    /// What there is if nobody has said anything.
+    /// Returns the default ACL.
     pub fn beginning(owner: u32, kind: Securable) -> Vec<Grant> {
         let grant = |grantee, privileges| Grant {
             grantee,
@@ -230,7 +231,7 @@ impl Rights {
         };
         let everybody = grant(EVERYBODY, kind.of_everybody());
         let own = match kind {
-            // Whoever has the table has them.
+            // Table privileges already cover the columns.
             Securable::Column => Privileges::NONE,
             kind => kind.all(),
         };
@@ -238,12 +239,12 @@ impl Rights {
         all.filter(|grant| !grant.privileges.is_empty()).collect()
     }
 
-    /// All that holds.
+    /// Returns the effective ACL.
     pub fn present(&self, kind: Securable) -> Vec<Grant> {
         self.grants.clone().unwrap_or_else(|| Rights::beginning(self.owner, kind))
     }
 
-    /// Gives privileges; `option`: to be given on.
+    /// Grants privileges, WITH GRANT OPTION if `option` is set.
     pub fn grant(
         &mut self,
         kind: Securable,
@@ -264,7 +265,7 @@ impl Rights {
         self.grants = Some(all);
     }
 
-    /// Takes privileges back, or only the right to give them on; with all that was given on by that if `cascade`.
+    /// Revokes privileges, or only their grant option. `cascade` also revokes dependent grants.
     pub fn revoke(
         &mut self,
         kind: Securable,
@@ -276,7 +277,7 @@ impl Rights {
     ) -> Result<(), GivenOn> {
         let mut all = self.present(kind);
         let mut left = vec![(grantee, grantor, privileges, only_option)];
-        // Each turn takes something away that is not given again.
+        // Terminates because iterations only remove privileges.
         while let Some((grantee, grantor, privileges, only_option)) = left.pop() {
             let Some(at) =
                 all.iter().position(|one| (one.grantee, one.grantor) == (grantee, grantor))
@@ -292,7 +293,7 @@ impl Rights {
             if known.privileges.is_empty() {
                 all.remove(at);
             }
-            // The owner may give without having been given.
+            // The owner needs no grant option.
             if lost.is_empty() || grantee == self.owner {
                 continue;
             }
@@ -311,7 +312,7 @@ impl Rights {
         Ok(())
     }
 
-    /// It is somebody else's from here on, with what the last owner had and has given.
+    /// Transfers ownership, along with grants to and by the previous owner.
     pub fn give_to(&mut self, owner: u32) {
         let last = std::mem::replace(&mut self.owner, owner);
         let Some(all) = &mut self.grants else { return };
@@ -335,29 +336,29 @@ impl Rights {
         *all = merged;
     }
 
-    /// A role is in it, as the owner or otherwise.
+    /// Returns whether `role` is the owner, a grantee or a grantor.
     pub fn names(&self, role: u32) -> bool {
         let mut grants = self.grants.iter().flatten();
         self.owner == role || grants.any(|grant| grant.grantee == role || grant.grantor == role)
     }
 }
 
-/// Whose a relation or a group of functions is, and its parts.
+/// Owners and ACLs of a relation or routine group and its parts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableRights {
-    /// Of the whole.
+    /// The owner and ACL of the object itself.
     pub own: Rights,
-    /// Of columns, by their numbers, or of functions, by their oids: those of which something was said.
+    /// Explicit entries for columns (by ID) or functions (by OID).
     pub parts: BTreeMap<u32, Rights>,
 }
 
 impl TableRights {
-    /// Those of a function.
+    /// Returns a function's owner and ACL.
     pub fn of_routine(&self, oid: u32) -> Rights {
         self.parts.get(&oid).cloned().unwrap_or_default()
     }
 
-    /// A role is in them somewhere.
+    /// Returns whether any entry mentions `role`.
     pub fn names(&self, role: u32) -> bool {
         self.own.names(role) || self.parts.values().any(|part| part.names(role))
     }
@@ -365,7 +366,7 @@ impl TableRights {
 
 /// Grants as PostgreSQL writes them: `reader=r/ann`.
 pub struct Shown<'a, N: Fn(u32) -> String> {
-    /// What is shown.
+    /// The grant to display.
     pub grant: &'a Grant,
     /// The names of roles.
     pub name: N,

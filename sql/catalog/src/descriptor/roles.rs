@@ -1,11 +1,13 @@
-//! Who there is, and what each of them may.
+//! Roles, memberships and effective privileges.
 //!
-//! - A1. Roles, who is a member of which, and the privileges on schemas and databases are one descriptor ([`ROLES`]): sessions
-//!   hold it by lease, so whoever has lost something has it no longer when the change has been committed.
-//! - A2. A role has what those have whose member it is, if it inherits; it may become them in any case (SET ROLE). A superuser has
-//!   everything.
-//! - A3. The role that a cluster begins with is in no list. Whoever connects by a name that no role has is that one.
-//! - A4. A session sees the descriptor from its own database ([`Roles::seen_from`]): what is said of the others lies aside.
+//! - A1. One descriptor ([`ROLES`]) holds roles, memberships, and schema and database privileges.
+//!   Sessions lease it, so a revocation is in effect once it commits.
+//! - A2. With INHERIT, a role has the privileges of the roles it belongs to. It can always SET ROLE
+//!   to them. A superuser has all privileges.
+//! - A3. The bootstrap role is not stored. A client with an unknown user name connects as that
+//!   role.
+//! - A4. A session views the descriptor relative to its database ([`Roles::seen_from`]). Other
+//!   databases' entries are in `elsewhere`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,19 +15,19 @@ use super::database::{Database, DatabaseId};
 use super::rights::{BOOTSTRAP_ROLE, EVERYBODY, Grant, Privileges, Rights, Securable};
 use super::{ColumnId, TableDescriptor, TableId, TableKind};
 
-/// The descriptor that has the roles: that of `pg_authid`.
+/// The ID of the roles descriptor: the OID of `pg_authid`.
 pub const ROLES: TableId = TableId(1_260);
 
-/// The role that owns the schema `public`: it stands for whoever owns the database.
+/// The role that owns schema `public`. It represents the database owner.
 pub const DATABASE_OWNER: u32 = 6_171;
 
-/// Its name.
+/// The name of `DATABASE_OWNER`.
 pub const DATABASE_OWNER_NAME: &str = "pg_database_owner";
 
-/// The name of the role that a cluster begins with, for whoever is another.
+/// The bootstrap role's name, as seen by other roles.
 pub const BOOTSTRAP_NAME: &str = "root";
 
-/// What a role is allowed whatever it has been granted.
+/// Role attributes, which are independent of grants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RoleOptions {
     /// SUPERUSER.
@@ -47,37 +49,37 @@ pub struct RoleOptions {
 /// A role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Role {
-    /// Its oid.
+    /// The role's OID.
     pub oid: u32,
-    /// Its name.
+    /// The role name.
     pub name: String,
-    /// What it is allowed.
+    /// The role attributes.
     pub options: RoleOptions,
 }
 
-/// A role is a member of another.
+/// A role membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The other.
+    /// The granted role.
     pub role: u32,
     /// The member.
     pub member: u32,
-    /// Who has made it one.
+    /// The role that granted the membership.
     pub grantor: u32,
-    /// It may make others members too.
+    /// WITH ADMIN OPTION.
     pub admin: bool,
 }
 
-/// What ALTER DEFAULT PRIVILEGES has said: what objects have that a role makes.
+/// An ALTER DEFAULT PRIVILEGES entry: the ACL for objects that a role creates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DefaultRights {
     /// The role.
     pub role: u32,
-    /// Only in this schema.
+    /// The schema, or `None` for all.
     pub schema: Option<String>,
-    /// Of this kind.
+    /// The object class.
     pub kind: Securable,
-    /// In a schema beside what there is anyway; otherwise instead.
+    /// Added to the defaults if `schema` is set; otherwise replaces them.
     pub grants: Vec<Grant>,
 }
 
@@ -94,40 +96,40 @@ pub struct StoredSetting {
     pub value: String,
 }
 
-/// All of them.
+/// The contents of the roles descriptor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
     /// The roles.
     pub roles: Vec<Role>,
-    /// Who is a member of which.
+    /// Role memberships.
     pub members: Vec<Membership>,
-    /// The schemas of which something was said, by their names.
+    /// Schemas with a non-default owner or ACL, by name.
     pub schemas: Vec<(String, Rights)>,
-    /// The database.
+    /// The database's owner and ACL.
     pub database: Rights,
-    /// What new objects have.
+    /// Default privileges for new objects.
     pub defaults: Vec<DefaultRights>,
-    /// The database that the three above are about (A4).
+    /// The database that the previous three fields describe (A4).
     pub here: DatabaseId,
-    /// The same of other databases, as far as anything was said.
+    /// Explicit entries for other databases.
     pub elsewhere: BTreeMap<DatabaseId, DatabaseRights>,
     /// The defaults of settings, for all roles and databases.
     pub settings: Vec<StoredSetting>,
 }
 
-/// What is said of one database: as the fields of [`Roles`] with the same names.
+/// One database's privileges. Mirrors the fields of [`Roles`] with the same names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DatabaseRights {
-    /// Its schemas.
+    /// Schema owners and ACLs.
     pub schemas: Vec<(String, Rights)>,
-    /// It.
+    /// The database's owner and ACL.
     pub database: Rights,
-    /// Its new objects.
+    /// Default privileges for new objects.
     pub defaults: Vec<DefaultRights>,
 }
 
 impl Roles {
-    /// The same, from another database (A4).
+    /// Returns a copy with `database` as the current database (A4).
     pub fn seen_from(&self, database: &Database) -> Roles {
         let mut roles = self.clone();
         if database.id == self.here {
@@ -146,7 +148,7 @@ impl Roles {
         roles
     }
 
-    /// Whose a database is, and what others may with it.
+    /// Returns a database's owner and ACL.
     pub fn of(&self, database: &Database) -> Rights {
         match self.elsewhere.get(&database.id) {
             _ if database.id == self.here => self.database.clone(),
@@ -155,7 +157,7 @@ impl Roles {
         }
     }
 
-    /// Something else is said of a database.
+    /// Sets a database's owner and ACL.
     pub fn set_of(&mut self, database: &Database, rights: Rights) {
         if database.id == self.here {
             self.database = rights;
@@ -164,7 +166,7 @@ impl Roles {
         }
     }
 
-    /// The descriptor of a cluster that gets its first.
+    /// Returns the initial, empty roles descriptor.
     pub fn first() -> TableDescriptor {
         let table = TableDescriptor::new(ROLES, "pg_catalog", "pg_authid", TableKind::Stored);
         TableDescriptor { roles: Some(Roles::default()), ..table }
@@ -181,7 +183,7 @@ impl Roles {
         all
     }
 
-    /// The role of a name.
+    /// Looks up a role by name.
     pub fn named(&self, name: &str) -> Option<&Role> {
         self.roles.iter().find(|role| role.name == name)
     }
@@ -191,13 +193,13 @@ impl Roles {
         self.roles.iter().find(|role| role.oid == oid)
     }
 
-    /// Whose a schema is, and what others may there.
+    /// Returns a schema's owner and ACL.
     pub fn schema(&self, name: &str) -> Rights {
         let known = self.schemas.iter().find(|(known, _)| known == name);
         known.map_or_else(|| schema_beginning(name), |(_, rights)| rights.clone())
     }
 
-    /// Something else is said of a schema.
+    /// Sets a schema's owner and ACL.
     pub fn set_schema(&mut self, name: &str, rights: Rights) {
         self.schemas.retain(|(known, _)| known != name);
         if rights != schema_beginning(name) {
@@ -205,7 +207,8 @@ impl Roles {
         }
     }
 
-    /// What a new object has that a role makes there; none if nothing was said.
+    /// Returns the ACL for an object that `role` creates in `schema`, or `None` if no default
+    /// privileges are set.
     pub fn defaults_of(&self, role: u32, schema: &str, kind: Securable) -> Option<Vec<Grant>> {
         let said = |wanted: Option<&str>| {
             let is_it = |known: &&DefaultRights| {
@@ -232,7 +235,7 @@ impl Roles {
         Some(all)
     }
 
-    /// What a role may.
+    /// Resolves a role's memberships for privilege checks.
     pub fn authority(&self, role: u32) -> Authority {
         let is_superuser =
             role == BOOTSTRAP_ROLE || self.role(role).is_some_and(|role| role.options.superuser);
@@ -258,7 +261,7 @@ impl Roles {
     }
 }
 
-/// What a schema begins with: in `public` everybody may use what there is, as in a new database of PostgreSQL's.
+/// Returns a schema's initial ACL. PUBLIC has USAGE on `public`, as in PostgreSQL.
 fn schema_beginning(name: &str) -> Rights {
     let grant = |grantee, privileges| Grant {
         grantee,
@@ -286,39 +289,39 @@ fn schema_beginning(name: &str) -> Rights {
     }
 }
 
-/// What a role may, with what it has of others.
+/// A role with its transitive memberships, for privilege checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authority {
     /// The role.
     pub role: u32,
-    /// Everything.
+    /// True if the role bypasses privilege checks.
     pub is_superuser: bool,
     has: BTreeSet<u32>,
     may_be: BTreeSet<u32>,
 }
 
 impl Authority {
-    /// It has what the role has.
+    /// Returns whether this role has the privileges of `role`.
     pub fn has_role(&self, role: u32) -> bool {
         self.is_superuser || self.has.contains(&role)
     }
 
-    /// It may become the role.
+    /// Returns whether SET ROLE to `role` is allowed.
     pub fn may_become(&self, role: u32) -> bool {
         self.is_superuser || self.may_be.contains(&role)
     }
 
-    /// It is the owner, or has what that has.
+    /// Returns whether this role has the owner's privileges.
     pub fn owns(&self, rights: &Rights) -> bool {
         self.has_role(rights.owner)
     }
 
-    /// It is the role, or a member of it, whatever else it may.
+    /// Returns whether this is `role` or a member of it, ignoring superuser status.
     pub fn is_member_of(&self, role: u32) -> bool {
         self.may_be.contains(&role)
     }
 
-    /// What of a kind's privileges it has.
+    /// Returns the effective privileges on an object.
     pub fn privileges(&self, rights: &Rights, kind: Securable) -> Privileges {
         if self.is_superuser {
             return kind.all();
@@ -329,7 +332,7 @@ impl Authority {
         own.fold(Privileges::NONE, |all, grant| all.and(grant.privileges))
     }
 
-    /// What it may give to others, and as whom.
+    /// Returns the best grantor for `wanted` and the privileges it can grant.
     pub fn to_give(
         &self,
         rights: &Rights,
@@ -352,7 +355,8 @@ impl Authority {
         best.unwrap_or((self.role, Privileges::NONE))
     }
 
-    /// It has a privilege on columns of a relation: on the whole, or on each of them. On none in particular: on any.
+    /// Returns whether the role has `wanted` on the relation or on all of `columns`. If `columns`
+    /// is empty, any column suffices.
     pub fn may_with_columns(
         &self,
         table: &TableDescriptor,
@@ -374,7 +378,7 @@ impl Authority {
     }
 }
 
-/// The name of a role, for a session that knows the first one by this name.
+/// Returns a role's name. `bootstrap` is the session's name for the bootstrap role.
 pub fn name_of_role(roles: Option<&Roles>, bootstrap: &str, oid: u32) -> Option<String> {
     match oid {
         BOOTSTRAP_ROLE => Some(bootstrap.to_owned()),
@@ -383,7 +387,7 @@ pub fn name_of_role(roles: Option<&Roles>, bootstrap: &str, oid: u32) -> Option<
     }
 }
 
-/// The role of a name, likewise.
+/// Returns the OID for a role name: the inverse of `name_of_role`.
 pub fn role_of_name(roles: Option<&Roles>, bootstrap: &str, name: &str) -> Option<u32> {
     match roles.and_then(|roles| roles.named(name)) {
         Some(role) => Some(role.oid),

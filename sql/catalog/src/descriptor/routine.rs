@@ -1,7 +1,8 @@
-//! Functions and procedures that users write.
+//! User-defined functions and procedures.
 //!
-//! - G1. All of one name have one descriptor: who looks for the name finds all that it may mean, and hears of each that is added.
-//! - G2. Whoever calls one knows it as a [`Function`], like those that are built in.
+//! - G1. All overloads of a name share one descriptor, so a lookup finds every candidate and is
+//!   invalidated when one is added.
+//! - G2. Callers see a routine as a [`Function`], like a built-in one.
 
 use sql_values::error::SqlResult;
 use sql_values::types::{SqlType, kept};
@@ -14,50 +15,50 @@ use crate::function::{Body, Callable, Folded, Function, ParamType, Volatility, W
 pub struct RoutineDescriptor {
     /// Its oid in `pg_proc`.
     pub oid: u32,
-    /// CALL calls it, and nobody else.
+    /// True for a procedure, which only CALL can invoke.
     pub is_procedure: bool,
-    /// What it takes and what it gives, as it was written.
+    /// Input and output parameters, as declared.
     pub parameters: Vec<Parameter>,
-    /// The type of what it gives: of several columns, record.
+    /// The return type; `record` for multiple columns.
     pub result: ParamType,
-    /// It gives any number of them.
+    /// True if it returns a set.
     pub is_set: bool,
-    /// How freely calls may be moved.
+    /// The volatility category.
     pub volatility: Volatility,
     /// A NULL argument gives NULL without a call.
     pub strict: bool,
-    /// What is said of it beside, as it is written in its definition: `SECURITY DEFINER`, `COST 10`.
+    /// Other options, as SQL: `SECURITY DEFINER`, `COST 10`.
     pub options: Vec<String>,
     /// Settings that it runs with: names and values.
     pub settings: Vec<(String, String)>,
-    /// What its text is written in.
+    /// The language of the body.
     pub language: Language,
-    /// How its statements are written.
+    /// The syntax of the body.
     pub form: BodyForm,
-    /// Its statements: those of a string as they are in it.
+    /// The body, unquoted if it was given as a string.
     pub text: String,
-    /// It may write.
+    /// True if the body may write.
     pub writes: bool,
-    /// It is an aggregate, and has no statements.
+    /// Set for an aggregate, which has no body.
     pub aggregate: Option<AggregateDescriptor>,
 }
 
-/// How an aggregate is made of functions ([`Folded`]).
+/// A user-defined aggregate ([`Folded`]).
 #[derive(Clone, Debug, PartialEq)]
 pub struct AggregateDescriptor {
     /// The type of the state.
     pub state: ParamType,
     /// The state before the first row.
     pub start: Option<String>,
-    /// What gives the next state.
+    /// The state transition function.
     pub step: Callable,
-    /// What gives the result.
+    /// The final function.
     pub end: Option<Callable>,
-    /// That takes the aggregate's arguments too.
+    /// True if the final function also takes the aggregate's arguments.
     pub end_takes_all: bool,
 }
 
-/// What a function's text is written in.
+/// The language of a function body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Language {
     /// SQL.
@@ -76,7 +77,7 @@ impl Language {
     }
 }
 
-/// How the statements of a function are written.
+/// The syntax of a function body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyForm {
     /// AS, a string.
@@ -90,24 +91,24 @@ pub enum BodyForm {
 /// A parameter.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Parameter {
-    /// Its name, or nothing.
+    /// The name, or empty.
     pub name: String,
-    /// Which way values go.
+    /// The parameter mode.
     pub mode: ParameterMode,
-    /// Its type.
+    /// The parameter type.
     pub ty: ParamType,
-    /// What it is where a call leaves it out.
+    /// The default expression.
     pub default: Option<String>,
 }
 
-/// Which way the values of a parameter go.
+/// A parameter's direction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ParameterMode {
     /// In.
     In,
     /// Out.
     Out,
-    /// Both.
+    /// INOUT.
     InOut,
     /// In: all arguments from here on, as an array.
     Variadic,
@@ -116,17 +117,17 @@ pub enum ParameterMode {
 }
 
 impl ParameterMode {
-    /// A call gives it a value.
+    /// Returns whether the caller supplies a value.
     pub fn is_input(self) -> bool {
         matches!(self, ParameterMode::In | ParameterMode::InOut | ParameterMode::Variadic)
     }
 
-    /// It is a part of the result.
+    /// Returns whether the parameter is part of the result.
     pub fn is_output(self) -> bool {
         matches!(self, ParameterMode::Out | ParameterMode::InOut | ParameterMode::Table)
     }
 
-    /// As `pg_proc` has it.
+    /// Returns the code used in `pg_proc`.
     pub fn letter(self) -> char {
         match self {
             ParameterMode::In => 'i',
@@ -138,12 +139,13 @@ impl ParameterMode {
     }
 }
 
-/// The name of the descriptor of all functions of a name. No relation and no type has one that ends so.
+/// Returns the descriptor name for a function's overloads. The NUL suffix avoids collisions with
+/// relations and types.
 pub fn group_name(function: &str) -> String {
     format!("{function}\0")
 }
 
-/// What a function is for those who call it.
+/// Owned data that an interned `Function` borrows.
 struct Parts {
     name: String,
     args: Vec<ParamType>,
@@ -152,19 +154,20 @@ struct Parts {
 }
 
 impl RoutineDescriptor {
-    /// The parameters that a call gives values. Of a procedure those that go out have one too, which means nothing.
+    /// Returns the parameters that a call supplies. A procedure also takes ignored values for its
+    /// OUT parameters.
     pub fn inputs(&self) -> impl Iterator<Item = &Parameter> + Clone {
         let is_procedure = self.is_procedure;
         let parameters = self.parameters.iter();
         parameters.filter(move |parameter| is_procedure || parameter.mode.is_input())
     }
 
-    /// Those that are the columns of its result.
+    /// Returns the output parameters.
     pub fn outputs(&self) -> impl Iterator<Item = &Parameter> + Clone {
         self.parameters.iter().filter(|parameter| parameter.mode.is_output())
     }
 
-    /// The types that it names.
+    /// Returns the concrete parameter and result types.
     pub fn types(&self) -> impl Iterator<Item = SqlType> {
         let named = self.parameters.iter().map(|parameter| parameter.ty).chain([self.result]);
         named.filter_map(|ty| match ty {
@@ -173,7 +176,7 @@ impl RoutineDescriptor {
         })
     }
 
-    /// The same, to change them.
+    /// Mutable version of `types`.
     pub fn types_mut(&mut self) -> impl Iterator<Item = &mut SqlType> {
         let named = self.parameters.iter_mut().map(|parameter| &mut parameter.ty);
         named.chain([&mut self.result]).filter_map(|ty| match ty {
@@ -182,14 +185,14 @@ impl RoutineDescriptor {
         })
     }
 
-    /// The function as those know it who call it. `group` has its descriptor.
+    /// Returns the interned `Function` for this routine. `group` is its descriptor.
     pub fn function(&self, group: &TableDescriptor) -> SqlResult<&'static Function> {
         // Interned values are never freed, so the key leaves out the body and the options.
         let signature = (self.oid, &self.parameters, self.result, &self.aggregate);
         let flags = (self.is_set, self.is_procedure, self.writes, self.strict, self.volatility);
         let content = format!("function {} {} {signature:?} {flags:?}", group.id.0, group.name);
         let outputs: Vec<&Parameter> = self.outputs().collect();
-        // A function's single one is the value, and lends it its name.
+        // A function's only OUT parameter is the result itself, and names it.
         let has_fields = outputs.len() > 1 || self.is_procedure;
         let fields = if has_fields { outputs.as_slice() } else { &[] };
         let parts = Parts {
@@ -250,12 +253,12 @@ impl RoutineDescriptor {
 }
 
 impl TableDescriptor {
-    /// The name of the functions that it is of.
+    /// Returns the function name of a routine group.
     pub fn routine_name(&self) -> &str {
         self.name.trim_end_matches('\0')
     }
 
-    /// A function of these, by its oid.
+    /// Looks up an overload by OID.
     pub fn routine(&self, oid: u32) -> Option<&RoutineDescriptor> {
         self.routines.iter().find(|routine| routine.oid == oid)
     }

@@ -1,57 +1,57 @@
-//! Sequences: what one is, where it stands, and what follows.
+//! Sequence definitions, state and value allocation.
 //!
-//! What a sequence is changes as any part of the schema does and is part of its descriptor. Where it stands changes with
-//! every value that is taken, outside of whatever transaction asks for it, and is a record of its own.
+//! The definition is in the descriptor and changes through DDL. The state is a separate record,
+//! updated on each allocation outside the calling transaction.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 
 use super::{ColumnDescriptor, ColumnId, TableId};
 
-/// What a sequence is.
+/// A sequence definition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceDescriptor {
-    /// `smallint`, `integer` or `bigint`: bounds that nobody gave are its.
+    /// `smallint`, `integer` or `bigint`. Determines the default bounds.
     pub ty: SqlType,
     /// The value that RESTART goes back to.
     pub start: i64,
-    /// From one value to the next; not zero.
+    /// The step between values; nonzero.
     pub increment: i64,
     /// The least value.
     pub min: i64,
     /// The greatest value.
     pub max: i64,
-    /// So many values are taken at a time, and kept by the session.
+    /// The number of values that a session allocates and caches at a time.
     pub cache: i64,
     /// Begins again after its last value.
     pub cycle: bool,
-    /// The column that it goes with.
+    /// The owning column (OWNED BY).
     pub owner: Option<SequenceOwner>,
 }
 
-/// The column that a sequence goes with.
+/// The column that owns a sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceOwner {
     /// The table.
     pub table: TableId,
     /// Its column.
     pub column: ColumnId,
-    /// It is the column's identity: part of it, not only dropped with it.
+    /// True for an identity sequence, which is part of the column rather than only dropped with it.
     pub identity: bool,
 }
 
-/// Where a sequence stands.
+/// A sequence's current position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SequenceState {
     /// The last value that was taken, or the first that will be.
     pub last_value: i64,
-    /// It has been taken.
+    /// True if `last_value` has been allocated.
     pub is_called: bool,
-    /// Another with every change: who has taken values and finds this the same knows that nobody was there since.
+    /// Incremented on each change, so an allocator can detect intervening updates.
     pub stamp: u64,
 }
 
-/// Values that were taken and not yet given.
+/// Values allocated but not yet returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Block {
     next: i64,
@@ -75,7 +75,7 @@ impl Iterator for Block {
     fn next(&mut self) -> Option<i64> {
         self.left = self.left.checked_sub(1)?;
         let value = self.next;
-        // Behind the last value there may be no number.
+        // The step past the last value may overflow.
         self.next = value.wrapping_add(self.increment);
         Some(value)
     }
@@ -92,7 +92,7 @@ pub fn columns() -> Vec<ColumnDescriptor> {
     columns.collect()
 }
 
-/// The least and the greatest value of an integer type; none of another.
+/// Returns the minimum and maximum of an integer type, or `None` for other types.
 pub fn bounds_of(ty: SqlType) -> Option<(i64, i64)> {
     match ty {
         SqlType::Int2 => Some((i16::MIN.into(), i16::MAX.into())),
@@ -103,7 +103,7 @@ pub fn bounds_of(ty: SqlType) -> Option<(i64, i64)> {
 }
 
 impl SequenceDescriptor {
-    /// Before its first value.
+    /// Returns the initial state.
     pub fn beginning(&self) -> SequenceState {
         SequenceState { last_value: self.start, is_called: false, stamp: 0 }
     }
@@ -113,8 +113,8 @@ impl SequenceDescriptor {
         value.checked_add(self.increment).filter(|next| (self.min..=self.max).contains(next))
     }
 
-    /// Takes `count` values, or as many as there are before the end, but at least one. 2200H at the end, with the name
-    /// that it is given.
+    /// Allocates at least one and at most `count` values, stopping at the bound. Fails with 2200H,
+    /// citing `name`, if exhausted.
     pub fn take(
         &self,
         name: &str,
@@ -130,7 +130,7 @@ impl SequenceDescriptor {
                 None => self.max,
             },
         };
-        // How many more there are up to the bound.
+        // The distance to the bound.
         let room = match self.increment > 0 {
             true => self.max.abs_diff(first),
             false => first.abs_diff(self.min),
@@ -152,7 +152,7 @@ impl SequenceDescriptor {
         SqlError::new(SqlState::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, text)
     }
 
-    /// Puts it to a value, which has been taken already or is to be the next one. 22003 beyond the bounds.
+    /// Implements `setval`. Fails with 22003 if `value` is out of bounds.
     pub fn set(
         &self,
         name: &str,
@@ -171,8 +171,8 @@ impl SequenceDescriptor {
     }
 }
 
-/// Where the oids of relations stand in an expression that a descriptor keeps: `'16385'::regclass`. Calls `name` with each,
-/// and puts what it gives in the place of the number: the expression as people read it.
+/// Replaces the OIDs in a stored expression's `'16385'::regclass` constants with the results of
+/// `name`, for display.
 pub fn with_names(expr: &str, mut name: impl FnMut(u32) -> Option<String>) -> String {
     const CAST: &str = "'::regclass";
     let mut shown = String::with_capacity(expr.len());
@@ -181,7 +181,7 @@ pub fn with_names(expr: &str, mut name: impl FnMut(u32) -> Option<String>) -> St
         let before = &rest[..end];
         let digits = before.len() - before.bytes().rev().take_while(u8::is_ascii_digit).count();
         let found = match before[..digits].strip_suffix('\'') {
-            // A doubled quote is part of a text.
+            // A doubled quote is inside a string literal.
             Some(outside) if !outside.ends_with('\'') => {
                 before[digits..].parse().ok().and_then(&mut name)
             }
@@ -201,7 +201,7 @@ pub fn with_names(expr: &str, mut name: impl FnMut(u32) -> Option<String>) -> St
     shown
 }
 
-/// The oids of relations in an expression that a descriptor keeps.
+/// Returns the relation OIDs in a stored expression.
 pub fn relations_in(expr: &str) -> Vec<u32> {
     let mut found = Vec::new();
     with_names(expr, |oid| {

@@ -1,8 +1,9 @@
-//! Triggers: functions that are called when a table is written.
+//! Trigger descriptors.
 //!
-//! - T1. A table has its triggers in its descriptor, in the order of their names, which is the order in which they fire. Whoever writes
-//!   the table knows by that alone that there are some.
-//! - T2. A trigger FOR EACH ROW of a partitioned table is one of each partition, with an oid of its own and the other's as its parent.
+//! - T1. A table's descriptor holds its triggers sorted by name, which is the firing order. Writers
+//!   need no other lookup.
+//! - T2. A row trigger on a partitioned table is cloned to each partition, with its own OID and the
+//!   original as its parent.
 
 use super::{ColumnId, Deferral, TableDescriptor};
 use crate::function::Callable;
@@ -12,33 +13,33 @@ use crate::function::Callable;
 pub struct TriggerDescriptor {
     /// Its oid in `pg_trigger`.
     pub oid: u32,
-    /// Its name, which no other of its table has.
+    /// The name, unique within the table.
     pub name: String,
-    /// What it calls.
+    /// The trigger function.
     pub function: Callable,
-    /// What that is given: `TG_ARGV`.
+    /// The function's `TG_ARGV`.
     pub arguments: Vec<String>,
     /// When it fires.
     pub timing: Timing,
-    /// At what.
+    /// The events that fire it.
     pub events: Events,
-    /// UPDATE OF: only if one of these is assigned to; none is any.
+    /// The UPDATE OF columns. Empty means any column.
     pub columns: Vec<ColumnId>,
     /// FOR EACH ROW, and not once a statement.
     pub is_row: bool,
-    /// WHEN: a condition over `old` and `new`, as text that parses and binds again.
+    /// The WHEN condition over `old` and `new`, as bound SQL.
     pub condition: Option<String>,
-    /// The name by which the function knows all rows as they were.
+    /// The name of the OLD transition table.
     pub old_table: Option<String>,
-    /// The same as they have become.
+    /// The name of the NEW transition table.
     pub new_table: Option<String>,
-    /// It is a constraint, which may fire as late as at the commit.
+    /// Set for a constraint trigger, which may be deferred until commit.
     pub constraint: Option<Deferral>,
-    /// The table that a constraint is said to be about, too (FROM). It means nothing.
+    /// A constraint trigger's FROM table. It has no effect.
     pub about: Option<u32>,
     /// Whether it fires.
     pub enabled: Enabled,
-    /// Of a partition: the trigger above that it is a part of.
+    /// On a partition, the OID of the parent trigger.
     pub parent: Option<u32>,
 }
 
@@ -49,11 +50,11 @@ pub enum Timing {
     Before,
     /// When the statement is done.
     After,
-    /// Instead of what cannot be done to a view.
+    /// In place of a write to a view.
     InsteadOf,
 }
 
-/// Something that is done to a table.
+/// A trigger event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "each is the statement of the same name")]
 pub enum Event {
@@ -63,26 +64,26 @@ pub enum Event {
     Truncate,
 }
 
-/// Some of them.
+/// A set of trigger events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Events(u8);
 
 /// Whether a trigger fires, by the session's `session_replication_role`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Enabled {
-    /// Unless that is `replica`.
+    /// Fires unless the role is `replica`.
     #[default]
     Origin,
     /// Never.
     Disabled,
-    /// Only if that is `replica`.
+    /// Fires only if the role is `replica`.
     Replica,
-    /// In any case.
+    /// Always fires.
     Always,
 }
 
 impl Timing {
-    /// As `TG_WHEN` and a definition have it.
+    /// Returns the keyword used in `TG_WHEN` and definitions.
     pub fn keyword(self) -> &'static str {
         match self {
             Timing::Before => "BEFORE",
@@ -93,10 +94,10 @@ impl Timing {
 }
 
 impl Event {
-    /// All, in the order in which a definition has them.
+    /// All events, in the order that definitions print them.
     pub const ALL: [Event; 4] = [Event::Insert, Event::Delete, Event::Update, Event::Truncate];
 
-    /// As `TG_OP` has it.
+    /// Returns the value of `TG_OP`.
     pub fn keyword(self) -> &'static str {
         match self {
             Event::Insert => "INSERT",
@@ -118,28 +119,28 @@ impl Event {
 }
 
 impl Events {
-    /// These.
+    /// Creates a set from a list.
     pub fn of(events: &[Event]) -> Events {
         Events(events.iter().fold(0, |bits, event| bits | event.bit()))
     }
 
-    /// As `tgtype` has them.
+    /// Returns the event bits of `tgtype`.
     pub fn bits(self) -> u8 {
         self.0
     }
 
-    /// Those of a number; none if it has other bits.
+    /// Decodes a bit mask. Returns `None` if it has unknown bits.
     pub fn of_bits(bits: u32) -> Option<Events> {
         let known = Events::of(&Event::ALL).0;
         u8::try_from(bits).ok().filter(|bits| bits & !known == 0).map(Events)
     }
 
-    /// One is among them.
+    /// Returns whether the set contains `event`.
     pub fn has(self, event: Event) -> bool {
         self.0 & event.bit() != 0
     }
 
-    /// They, in the order in which a definition has them.
+    /// Yields the events in the order of `Event::ALL`.
     pub fn iter(self) -> impl Iterator<Item = Event> {
         Event::ALL.into_iter().filter(move |event| self.has(*event))
     }
@@ -156,7 +157,7 @@ impl Enabled {
         }
     }
 
-    /// As `tgenabled` has it.
+    /// Returns the code used in `tgenabled`.
     pub fn letter(self) -> char {
         match self {
             Enabled::Origin => 'O',
@@ -178,14 +179,14 @@ impl TriggerDescriptor {
         i16::from(self.events.bits()) | timing | i16::from(self.is_row)
     }
 
-    /// It fires after rows or statements of an event, and its function wants to see all rows.
+    /// Returns whether the trigger uses transition tables.
     pub fn has_tables(&self) -> bool {
         self.old_table.is_some() || self.new_table.is_some()
     }
 }
 
 impl TableDescriptor {
-    /// Gives a trigger its place (T1).
+    /// Inserts or replaces a trigger, keeping name order (T1).
     pub fn put_trigger(&mut self, trigger: TriggerDescriptor) {
         self.triggers.retain(|known| known.oid != trigger.oid);
         let at = self.triggers.partition_point(|known| known.name < trigger.name);
@@ -197,7 +198,7 @@ impl TableDescriptor {
         self.triggers.iter().find(|trigger| trigger.name == name)
     }
 
-    /// Of a view: a trigger does what is asked of it.
+    /// Returns whether this view has an INSTEAD OF trigger for `event`.
     pub fn has_instead(&self, event: Event) -> bool {
         let is_it = |trigger: &TriggerDescriptor| {
             trigger.timing == Timing::InsteadOf && trigger.events.has(event)

@@ -2,35 +2,35 @@
 
 use super::{ColumnId, TableId};
 
-/// What a view is made of.
+/// A view definition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewDescriptor {
     /// The query, as bound SQL.
     pub query: String,
-    /// What the names of its tables mean, whatever they are called by now.
+    /// Maps the query's table names to IDs, so the view survives renames.
     pub names: Vec<ViewName>,
-    /// Of a materialized view: its rows have been made.
+    /// True if a materialized view has been populated.
     pub populated: bool,
     /// WITH CHECK OPTION.
     pub check: Option<CheckOption>,
-    /// `security_barrier` and `security_invoker`, if they were said.
+    /// `security_barrier` and `security_invoker`, if specified.
     pub options: Vec<(String, bool)>,
     /// The columns that can be written through it.
     pub written: Vec<ColumnId>,
-    /// Rows can be deleted through it, and written if columns can.
+    /// True if the view supports DELETE, and also INSERT and UPDATE if it has writable columns.
     pub updatable: bool,
 }
 
-/// Which conditions rows must satisfy that are written through a view.
+/// The conditions checked on rows written through a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CheckOption {
-    /// Its own, and those of views behind it that demand it themselves.
+    /// The view's own, and those of underlying views with a check option.
     Local,
-    /// Those of all views behind it too.
+    /// The view's own, and those of all underlying views.
     Cascaded,
 }
 
-/// A name of a table in a view's query, as it was understood when the view was made.
+/// A table name in a view's query, as resolved at creation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ViewName {
     /// The schema, if one was written.
@@ -39,7 +39,7 @@ pub struct ViewName {
     pub name: String,
     /// The table.
     pub table: TableId,
-    /// The columns that there were, by their names of then: those that were added since are none of the view's.
+    /// The columns and their names at creation. The view does not see columns added later.
     pub columns: Vec<(ColumnId, String)>,
     /// The columns that the view reads.
     pub used: Vec<ColumnId>,
@@ -48,7 +48,8 @@ pub struct ViewName {
 }
 
 impl ViewDescriptor {
-    /// Whoever reads it needs the rights for what is behind it, and not its owner.
+    /// Returns whether underlying objects are accessed with the invoker's privileges rather than
+    /// the owner's.
     pub fn is_invokers(&self) -> bool {
         self.options.iter().any(|(name, is)| name == "security_invoker" && *is)
     }
@@ -58,7 +59,7 @@ impl ViewDescriptor {
         self.options.iter().any(|(name, is)| name == "security_barrier" && *is)
     }
 
-    /// What a name of its query means.
+    /// Resolves a table name in the view's query.
     pub fn named(&self, schema: Option<&str>, name: &str) -> Option<&ViewName> {
         self.names.iter().find(|known| known.schema.as_deref() == schema && known.name == name)
     }

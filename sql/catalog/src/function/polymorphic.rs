@@ -1,8 +1,8 @@
-//! Types of parameters that stand for several.
+//! Polymorphic parameter types.
 
 use super::ParamType;
 
-/// What stands for several types, with its name and its oid in `pg_type`.
+/// The polymorphic types, with their names and OIDs in `pg_type`.
 const ALL: [(ParamType, &str, u32); 12] = [
     (ParamType::Any, "any", 2_276),
     (ParamType::AnyElement, "anyelement", 2_283),
@@ -19,12 +19,12 @@ const ALL: [(ParamType, &str, u32); 12] = [
 ];
 
 impl ParamType {
-    /// What a name of `pg_catalog` stands for, if that is several types.
+    /// Looks up a polymorphic type by name.
     pub fn named(name: &str) -> Option<ParamType> {
         ALL.iter().find(|(_, known, _)| *known == name).map(|(ty, ..)| *ty)
     }
 
-    /// The name, as errors have it.
+    /// Returns the name used in error messages.
     pub fn name(self) -> String {
         match self {
             ParamType::Exact(ty) => ty.name(),
@@ -35,7 +35,8 @@ impl ParamType {
         }
     }
 
-    /// What a result of this type needs among the parameters, in words, if they do not have it: nothing else says what it is.
+    /// If `parameters` cannot determine this result type, returns the names of the types that
+    /// could.
     pub fn lacks(self, mut parameters: impl Iterator<Item = ParamType>) -> Option<&'static str> {
         use ParamType as P;
         const ELEMENTS: &[P] = &[

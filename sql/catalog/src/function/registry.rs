@@ -1,4 +1,4 @@
-//! The tables, indexed.
+//! Lookup tables for built-in functions, operators and casts.
 
 use std::collections::BTreeMap;
 
@@ -7,26 +7,26 @@ use sql_values::types::{Datum, SqlType};
 
 use super::{Cast, EvalContext, Function, Operator};
 
-/// How a value is cast: from a type to another, explicitly or not.
+/// Casts a value, given the source type, the target type and whether the cast is explicit.
 pub type CastValue = fn(&EvalContext<'_>, Datum, SqlType, SqlType, bool) -> SqlResult<Datum>;
 
-/// How a value of a type looks as text.
+/// Formats a value as text.
 pub type Output = fn(&EvalContext<'_>, SqlType, &Datum) -> SqlResult<String>;
 
-/// Values that stand for the last arguments where a call leaves them out.
+/// Default values for trailing arguments.
 pub type Defaults = Vec<(Datum, SqlType)>;
 
-/// What a registry is made of.
+/// The inputs to a registry.
 pub struct Builtins {
     /// Functions and aggregates, family by family.
     pub functions: Vec<&'static [Function]>,
-    /// Operators, likewise.
+    /// Operators, grouped by family.
     pub operators: Vec<&'static [Operator]>,
     /// Casts.
     pub casts: &'static [Cast],
-    /// How a value is cast, by whichever of them.
+    /// Performs any cast.
     pub cast_value: CastValue,
-    /// How a value looks as text.
+    /// Formats a value as text.
     pub output: Output,
     /// The names of a function's arguments in order, if calls may use them.
     pub argument_names: fn(&str) -> Option<&'static [&'static str]>,
@@ -82,18 +82,18 @@ impl Registry {
         self.operators_by_name.get(name).cloned().unwrap_or_default()
     }
 
-    /// The cast between two types, without modifiers. Strings and texts of other types convert by input and output
-    /// functions where nothing is listed: that is the binder's rule, not an entry.
+    /// Looks up a cast, ignoring type modifiers. Automatic I/O casts to and from strings are not
+    /// listed; the binder adds them.
     pub fn cast(&self, from: SqlType, to: SqlType) -> Option<Cast> {
         self.casts.get(&(from.base(), to.base())).copied()
     }
 
-    /// How a value is cast.
+    /// Returns the cast function.
     pub fn cast_value(&self) -> CastValue {
         self.builtins.cast_value
     }
 
-    /// How a value looks as text.
+    /// Returns the text output function.
     pub fn output(&self) -> Output {
         self.builtins.output
     }
@@ -108,19 +108,19 @@ impl Registry {
         (self.builtins.defaults)(function)
     }
 
-    /// Everything by oid, for `pg_proc`.
+    /// Returns all functions in OID order, for `pg_proc`.
     pub fn all_functions(&self) -> Vec<&'static Function> {
         self.functions.values().copied().collect()
     }
 
-    /// Everything, for `pg_operator`.
+    /// Returns all operators, for `pg_operator`.
     pub fn all_operators(&self) -> Vec<Operator> {
         let mut all: Vec<_> = self.operators_by_name.values().flatten().copied().collect();
         all.sort_by_key(|operator| operator.oid);
         all
     }
 
-    /// Everything, for `pg_cast`.
+    /// Returns all casts, for `pg_cast`.
     pub fn all_casts(&self) -> Vec<Cast> {
         self.casts.values().copied().collect()
     }

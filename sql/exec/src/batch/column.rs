@@ -26,7 +26,7 @@ use sql_values::types::{Datum, Form, SqlType};
 
 use crate::row::{Value, decode_passing, encode_passing};
 
-/// What a column of a type is kept as.
+/// The physical representation of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
     Bool,
@@ -65,7 +65,7 @@ pub(crate) fn layout(ty: SqlType) -> Layout {
     }
 }
 
-/// Values that a new column has room for: most batches of subqueries and of short statements have no more.
+/// Initial column capacity, enough for most batches of subqueries and short statements.
 const FEW: usize = 16;
 
 enum Builder {
@@ -137,7 +137,7 @@ impl ColumnBuilder {
         Ok(())
     }
 
-    /// As [`ColumnBuilder::push`], of a value as a row has it.
+    /// Like [`ColumnBuilder::push`], for a value borrowed from a stored row.
     pub(crate) fn push_value(&mut self, value: &Value<'_>) -> SqlResult<()> {
         match (&mut self.builder, value) {
             // The column was narrower when the row was written.
@@ -201,7 +201,7 @@ impl ColumnBuilder {
     }
 }
 
-/// A value of a column of a type. The column was made for that type.
+/// Reads one value. The column must have been built for `ty`.
 pub(crate) fn read(column: &ArrayRef, ty: SqlType, row: usize) -> SqlResult<Datum> {
     if column.is_null(row) {
         return Ok(Datum::Null);

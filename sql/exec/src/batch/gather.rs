@@ -1,4 +1,4 @@
-//! Rows picked from batches, by whole columns.
+//! Gathers selected rows from batches, one column at a time.
 
 use std::sync::Arc;
 
@@ -16,11 +16,12 @@ use super::{Batch, RESERVED_BYTES, arrow_bug};
 
 /// Stands for a row of NULLs, or for no row.
 pub(crate) const NONE: u32 = u32::MAX;
-/// Bytes that a kept row needs beside its values.
+/// Memory overhead per buffered row.
 const PLACE_BYTES: usize = size_of::<(u32, u32)>() + size_of::<u32>();
 
 impl Batch {
-    /// A batch of columns of `len` rows, at least one, whose values of any length have `bytes`.
+    /// Builds a batch of `len` rows, at least one. `bytes` is the size of its variable-length
+    /// values.
     pub(crate) fn of_columns(
         len: usize,
         types: Vec<SqlType>,
@@ -37,7 +38,7 @@ impl Batch {
         Ok(Batch { len, types, columns, held })
     }
 
-    /// The columns of some of the rows, in the order given; [`NONE`] is a row of NULLs.
+    /// Gathers the given rows in order. [`NONE`] yields a row of NULLs.
     pub(crate) fn pick(&self, rows: &[u32]) -> SqlResult<Vec<ArrayRef>> {
         let rows: UInt32Array =
             rows.iter().map(|row| Some(*row).filter(|row| *row != NONE)).collect();
@@ -45,7 +46,8 @@ impl Batch {
         self.columns.iter().map(pick).collect()
     }
 
-    /// By row, the bytes of its values of any length. Nothing where there are no such columns.
+    /// Returns the size of each row's variable-length values. Empty if all columns are
+    /// fixed-length.
     pub(crate) fn widths(&self) -> Vec<u32> {
         let mut widths = Vec::new();
         for (column, ty) in self.columns.iter().zip(&self.types) {
@@ -62,7 +64,7 @@ impl Batch {
         widths
     }
 
-    /// A column of integers, or of what is kept and ordered as integers.
+    /// Reads a column that is stored and ordered as integers.
     pub(crate) fn integers(&self, slot: usize) -> SqlResult<Vec<Option<i64>>> {
         let column = self.columns.get(slot);
         let column = column.ok_or_else(|| SqlError::internal(format!("no slot {slot}")))?;
@@ -82,18 +84,18 @@ impl Batch {
     }
 }
 
-/// True iff columns of the type are kept as integers, in whose order the values are.
+/// True if the type is stored as integers that preserve its ordering.
 pub(crate) fn is_integer(ty: SqlType) -> bool {
     matches!(column::layout(ty), Layout::Int16 | Layout::Int32 | Layout::Int64 | Layout::UInt32)
 }
 
-/// Rows that are kept, numbered from zero.
+/// Buffered rows, numbered from zero.
 pub(crate) struct Kept {
     types: Vec<SqlType>,
     batches: Vec<Batch>,
-    /// By number: batch, and row in it.
+    /// Each row's batch and offset in that batch.
     places: Vec<(u32, u32)>,
-    /// By number, as [`Batch::widths`].
+    /// Each row's size, as in [`Batch::widths`].
     widths: Vec<u32>,
     /// One NULL of each column.
     nulls: Vec<ArrayRef>,
@@ -113,21 +115,21 @@ impl Kept {
         Ok(Kept { types, batches: Vec::new(), places: Vec::new(), widths: Vec::new(), nulls, held })
     }
 
-    /// Keeps all rows of a batch, counted.
+    /// Buffers a batch and reserves memory for it.
     pub(crate) fn push(&mut self, mut batch: Batch) -> SqlResult<()> {
         let number = self.batches.len() as u32;
         if self.places.len() + batch.len >= NONE as usize {
             return Err(SqlError::internal("more rows than can be numbered"));
         }
         let of_column = |column: &ArrayRef| {
-            // Of a slice, only what is in it.
+            // Count only the slice, not its underlying buffer.
             column.to_data().get_slice_memory_size().map_err(arrow_bug)
         };
         let mut bytes = batch.len * PLACE_BYTES;
         for column in &batch.columns {
             bytes += of_column(column)?;
         }
-        // Its own reservation was for the time until here.
+        // `self.held` replaces the batch's own reservation.
         batch.held.clear();
         self.held.grow(bytes)?;
         self.widths.extend(batch.widths());
@@ -146,12 +148,12 @@ impl Kept {
         self.places.len()
     }
 
-    /// Bytes of the values of any length of a row.
+    /// Returns the size of a row's variable-length values.
     pub(crate) fn width(&self, row: u32) -> usize {
         self.widths.get(row as usize).map_or(0, |width| *width as usize)
     }
 
-    /// The columns of some of the rows, in the order given; [`NONE`] is a row of NULLs.
+    /// Gathers the given rows in order. [`NONE`] yields a row of NULLs.
     pub(crate) fn pick(&self, rows: &[u32]) -> SqlResult<Vec<ArrayRef>> {
         let place = |row: &u32| match self.places.get(*row as usize) {
             Some((batch, row)) => (*batch as usize, *row as usize),

@@ -1,12 +1,13 @@
-//! Batches: what flows between operators.
+//! Columnar batches of rows, passed between operators.
 //!
-//! - B1. A batch has 1 to [`MAX_ROWS`] rows. The end of a stream is the absence of a batch, never an empty one.
-//! - B2. A column's Arrow type follows from the slot's SQL type alone ([`column`] has the table), and a value that is
-//!   not of its slot's type is a bug that is reported, not converted.
-//! - B3a. A batch is complete when its rows are many or its values long: one of long values holds few rows. What it holds
-//!   beyond a little is reserved before it is copied there, for as long as there is the batch, or a part of it.
-//! - B3. Whatever is computed from whole arrays (`eval::vector`) is what an evaluation gives for each row; where
-//!   it cannot be, it is computed row by row.
+//! - B1. A batch has 1 to [`MAX_ROWS`] rows. A stream ends with `None`, never with an empty batch.
+//! - B2. A column's Arrow type depends only on the slot's SQL type (see [`column`]). A value of
+//!   another type is reported as an internal error, not converted.
+//! - B3a. A batch is full when it reaches the row limit or the byte limit. Memory beyond a small
+//!   allowance is reserved before values are copied in, and is held while any part of the batch
+//!   lives.
+//! - B3. Vectorized evaluation (`eval::vector`) gives the same results as row-by-row evaluation,
+//!   and falls back to it where it cannot.
 
 pub(crate) mod column;
 mod gather;
@@ -25,21 +26,21 @@ use crate::row::{Value, Wanted};
 use column::ColumnBuilder;
 pub(crate) use gather::{Kept, NONE, is_integer};
 
-/// Rows of a batch at most.
+/// Maximum number of rows in a batch.
 pub const MAX_ROWS: usize = 1_024;
 
-/// Bytes of values of any length from which on a batch is complete.
+/// A batch is full once its variable-length values reach this size.
 pub(crate) const FULL_BYTES: usize = 1 << 20;
-/// Bytes that are reserved at a time.
+/// Granularity of memory reservations.
 const RESERVED_BYTES: usize = 64 << 10;
 
-/// Rows as columns.
+/// Rows in columnar form.
 #[derive(Clone)]
 pub struct Batch {
     len: usize,
     types: Vec<SqlType>,
     columns: Vec<ArrayRef>,
-    /// For the values, if they are not small.
+    /// Memory reserved for the values. Small batches reserve none.
     held: Vec<Arc<Reservation>>,
 }
 
@@ -77,21 +78,21 @@ impl Batch {
         (0..self.len).map(|row| self.row(row)).collect()
     }
 
-    /// What it keeps alive: with all of a batch that it is a part of.
+    /// Returns the memory that this batch keeps alive. A slice counts its whole parent.
     pub(crate) fn bytes(&self) -> usize {
         let own: usize = self.columns.iter().map(|column| column.get_array_memory_size()).sum();
         own + self.held.iter().map(|held| held.bytes()).sum::<usize>()
     }
 
-    /// A batch of the columns of another one with as many rows, in the place of the own ones. What is not of this batch is
-    /// in the reservation.
+    /// Returns a batch with the columns of `values`, which has the same row count. `held` covers
+    /// the data not shared with this batch.
     pub(crate) fn with_columns(&self, values: Batch, held: Reservation) -> Batch {
-        // Columns of this batch may be among them.
+        // `values` may share columns with this batch.
         let held = vec![Arc::new(held)].into_iter().chain(self.held.clone()).collect();
         Batch { len: self.len, types: values.types, columns: values.columns, held }
     }
 
-    /// The rows for which `keep` is true; none if there is none.
+    /// Returns the rows for which `keep` is true, if any.
     pub(crate) fn filter(self, keep: &BooleanArray) -> SqlResult<Option<Batch>> {
         let predicate = arrow_select::filter::FilterBuilder::new(keep).optimize().build();
         let len = predicate.count();
@@ -106,7 +107,7 @@ impl Batch {
         Ok(Some(Batch { len, types: self.types, columns, held: self.held }))
     }
 
-    /// Rows `[start, start + len)`; none if there is none.
+    /// Returns rows `[start, start + len)`, or `None` if that range is empty.
     pub(crate) fn slice(&self, start: usize, len: usize) -> Option<Batch> {
         let start = start.min(self.len);
         let len = len.min(self.len - start);
@@ -121,7 +122,7 @@ pub(crate) struct BatchBuilder {
     types: Vec<SqlType>,
     columns: Vec<ColumnBuilder>,
     len: usize,
-    /// Of the values, and how many of them are reserved.
+    /// Size of the values added so far. `reserved` is the memory reserved for them.
     bytes: usize,
     reserved: usize,
     held: Reservation,
@@ -148,7 +149,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Adds a row as it is stored, of a table's columns. `missing` has what it may have been written without.
+    /// Decodes and adds a stored row. `missing` supplies columns that the stored row lacks.
     pub(crate) fn push_stored(
         &mut self,
         stored: &[u8],
@@ -177,7 +178,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Before so many bytes of values are copied.
+    /// Accounts for `bytes` of values before they are copied in.
     fn count(&mut self, bytes: usize) -> SqlResult<()> {
         self.bytes += bytes;
         if self.bytes > self.reserved.max(RESERVED_BYTES) {
@@ -197,7 +198,7 @@ impl BatchBuilder {
         self.len >= MAX_ROWS || self.bytes >= FULL_BYTES
     }
 
-    /// What was added; none if nothing.
+    /// Returns the batch, or `None` if no rows were added.
     pub(crate) fn finish(mut self) -> Option<Batch> {
         let columns = self.columns.iter_mut().map(ColumnBuilder::finish).collect();
         let held = (self.reserved > 0).then(|| Arc::new(self.held)).into_iter().collect();

@@ -1,4 +1,4 @@
-//! Values of every type in columns.
+//! Tests that values of every type round-trip through columns.
 
 use sql_values::memory::Pool;
 use sql_values::types::TypeId;

@@ -1,4 +1,4 @@
-//! Parts of arrays: read by their places, and written.
+//! Array construction, subscripting, slicing and assignment.
 
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -6,7 +6,7 @@ use sql_values::types::{Array, Bounds, Datum, SqlType};
 
 use super::{Evaluator, Stop, Value};
 
-/// The bounds of a slice, two by two.
+/// Pairs up subscripts as lower and upper slice bounds.
 fn bounds(places: &[i32]) -> Vec<Bounds> {
     let bound = |pair: &[i32]| match pair {
         [from, to] => {
@@ -18,7 +18,7 @@ fn bounds(places: &[i32]) -> Vec<Bounds> {
 }
 
 impl Evaluator<'_> {
-    /// ARRAY[…]: of arrays, one of more dimensions.
+    /// Evaluates an ARRAY constructor. Array items produce a multidimensional array.
     pub(super) fn array<'e>(&self, items: &'e [Expr], ty: SqlType, row: &[Datum]) -> Value<'e> {
         self.ctx.eval.interrupt.spend(items.len() as u32 / 64)?;
         let values = self.all(items, row)?;
@@ -36,7 +36,7 @@ impl Evaluator<'_> {
         Ok(Datum::Array(Array::nested(&values)?))
     }
 
-    /// Places in an array; none if one of them is NULL.
+    /// Evaluates subscripts. Returns `None` if any is NULL.
     fn places<'e>(&self, places: &'e [Expr], row: &[Datum]) -> Result<Option<Vec<i32>>, Stop<'e>> {
         let place = |value: &Datum| match value.as_i64().map(i32::try_from) {
             Some(Ok(place)) => Ok(Some(place)),
@@ -50,7 +50,7 @@ impl Evaluator<'_> {
         Ok(values.iter().map(place).collect::<SqlResult<Option<_>>>()?)
     }
 
-    /// An element.
+    /// Returns an array element.
     pub(super) fn subscript<'e>(
         &self,
         array: &'e Expr,
@@ -67,7 +67,7 @@ impl Evaluator<'_> {
         }
     }
 
-    /// What an array has between bounds.
+    /// Returns an array slice.
     pub(super) fn slice<'e>(
         &self,
         array: &'e Expr,
@@ -82,7 +82,7 @@ impl Evaluator<'_> {
         Ok(Datum::Array(items.slice(&bounds(&places), lower)?))
     }
 
-    /// An array with something else at a place, or between bounds.
+    /// Returns the array with an element or slice replaced.
     pub(super) fn changed<'e>(
         &self,
         array: &'e Expr,
@@ -102,7 +102,7 @@ impl Evaluator<'_> {
             )
         })?;
         let value = self.eval(value, row)?;
-        // It may become much longer than it is: counted by the places that are written.
+        // Assignment can extend the array, so reserve memory up to the furthest subscript.
         let furthest = places.iter().filter(|at| !matches!(**at, i32::MIN | i32::MAX));
         let reach = |first: i32| {
             furthest.clone().map(|at| (i64::from(*at) - i64::from(first)).unsigned_abs()).max()
@@ -117,7 +117,7 @@ impl Evaluator<'_> {
         let changed = match (is_slice, &value) {
             (false, _) => array.with_element(&places, value)?,
             (true, Datum::Array(values)) => array.with_slice(&bounds(&places), values)?,
-            // Nothing takes the places.
+            // Assigning NULL to a slice has no effect.
             (true, _) => array,
         };
         Ok(Datum::Array(changed))

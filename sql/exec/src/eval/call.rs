@@ -1,4 +1,4 @@
-//! Calls of functions, and values as text.
+//! Function calls and text output.
 
 use sql_catalog::function::{Body, Function};
 use sql_plan::Expr;
@@ -9,15 +9,16 @@ use sql_values::types::{Datum, SqlType};
 use super::{Evaluator, Value};
 use crate::context::ExecContext;
 
-/// A value as text.
+/// Formats a value as text.
 pub(crate) fn output(ctx: &ExecContext<'_>, value: &Datum, ty: SqlType) -> SqlResult<String> {
     ctx.eval.output(ty, value)
 }
 
-/// Digits of a number that is counted when it is there: it has no more than some ten thousand.
+/// Numerics with more digits are charged to the pool. Charging after allocation is safe because
+/// they have at most tens of thousands.
 const LONG_NUMBER: usize = 512;
 
-/// Bytes of a value that functions go through.
+/// Returns the size of a variable-length argument, as an estimate of a function's work.
 fn long_bytes(value: &Datum) -> usize {
     match value {
         Datum::Text(text) => text.len(),
@@ -30,7 +31,7 @@ fn long_bytes(value: &Datum) -> usize {
 }
 
 impl Evaluator<'_> {
-    /// The value of a call. What its arguments made is gone when it is there.
+    /// Evaluates a call, then releases the scratch memory of its arguments.
     pub(super) fn call<'e>(
         &self,
         function: &Function,
@@ -39,7 +40,7 @@ impl Evaluator<'_> {
     ) -> Value<'e> {
         let memory = self.ctx.eval.memory;
         let before = memory.scratch();
-        // Most have one or two: no need for the heap.
+        // Avoid heap allocation for the common cases of one or two arguments.
         let (with_args, value) = match args {
             [before @ .., Expr::Elements(array)] => {
                 let mut args = self.all(before, row)?;
@@ -49,7 +50,7 @@ impl Evaluator<'_> {
                         args.extend_from_slice(&elements);
                         (memory.scratch(), self.apply(function, &args)?)
                     }
-                    // Only format() takes no array for one of nothing.
+                    // Only format() treats a NULL variadic array as empty.
                     _ if function.name != "format" => (memory.scratch(), Datum::Null),
                     _ => (memory.scratch(), self.apply(function, &args)?),
                 }

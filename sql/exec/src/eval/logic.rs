@@ -1,4 +1,4 @@
-//! Three-valued logic and what is built on it.
+//! Three-valued logic and conditional expressions.
 
 use sql_catalog::function::Function;
 use sql_plan::Expr;
@@ -140,7 +140,7 @@ impl Evaluator<'_> {
         let input = self.eval(input, row)?;
         let rows = answer.rows()?;
         match &rows.set {
-            // There are values, and NULL is equal to none and different from none.
+            // The set is not empty, so a NULL input yields NULL.
             Some(_) if input.is_null() => Ok(Datum::Null),
             Some(set) => {
                 let found = set.find(std::slice::from_ref(&input)).is_some();
@@ -150,7 +150,7 @@ impl Evaluator<'_> {
         }
     }
 
-    /// Over no items, ANY is false and ALL is true, also for NULL.
+    /// Evaluates ANY or ALL. With no items, ANY is false and ALL is true, even for a NULL input.
     fn any_or_all(
         &self,
         input: &Datum,

@@ -1,14 +1,14 @@
-//! The value of an expression for one row: the one meaning that batches and direct operators share.
+//! Row-by-row expression evaluation, shared by batch and direct operators.
 //!
 //! Invariants:
 //!
-//! - V1. Evaluation is synchronous and reads nothing. Where the value of a subquery is needed that is not known
-//!   yet, it stops and says which ([`Stop::Subquery`]); whoever drives it ([`subquery`]) runs that subquery and
-//!   evaluates again from the start, now knowing its value. So laziness has one implementation, and subqueries in
-//!   branches that are not taken are never run. Calls that ask something are the same ([`question`]).
-//!   The parts before the wait are evaluated again, except volatile calls, whose values are kept.
-//! - V2. AND and OR look at their parts from left to right and at no more than they need; CASE and COALESCE
-//!   likewise. All arguments of a call are evaluated, also of a strict one with a NULL among them.
+//! - V1. Evaluation is synchronous and does no I/O. If it needs an uncached subquery result, it
+//!   returns [`Stop::Subquery`]. The driver ([`subquery`]) runs the subquery and restarts the
+//!   evaluation. Lazy evaluation therefore has one implementation, and subqueries in untaken
+//!   branches never run. Asynchronous calls ([`question`]) work the same way. A restart
+//!   re-evaluates everything except volatile calls, whose values are cached.
+//! - V2. AND, OR, CASE and COALESCE short-circuit from left to right. A call evaluates all its
+//!   arguments, even if the function is strict and one is NULL.
 //! - V3. Strict functions are never called with a NULL.
 
 mod array;
@@ -35,14 +35,14 @@ use crate::lookup_cache::{LookupCache, ValueSet};
 use crate::row::Row;
 pub(crate) use call::output;
 
-/// Why there is no value.
+/// The reason that evaluation stopped without a value.
 #[derive(Debug)]
 pub(crate) enum Stop<'e> {
-    /// There never will be.
+    /// Evaluation failed.
     Error(SqlError),
-    /// This expression is a subquery whose answer is not known yet.
+    /// This subquery must be run first.
     Subquery(&'e Expr),
-    /// This expression is a call that asks this.
+    /// This call needs the result of an asynchronous request.
     Question(&'e Expr, Question),
 }
 
@@ -52,16 +52,16 @@ impl From<SqlError> for Stop<'_> {
     }
 }
 
-/// A value, or why there is none.
+/// The result of an evaluation.
 pub(crate) type Value<'e> = Result<Datum, Stop<'e>>;
 
 /// Evaluates expressions within a statement.
 #[derive(Clone, Copy)]
 pub(crate) struct Evaluator<'a> {
     pub(crate) ctx: &'a ExecContext<'a>,
-    /// The nearest last.
+    /// The rows of enclosing queries, innermost last.
     pub(crate) outer: &'a [Row],
-    /// What is known of this row's subqueries.
+    /// Cached subquery and call results for this row.
     pub(crate) answers: Answers<'a>,
     /// Collects the values of volatile calls by address, if the evaluation may be repeated.
     evaluated: Option<&'a RefCell<Vec<(usize, Datum)>>>,
@@ -75,7 +75,7 @@ impl<'a> Evaluator<'a> {
         Evaluator { ctx, outer, answers: Answers::none(), evaluated: None, sets: None }
     }
 
-    /// The value of an expression that never waits.
+    /// Evaluates an expression that never waits.
     pub(crate) fn value(&self, expr: &Expr, row: &[Datum]) -> SqlResult<Datum> {
         self.eval(expr, row).map_err(|stop| match stop {
             Stop::Error(error) => error,
@@ -85,7 +85,7 @@ impl<'a> Evaluator<'a> {
         })
     }
 
-    /// The value of an expression over a row.
+    /// Evaluates an expression over a row.
     pub(crate) fn eval<'e>(&self, expr: &'e Expr, row: &[Datum]) -> Value<'e> {
         match expr {
             Expr::Const(datum, _) => Ok(datum.clone()),
@@ -107,7 +107,7 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// The value of an expression that has parts.
+    /// Evaluates a non-leaf expression.
     fn eval_parts<'e>(&self, expr: &'e Expr, row: &[Datum]) -> Value<'e> {
         match expr {
             Expr::Call { function, args, ty } => match function.body {
@@ -151,7 +151,7 @@ impl<'a> Evaluator<'a> {
                 Datum::Record(fields) => fields.get(*at).cloned().unwrap_or(Datum::Null),
                 _ => Datum::Null,
             }),
-            // Whoever calls takes them apart.
+            // The enclosing call expands the array into arguments.
             Expr::Elements(array) => self.eval(array, row),
             Expr::Checked { input, rule, .. } => {
                 let value = self.eval(input, row)?;
@@ -201,13 +201,14 @@ impl<'a> Evaluator<'a> {
     }
 }
 
-/// How deeply records, and arrays of them, may be nested: as text, each level doubles the quotation marks of all that it holds.
+/// Maximum nesting depth of records and arrays of records. In text output, each level doubles the
+/// quotation marks inside it.
 const MAX_RECORD_DEPTH: usize = 16;
 
 fn record_depth(datum: &Datum) -> usize {
     match datum {
         Datum::Record(items) => 1 + items.iter().map(record_depth).max().unwrap_or(0),
-        // An array of anything else is not gone through.
+        // Only arrays of records are traversed.
         Datum::Array(items)
             if items
                 .iter()
@@ -220,7 +221,7 @@ fn record_depth(datum: &Datum) -> usize {
     }
 }
 
-/// What a boolean says; none for NULL.
+/// Converts a boolean datum, mapping NULL to `None`.
 pub(crate) fn truth(datum: &Datum) -> SqlResult<Option<bool>> {
     match datum {
         Datum::Bool(value) => Ok(Some(*value)),

@@ -1,10 +1,10 @@
-//! Calls that ask something of a sequence, or for an advisory lock, and those of functions that users wrote: answered by whoever runs
-//! the statement, once for each row.
+//! Asynchronous calls, such as sequence operations, advisory locks and user-defined functions. The
+//! driver executes each once per row.
 //!
-//! - A1. An answer belongs to one row and one call, which is known by its address (as subqueries are, Q2 of
-//!   `eval::subquery`): what is evaluated again for another's sake takes no second value.
-//! - A2. A row's calls are answered from left to right, also over several expressions of the same row
-//!   (`op::parts` evaluates those row by row): `currval` gives what the `nextval` before it took.
+//! - A1. A result is cached per row under the call's address (as for subqueries,
+//!   Q2 of `eval::subquery`), so a restarted evaluation does not repeat the call.
+//! - A2. A row's calls run from left to right, also across expressions (`op::parts` evaluates those
+//!   row by row), so `currval` returns the value of the preceding `nextval`.
 
 use std::time::Duration;
 
@@ -19,13 +19,13 @@ use super::{Evaluator, Stop, Value};
 use crate::context::Run;
 use crate::{OrSql, row};
 
-/// What a call is known by.
+/// Returns the address that identifies a call.
 pub(super) fn address(call: &Expr) -> usize {
     std::ptr::from_ref(call).addr()
 }
 
 impl Evaluator<'_> {
-    /// The answer of a call, if it is known; or else what is asked.
+    /// Returns a call's cached result, or stops with the request to execute.
     pub(super) fn question<'e>(
         &self,
         call: &'e Expr,
@@ -63,7 +63,7 @@ impl Evaluator<'_> {
         Ok(value)
     }
 
-    /// The value of a function that a user wrote, if it is known; or else the question for it.
+    /// Returns a user-defined function's cached result, or stops with a request to call it.
     pub(super) fn written<'e>(
         &self,
         call: &'e Expr,
@@ -116,7 +116,7 @@ impl Run<'_> {
         values.and_then(|values| returned.map(|()| values))
     }
 
-    /// Has a question answered.
+    /// Executes an asynchronous request.
     pub(super) async fn ask(&mut self, question: Question) -> SqlResult<Datum> {
         match question {
             Question::Sequence(request) => {
@@ -132,7 +132,7 @@ impl Run<'_> {
                 self.ctx.eval.interrupt.wait(Duration::from_micros(micros)).await?;
                 Ok(Datum::text(""))
             }
-            // No two of a gateway begin at the same time.
+            // Transaction start timestamps are unique per gateway.
             Question::Transaction { as_xid8: true } => Ok(Datum::xid8(self.txn.began().raw())),
             Question::Transaction { .. } => Ok(Datum::Int8(self.txn.began().raw() as i64)),
             Question::Size(of) => Box::pin(self.size(of)).await,

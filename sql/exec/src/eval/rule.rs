@@ -1,4 +1,4 @@
-//! Whether values satisfy what their type demands.
+//! Domain constraint checks.
 
 use sql_plan::TypeRule;
 use sql_values::error::{ErrorObject, SqlError, SqlResult, SqlState};
@@ -16,7 +16,7 @@ fn about(domain: &Identity, constraint: Option<&str>) -> ErrorObject {
 }
 
 impl Evaluator<'_> {
-    /// 23502 or 23514 if a value does not satisfy a rule.
+    /// Fails with SQLSTATE 23502 or 23514 if `value` violates `rule`.
     pub(super) fn demand(&self, rule: &TypeRule, value: &Datum) -> SqlResult<()> {
         match (rule, value) {
             (TypeRule::Domain { identity, not_null, checks, within }, value) => {

@@ -1,9 +1,9 @@
-//! Subqueries within expressions: run when they are asked for, remembered as long as they stay the same.
+//! Runs subqueries in expressions on demand and caches their results.
 //!
-//! - Q1. An answer belongs to one row, unless the subquery refers to nothing outside of itself: then it is run once
-//!   in the life of the execution.
-//! - Q2. A subquery is known by the address of its plan, which neither moves nor changes while it is run; or by its number, if
-//!   the assignments to a row share it.
+//! - Q1. A correlated subquery's result is valid for one row. An uncorrelated subquery runs once
+//!   per execution.
+//! - Q2. Results are keyed by the address of the plan, which neither moves nor changes during
+//!   execution. A subquery shared by several assignments to a row is keyed by its number.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,16 +20,16 @@ use crate::context::{ExecContext, Run};
 use crate::keys::KeyTable;
 use crate::row::Row;
 
-/// From so many rows on, IN looks them up instead of comparing with each.
+/// Minimum number of rows for which IN uses a hash table.
 const MANY: usize = 16;
 
 impl Run<'_> {
-    /// The value of any expression over a row, whatever it waits for.
+    /// Evaluates an expression over a row, running any subqueries and asynchronous calls it needs.
     pub(crate) async fn eval(&mut self, expr: &Expr, row: &[Datum]) -> SqlResult<Datum> {
         self.eval_knowing(expr, row, &mut BTreeMap::new()).await
     }
 
-    /// The same, with what subqueries have answered for other expressions over this row.
+    /// Like `eval`, but shares subquery results with the row's other expressions through `local`.
     pub(crate) async fn eval_knowing(
         &mut self,
         expr: &Expr,
@@ -44,7 +44,7 @@ impl Run<'_> {
         let scratch = self.shared.pool.scratch();
         let mut calls = BTreeMap::new();
         loop {
-            // What a subquery has stopped is made again.
+            // Release the scratch memory of the previous, interrupted attempt.
             self.shared.pool.set_scratch(scratch);
             let needed = match self.try_eval(expr, row, local, &mut calls) {
                 Ok(value) => return Ok(value),
@@ -52,7 +52,7 @@ impl Run<'_> {
                 Err(Stop::Subquery(needed)) => needed,
                 Err(Stop::Question(call, request)) => {
                     calls.insert(question::address(call), Box::pin(self.ask(request)).await?);
-                    // What came before is evaluated once more.
+                    // Charge for re-evaluating the expression up to this call.
                     interrupt.spend(u32::try_from(calls.len()).unwrap_or(u32::MAX))?;
                     if interrupt.is_due() {
                         interrupt.give_way().await?;
@@ -120,7 +120,7 @@ impl Run<'_> {
         Ok(super::truth(&value)? == Some(true))
     }
 
-    /// The values of several expressions over a row.
+    /// Evaluates several expressions over a row.
     pub(crate) async fn eval_all(&mut self, exprs: &[Expr], row: &[Datum]) -> SqlResult<Row> {
         let mut values = Vec::with_capacity(exprs.len());
         for expr in exprs {

@@ -1,11 +1,12 @@
-//! Expressions over batches.
+//! Vectorized expression evaluation.
 //!
-//! - K1. Kernels compute where they cannot differ from the evaluator: comparisons of integers, texts, dates and times
-//!   (all are plain orders of what a column holds), arithmetic of integers, and logic. Floats are left to the evaluator:
-//!   Arrow orders zeros and NaNs otherwise than PostgreSQL.
-//! - K2. A kernel looks at rows that the evaluator, being lazy, might not look at. So where anything fails, the whole
-//!   expression is evaluated again row by row: that gives the error of the first row that has one, or no error.
-//! - K3. Of AND and OR, the parts without a kernel are only evaluated for rows that the parts before did not decide.
+//! - K1. Arrow kernels are used only where they agree with the row evaluator: comparisons of
+//!   integers, text, dates and times (whose physical order is their SQL order), integer arithmetic
+//!   and boolean logic. Floats are excluded because Arrow orders zeros and NaNs differently from
+//!   PostgreSQL.
+//! - K2. A kernel may process rows that short-circuit evaluation would skip. After any error, the
+//!   whole expression is re-evaluated row by row, which reports the first real error, if any.
+//! - K3. Operands of AND and OR that have no kernel are evaluated only for rows still undecided.
 
 use arrow_arith::{boolean, numeric};
 use arrow_array::cast::AsArray;
@@ -28,7 +29,7 @@ use crate::context::Run;
 mod tests;
 
 impl Run<'_> {
-    /// The values of an expression for all rows of a batch.
+    /// Evaluates an expression for every row of a batch.
     pub(crate) async fn eval_batch(&mut self, expr: &Expr, batch: &Batch) -> SqlResult<ArrayRef> {
         if !expr.waits() && (!self.ctx.routines.has_changed_settings() || has_kernels(expr)) {
             let sets = Some(&self.shared.value_sets);
@@ -59,7 +60,7 @@ impl Run<'_> {
     }
 }
 
-/// Whether it compares.
+/// True for comparison kernels.
 fn is_order(kernel: Kernel) -> bool {
     match kernel {
         Kernel::Equal | Kernel::NotEqual => true,
@@ -68,7 +69,7 @@ fn is_order(kernel: Kernel) -> bool {
     }
 }
 
-/// Computes it over whole arrays.
+/// Applies a kernel to whole arrays.
 fn run(
     kernel: Kernel,
     left: &dyn ArrowDatum,
@@ -95,11 +96,11 @@ fn compute(kernel: Kernel, left: &Vector, right: &Vector) -> SqlResult<Vector> {
     Ok(if both_same { Vector::Same(result) } else { Vector::Each(result) })
 }
 
-/// Rows that an array's kernel goes through in a unit of work.
+/// Rows that a kernel processes per work unit.
 const VECTOR_ROWS: u32 = 64;
 
-/// Counts the values of a column that is being made: as scratch, to which a row's values go back (M2 of
-/// [`sql_values::memory`]).
+/// Accounts for a column under construction as scratch memory, releasing each row's temporaries
+/// (M2 of [`sql_values::memory`]).
 struct Made<'a> {
     pool: &'a Pool,
     before: usize,
@@ -111,7 +112,7 @@ impl<'a> Made<'a> {
         Made { pool, before: pool.scratch(), bytes: 0 }
     }
 
-    /// A row's value is about to be copied; what else the row has made is gone.
+    /// Releases the row's temporaries and accounts for `value` before it is copied.
     fn keep(&mut self, value: &Datum) -> SqlResult<()> {
         let bytes = heap_bytes(value);
         self.pool.set_scratch(self.before + self.bytes);
@@ -125,14 +126,14 @@ impl<'a> Made<'a> {
 
 /// Values for all rows.
 enum Vector {
-    /// One a row.
+    /// One value per row.
     Each(ArrayRef),
-    /// The same for all: an array of one.
+    /// A scalar, stored as a one-element array.
     Same(ArrayRef),
 }
 
 impl Evaluator<'_> {
-    /// The values of an expression without subqueries for all rows of a batch.
+    /// Evaluates an expression without subqueries for every row of a batch.
     pub(crate) fn eval_batch(&self, expr: &Expr, batch: &Batch) -> SqlResult<ArrayRef> {
         self.ctx.eval.interrupt.spend(1 + batch.len() as u32 / VECTOR_ROWS)?;
         if has_kernels(expr)
@@ -143,7 +144,8 @@ impl Evaluator<'_> {
         self.eval_rows(expr, batch, None)
     }
 
-    /// An expression for which [`has_kernels`]. Fails where a row's value fails, or might.
+    /// Evaluates an expression that satisfies [`has_kernels`]. May fail even where the row
+    /// evaluator would not.
     fn vector(&self, expr: &Expr, batch: &Batch) -> SqlResult<Vector> {
         grow_stack(|| self.vector_here(expr, batch))
     }
@@ -199,7 +201,8 @@ impl Evaluator<'_> {
         Ok(Arc::new(result))
     }
 
-    /// Row by row, with no more slots than are needed. Rows that `decided` has with the given value are left NULL.
+    /// Evaluates row by row, decoding only the referenced slots. Rows whose entry in `decided`
+    /// equals the given value are left NULL.
     fn eval_rows(
         &self,
         expr: &Expr,
@@ -252,7 +255,7 @@ pub(super) fn has_kernels(expr: &Expr) -> bool {
     }
 }
 
-/// Both are kept alike, as something whose order is PostgreSQL's.
+/// True if both types have the same layout, and its physical order is PostgreSQL's order.
 fn comparable(left: SqlType, right: SqlType) -> bool {
     let layout = column::layout(left);
     let plain = matches!(
@@ -270,7 +273,7 @@ impl Vector {
         }
     }
 
-    /// As an array with a value for each row.
+    /// Converts to an array of `len` values, broadcasting a scalar.
     fn spread(self, len: usize) -> SqlResult<ArrayRef> {
         match self {
             Vector::Each(array) => Ok(array),

@@ -17,12 +17,13 @@ use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 use crate::row::Row;
 
-/// About what an accumulator needs apart from what it is fed.
+/// Approximate size of an empty accumulator.
 const ACCUMULATOR_BYTES: usize = 128;
 
 /// One aggregate of one group.
 struct Running {
-    /// None of one that users made: it is fed when all rows are there, because its functions may have to wait for something.
+    /// `None` for a user-defined aggregate. Its functions are asynchronous, so its input is
+    /// buffered and processed at the end.
     accumulator: Option<Box<dyn Accumulator>>,
     strict: bool,
     /// Arguments seen so far (DISTINCT).
@@ -70,7 +71,7 @@ impl Aggregate {
         types.extend((!sets.is_empty()).then_some(SqlType::Int4));
         let mut table = KeyTable::new(types);
         let mut groups: Vec<Vec<Running>> = Vec::new();
-        // A set without keys has a group of everything, even of nothing.
+        // An empty grouping set always yields one group, even for empty input.
         let empty = sets.iter().enumerate().filter(|(_, set)| set.is_empty());
         let empty = empty.map(|(number, _)| key_in(sets, number, &vec![Datum::Null; keys.len()]));
         for key in empty.chain((sets.is_empty() && keys.is_empty()).then(Row::new)) {
@@ -82,7 +83,7 @@ impl Aggregate {
         let per_row = sets.len().max(1);
         while let Some(batch) = self.input.next(input, run).await? {
             run.ctx.eval.interrupt.spend((batch.len() * per_row) as u32)?;
-            // The groups of each row. Without keys, all are in the only one.
+            // Each row's group numbers, one per grouping set.
             let mut numbers = Vec::new();
             while !keys.is_empty()
                 && let Some(part) =
@@ -127,7 +128,7 @@ impl Aggregate {
     }
 }
 
-/// A key as a grouping set has it, with the set's number.
+/// Returns `key` with the columns outside the grouping set nulled and the set's number appended.
 fn key_in(sets: &[Vec<usize>], number: usize, key: &[Datum]) -> Row {
     let mut row = vec![Datum::Null; key.len()];
     for &place in &sets[number] {
@@ -152,7 +153,7 @@ fn start(calls: &[AggregateCall], held: &mut Reservation) -> SqlResult<Vec<Runni
     calls.iter().map(start).collect()
 }
 
-/// Feeds the rows of a batch to an aggregate, each to those of its groups, of which every row has so many.
+/// Feeds a batch to one aggregate. Each row belongs to `per_row` groups.
 async fn feed(
     call: &AggregateCall,
     at: usize,
@@ -175,7 +176,7 @@ async fn feed(
 }
 
 impl Running {
-    /// One row's arguments, and what they are sorted by, if they are.
+    /// Adds one row's arguments. `order` is its sort key, if the aggregate has ORDER BY.
     fn feed(
         &mut self,
         args: Row,
@@ -199,7 +200,7 @@ impl Running {
         self.add(&args, run, held)
     }
 
-    /// Feeds the accumulator, and counts by how much it has grown: what it holds, not what it was given.
+    /// Feeds the accumulator and accounts for the growth of its state.
     fn add(&mut self, args: &[Datum], run: &Run<'_>, held: &mut Reservation) -> SqlResult<()> {
         let Some(accumulator) = &mut self.accumulator else { return Ok(()) };
         let before = accumulator.held();
@@ -207,7 +208,7 @@ impl Running {
         held.resize(before, accumulator.held())
     }
 
-    /// The result. What the aggregate held is given back.
+    /// Returns the result and releases the aggregate's memory.
     async fn finish(
         mut self,
         call: &AggregateCall,

@@ -1,4 +1,4 @@
-//! One input after the other.
+//! Append: concatenates its inputs.
 
 use sql_plan::node;
 use sql_values::error::SqlResult;
@@ -8,10 +8,10 @@ use crate::batch::Batch;
 use crate::context::Run;
 use crate::read;
 
-/// The input that is being read.
+/// The state of a running Append.
 #[derive(Default)]
 pub(crate) struct Append {
-    /// Those that are still to be read, the next last, once it is known which can have rows.
+    /// The remaining inputs in reverse order, set after partition pruning.
     left: Option<Vec<usize>>,
     present: Option<(usize, Op)>,
 }

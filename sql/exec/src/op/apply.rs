@@ -1,4 +1,4 @@
-//! Apply: an inner plan for each row of the input.
+//! Apply: runs an inner plan for each input row.
 
 use sql_plan::{JoinKind, Node, node};
 use sql_values::error::{SqlError, SqlResult};
@@ -92,7 +92,8 @@ impl Apply {
                 continue;
             };
             let Some(row) = current.rows.next() else {
-                // The outer row is there only while the inner plan runs: other parts of this plan have other ones.
+                // Expose the outer row only while the inner plan runs. Other operators have
+                // different outer rows.
                 run.outer.push(current.row.clone());
                 let rows = current.inner.next(inner, run).await;
                 run.outer.pop();

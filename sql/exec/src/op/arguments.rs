@@ -1,4 +1,4 @@
-//! What aggregates and window functions are fed with.
+//! Evaluates the arguments of aggregates and window functions.
 
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
@@ -10,8 +10,8 @@ use crate::batch::Batch;
 use crate::context::Run;
 use crate::row::Row;
 
-/// Gives the number of each row of a batch that a call's filter lets through, with the values of the call's arguments and then
-/// of what it is ordered by. Those of other rows are not computed.
+/// Calls `take` for each row that passes the call's FILTER, with the row's index and its arguments
+/// followed by its sort keys. Arguments are not evaluated for other rows.
 pub(super) async fn each_row(
     call: &AggregateCall,
     batch: &Batch,
@@ -32,7 +32,7 @@ pub(super) async fn each_row(
     let number = |place: usize| rows.as_ref().map_or(place, |rows| rows[place]);
     let exprs = || call.args.iter().chain(call.order.iter().map(|order| &order.expr));
     if exprs().next().is_none() {
-        // count(*) and its like.
+        // No arguments, as in count(*).
         return (0..batch.len()).try_for_each(|place| take(number(place), Row::new(), run));
     }
     let pool = run.shared.pool.clone();

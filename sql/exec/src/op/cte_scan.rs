@@ -8,7 +8,7 @@ use sql_values::error::{SqlError, SqlResult};
 use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 
-/// Rows of a WITH query that has been run.
+/// A cursor over the rows of a WITH query.
 #[derive(Default)]
 pub(crate) struct CteScan {
     at: usize,

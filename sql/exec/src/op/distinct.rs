@@ -1,4 +1,4 @@
-//! DISTINCT and DISTINCT ON: the first row of each key, as it comes.
+//! DISTINCT and DISTINCT ON: streams the first row for each key.
 
 use sql_plan::{Expr, node};
 use sql_values::error::SqlResult;

@@ -1,9 +1,9 @@
-//! The first rows of an order, while there are more: a heap whose top is the last of them. Ties come out as PostgreSQL has them, whose
-//! heap is the same.
+//! Top-N selection with a max-heap. The heap works like PostgreSQL's, so ties come out in the same
+//! order.
 
 use std::cmp::Ordering;
 
-/// Puts a row that is new into the heap.
+/// Inserts a row into the heap.
 fn insert<T>(heap: &mut Vec<T>, row: T, order: &mut impl FnMut(&T, &T) -> Ordering) {
     let mut at = heap.len();
     heap.push(row);
@@ -17,7 +17,7 @@ fn insert<T>(heap: &mut Vec<T>, row: T, order: &mut impl FnMut(&T, &T) -> Orderi
     }
 }
 
-/// Lets the top sink to its place.
+/// Sifts the root down.
 fn sink<T>(heap: &mut [T], order: &mut impl FnMut(&T, &T) -> Ordering) {
     let mut at = 0;
     loop {
@@ -36,7 +36,7 @@ fn sink<T>(heap: &mut [T], order: &mut impl FnMut(&T, &T) -> Ordering) {
     }
 }
 
-/// True iff a row is before the last of those that are wanted: otherwise it need not be looked at.
+/// True if `row` sorts before the heap's greatest row. Otherwise it can be discarded.
 pub(super) fn is_before<T>(
     heap: &[T],
     row: &T,
@@ -45,7 +45,7 @@ pub(super) fn is_before<T>(
     heap.first().is_some_and(|last| order(row, last).is_lt())
 }
 
-/// Takes a row that is before the last one, which is given back.
+/// Replaces the greatest row with the smaller `row` and returns the evicted row.
 pub(super) fn replace<T>(
     heap: &mut [T],
     row: T,
@@ -56,7 +56,7 @@ pub(super) fn replace<T>(
     Some(last)
 }
 
-/// Makes a heap of the first of some rows. The others are given back.
+/// Returns a heap of the `limit` smallest rows, and the remaining rows.
 pub(super) fn gather<T>(
     rows: Vec<T>,
     limit: usize,
@@ -75,7 +75,7 @@ pub(super) fn gather<T>(
     (heap, others)
 }
 
-/// The rows of a heap in their order.
+/// Returns the heap's rows in sorted order.
 pub(super) fn sorted<T>(mut heap: Vec<T>, order: &mut impl FnMut(&T, &T) -> Ordering) -> Vec<T> {
     for end in (1..heap.len()).rev() {
         heap.swap(0, end);

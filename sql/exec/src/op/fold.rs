@@ -1,4 +1,4 @@
-//! Aggregates that users made of functions: a state that goes from row to row.
+//! User-defined aggregates.
 
 use sql_plan::Fold;
 use sql_values::error::SqlResult;
@@ -6,10 +6,10 @@ use sql_values::types::Datum;
 
 use crate::context::Run;
 
-/// The state so far.
+/// The transition state.
 pub(super) struct State {
     value: Datum,
-    /// There was one to begin with, or a row has given it.
+    /// True if the initial condition or a row has initialized the state.
     has_begun: bool,
 }
 
@@ -19,7 +19,7 @@ impl State {
         Ok(State { has_begun: !value.is_null(), value })
     }
 
-    /// Goes on with the arguments of a row.
+    /// Applies the transition function to one row's arguments.
     pub(super) async fn add(
         &mut self,
         fold: &Fold,
@@ -45,7 +45,7 @@ impl State {
         Ok(())
     }
 
-    /// What comes of the rows so far.
+    /// Returns the aggregate's result for the rows so far.
     pub(super) async fn value(&self, fold: &Fold, run: &mut Run<'_>) -> SqlResult<Datum> {
         run.eval(&fold.end, std::slice::from_ref(&self.value)).await
     }

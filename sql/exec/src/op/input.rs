@@ -15,7 +15,7 @@ pub(crate) struct Input {
     batch: Option<Batch>,
     at: usize,
     ended: bool,
-    /// The scratch before the first row: a row's values are gone when the next one is asked for.
+    /// The scratch memory level before the first row. Restored before each following row.
     scratch: Option<usize>,
 }
 
@@ -24,7 +24,7 @@ impl Input {
         Input { op: Op::open(node), batch: None, at: 0, ended: false, scratch: None }
     }
 
-    /// The next row; none at the end, as often as asked.
+    /// Returns the next row, or `None` at the end. Safe to call again after the end.
     pub(crate) async fn next(&mut self, node: &Node, run: &mut Run<'_>) -> SqlResult<Option<Row>> {
         let pool = &run.shared.pool;
         let scratch = *self.scratch.get_or_insert_with(|| pool.scratch());
@@ -64,7 +64,7 @@ impl Input {
         Ok(self.batch.as_ref().and_then(|batch| batch.slice(self.at - 1, 1)))
     }
 
-    /// All further rows, counted.
+    /// Collects the remaining rows and charges them to `held`.
     pub(crate) async fn collect(
         &mut self,
         node: &Node,

@@ -1,17 +1,17 @@
-//! Joins of independent inputs: by hash where there are equal pairs, else every row with every row.
+//! Joins of uncorrelated inputs: a hash join if there are equality pairs, otherwise a nested loop.
 //!
 //! ```text
-//!  right ──▶ Build: rows by number, and by key the chain of its rows
+//!  right ──▶ Build: numbered rows, chained by key
 //!                      │
-//!  left ──▶ a batch ───┴──▶ pairs (left row, right row), a batch of them at a time ──▶ condition ──▶ rows
+//!  left ──▶ a batch ───┴──▶ batches of (left row, right row) pairs ──▶ condition ──▶ rows
 //! ```
 //!
-//! - J1. The right input is read to the end and kept; the left one streams. A row whose key has a NULL matches nothing.
-//! - J2. Rows come in the order of the left rows and, for each, of the right ones; of a full join, right rows without a
-//!   match come last.
-//! - J3. A condition is computed over a batch of pairs. Of semi and anti joins a left row needs one match: each row tries
-//!   its first pair, then those that have found nothing two more, and so on. Where computing a batch fails, its pairs are
-//!   looked at one by one, and no further than to a row's first match.
+//! - J1. The right input is buffered and the left is streamed. A key with a NULL matches nothing.
+//! - J2. Output is ordered by left row, then by right row. A full join emits unmatched right rows
+//!   last.
+//! - J3. The condition is evaluated over batches of pairs. Semi and anti joins need only one match
+//!   per left row, so each row tries one candidate, then two more, and so on. If a batch fails, its
+//!   pairs are re-evaluated one by one, up to each row's first match.
 
 use std::collections::VecDeque;
 
@@ -37,11 +37,11 @@ pub(crate) struct Join {
     right: Op,
     build: Option<Build>,
     probe: Option<Probe>,
-    /// The left side has ended; how many right rows have been looked at for a full join.
+    /// For a full join whose left input has ended: the number of right rows checked so far.
     rest: Option<u32>,
 }
 
-/// The right input, kept.
+/// The buffered right input.
 struct Build {
     rows: Kept,
     chains: Chains,
@@ -51,7 +51,7 @@ struct Build {
     _held: Reservation,
 }
 
-/// By number of a key, the rows that have it, ascending.
+/// For each key number, a linked list of its rows in ascending order.
 #[derive(Default)]
 struct Chains {
     /// By key: the first row and the last one.
@@ -64,16 +64,17 @@ struct Chains {
 struct Probe {
     batch: Batch,
     widths: Vec<u32>,
-    /// By row, the number of its key; [`NONE`] if it matches nothing. Nothing at all without equal pairs.
+    /// Each row's key number, or [`NONE`] if it has no match. Empty for a nested loop join.
     keys: Vec<u32>,
     row: u32,
-    /// The next right row to try with it; none before the first.
+    /// The next right row to try for `row`. `None` before the first.
     candidate: Option<u32>,
     /// The present row has found a match.
     found: bool,
 }
 
-/// Pairs of rows. A right row that is [`NONE`] ends the pairs of its left row, for those who want to know.
+/// Candidate row pairs. In outer joins, a right row of [`NONE`] marks the end of a left row's
+/// pairs.
 #[derive(Default)]
 struct Pairs {
     left: Vec<u32>,
@@ -189,7 +190,7 @@ impl Build {
         self.chains.ends.get(key as usize).map_or(NONE, |ends| ends.0)
     }
 
-    /// The right row after another one.
+    /// Returns the candidate that follows right row `row`.
     fn after(&self, row: u32) -> u32 {
         match &self.keys {
             Some(_) => self.chains.next.get(row as usize).map_or(NONE, |next| *next),
@@ -224,7 +225,7 @@ impl Build {
     }
 }
 
-/// The number of the key of each row of a batch.
+/// Returns the key number of each row of a batch.
 async fn number<'e>(
     batch: &Batch,
     exprs: impl Iterator<Item = &'e Expr> + Clone,
@@ -244,7 +245,7 @@ async fn number<'e>(
 }
 
 impl Chains {
-    /// Adds the rows with these keys behind the others. Returns the bytes that this needs.
+    /// Appends rows with the given key numbers. Returns the additional memory used.
     fn add(&mut self, keys: &[u32]) -> usize {
         let before = self.ends.len();
         for key in keys {
@@ -256,7 +257,7 @@ impl Chains {
                     self.next[*last as usize] = row;
                     *last = row;
                 }
-                // Keys are numbered as they come.
+                // Keys are numbered consecutively, so a new key takes the next position.
                 None => self.ends.push((row, row)),
             }
         }
@@ -273,7 +274,8 @@ impl Probe {
         self.widths.get(row as usize).map_or(0, |width| *width as usize)
     }
 
-    /// The next rows of an inner or outer join; none if the next pairs give none.
+    /// Joins the next batch of pairs for an inner or outer join. Returns `None` if it yields no
+    /// rows.
     async fn pairs(
         &mut self,
         kind: JoinKind,
@@ -300,7 +302,7 @@ impl Probe {
         run.ctx.eval.interrupt.spend((pairs.len() / PAIRS_PER_UNIT) as u32)?;
         let Some(batch) = pairs.batch(self, build, run)? else { return Ok(None) };
         let holds = match condition {
-            // With what ends a row's pairs as a pair of it and NULLs: what comes out there is not looked at.
+            // End markers are NULL-extended rows of `batch`. Their results are ignored.
             Some(condition) => Some(self.holds(condition, &batch, &pairs, run).await?),
             None => None,
         };
@@ -321,7 +323,7 @@ impl Probe {
         batch.filter(&BooleanArray::from(keep))
     }
 
-    /// For which pairs a condition is true. Ends of rows are left out.
+    /// Evaluates the condition for each pair, skipping end markers.
     async fn holds(
         &self,
         condition: &Expr,
@@ -394,7 +396,7 @@ impl Probe {
         Ok(found)
     }
 
-    /// Notes the left rows of pairs for which a condition is true.
+    /// Marks in `found` the left rows of pairs that satisfy the condition.
     async fn look(
         &self,
         condition: &Expr,
@@ -411,7 +413,7 @@ impl Probe {
                 }
             }
             Err(error) if condition.has_effects() => return Err(error),
-            // Perhaps of a pair that nobody has to look at.
+            // The error may come from a pair after a row's first match, so retry pair by pair.
             Err(_) => {
                 for (at, row) in pairs.left.iter().enumerate() {
                     if !found[*row as usize] {
@@ -439,7 +441,7 @@ impl Pairs {
         self.len() >= MAX_ROWS || self.bytes >= FULL_BYTES
     }
 
-    /// The rows of both sides; none if there are no pairs.
+    /// Builds the joined rows. Returns `None` if there are no pairs.
     fn batch(&self, probe: &Probe, build: &Build, run: &Run<'_>) -> SqlResult<Option<Batch>> {
         if self.len() == 0 {
             return Ok(None);
@@ -452,7 +454,7 @@ impl Pairs {
     }
 }
 
-/// Puts the values of a condition in their places.
+/// Scatters a condition's results to the given positions of `holds`.
 fn set(
     holds: &mut [bool],
     places: impl Iterator<Item = usize>,

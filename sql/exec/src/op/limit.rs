@@ -10,11 +10,11 @@ use crate::context::Run;
 use crate::keys::compare;
 use crate::row::Row;
 
-/// How much is still to be skipped and given.
+/// Tracks how many rows remain to be skipped and returned.
 pub(crate) struct Limit {
     op: Op,
     left: Option<(u64, u64)>,
-    /// By what the last row that was asked for is known, while ties with it may follow.
+    /// For WITH TIES: the sort key of the last row within the limit, while ties may follow.
     last: Option<Row>,
 }
 
@@ -37,7 +37,7 @@ impl Limit {
             ),
         };
         let mut result = None;
-        // The input is not asked for what nobody wants.
+        // Stop reading the input once the limit is reached.
         while result.is_none() && (give > 0 || self.last.is_some()) {
             let Some(batch) = self.op.next(input, run).await? else {
                 break;
@@ -80,7 +80,7 @@ async fn keys_of(ties: &[SortKey], row: &Row, run: &mut Run<'_>) -> SqlResult<Ro
     Ok(keys)
 }
 
-/// The value of a bound; none if there is none.
+/// Evaluates LIMIT or OFFSET. Returns `None` if it is absent or NULL.
 pub(crate) async fn bound(
     expr: Option<&Expr>,
     clause: &str,

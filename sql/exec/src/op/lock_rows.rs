@@ -1,10 +1,11 @@
-//! Rows that were found without a lock, locked as far as they are wanted.
+//! Locks the rows found by a non-locking scan, up to the statement's limit.
 //!
-//! Rows that others have locked are not found to begin with; a few may be locked in between. Should that be all that the input gives, though
-//! it knows more ([`node::LockRows::first`]), it is asked again, [`LOOKS`] times at most.
+//! The input skips rows that other transactions have locked, but more may be locked before this
+//! operator reaches them. If that exhausts a truncated input ([`node::LockRows::first`]), the input
+//! is rerun, for at most [`LOOKS`] passes.
 //!
-//! The key of a row may be found twice: whoever only looks ([`sql_plan::node::Scan::looks`]) may see a row where it was, and
-//! again where it has gone meanwhile.
+//! Keys are deduplicated, because a non-locking scan ([`sql_plan::node::Scan::looks`]) may see a
+//! concurrently updated row at both its old and its new position.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -23,13 +24,13 @@ use crate::read::{self, How};
 use crate::row::Row;
 use crate::store;
 
-/// How often the input is asked for its first rows.
+/// Maximum number of passes over the input.
 const LOOKS: u32 = 16;
 
 /// Locks rows.
 pub(crate) struct LockRows {
     input: Op,
-    /// How often it was asked, and how many rows it has given since.
+    /// The number of passes so far. `seen` counts the rows of the current pass.
     looks: u32,
     seen: u64,
     /// How many rows are still wanted.
@@ -40,9 +41,9 @@ pub(crate) struct LockRows {
     rows: Rows,
     /// All keys that were found.
     known: BTreeSet<Bytes>,
-    /// For them.
+    /// Memory reserved for `known`.
     held: Option<Reservation>,
-    /// By column, what rows have that were written without it.
+    /// Values for columns that a stored row lacks.
     missing: Row,
 }
 
@@ -114,7 +115,7 @@ impl LockRows {
         Ok(locked)
     }
 
-    /// Takes the keys of rows that were found.
+    /// Queues the primary keys of a batch, skipping duplicates.
     async fn find(
         &mut self,
         node: &node::LockRows,

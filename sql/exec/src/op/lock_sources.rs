@@ -16,7 +16,7 @@ use crate::errors::{OrSql, of_table};
 use crate::row::Row;
 use crate::{read, store};
 
-/// How often the input is read when others take all of its first rows.
+/// Maximum number of reruns of the input when other transactions lock all of its first rows.
 const MAX_PASSES: u32 = 16;
 
 pub(crate) struct LockSources {

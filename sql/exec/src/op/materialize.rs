@@ -1,9 +1,10 @@
-//! Materialize: rows that were made before are given again.
+//! Materialize: memoizes the rows of its input.
 //!
-//! - K1. No more rows are made than somebody wants: what is kept may be the beginning of all. Whoever wants more runs the input anew, and
-//!   passes over as many rows as were kept (O4 of `op`).
-//! - K2. Values are the same if nothing can tell them apart: 1.0 is not 1.00.
-//! - K3. What is kept takes a small part of the statement's memory. Beyond that rows are made each time: nothing fails for it.
+//! - K1. Rows are produced on demand, so the cache may hold only a prefix. A reader that needs more
+//!   reruns the input and skips that prefix (O4 of `op`: row order is deterministic).
+//! - K2. Cache keys must be identical, not just equal: 1.0 differs from 1.00.
+//! - K3. The cache is limited to a fraction of the statement's memory. Rows that do not fit are
+//!   recomputed, without an error.
 
 use bytes::BytesMut;
 use sql_plan::node;
@@ -19,10 +20,10 @@ use crate::row::encode_passing;
 #[derive(Default)]
 pub(crate) struct Materialize {
     key: Option<Key>,
-    /// Batches and rows that were given.
+    /// The number of batches and rows returned so far.
     batches: usize,
     rows: usize,
-    /// Once what was kept has been given: the input, and how many of its rows are still to be passed over.
+    /// Once the cached prefix is exhausted: the input, and the number of its rows left to skip.
     input: Option<(Op, usize)>,
 }
 

@@ -1,15 +1,15 @@
-//! Operators: what nodes of a plan do when they are run. Each is one file, and one line in the list below.
+//! Operators execute plan nodes. Each has one file and one entry in the list below.
 //!
-//! An operator is a node's state and nothing of the plan: whoever runs it brings the node along with every call. So
-//! a portal keeps the plan (shared, unchanging) and the state side by side, without one borrowing from the other,
-//! and an inner plan of an Apply starts anew by a new state.
+//! An operator holds only execution state, and the caller passes the plan node with every call. A
+//! portal can therefore store the shared, immutable plan beside the state without a borrow between
+//! them, and Apply restarts its inner plan by creating a new state.
 //!
-//! - O1. A state is only ever used with the node that it was opened for.
-//! - O2. After the end, or an error, an operator is not asked again.
-//! - O3. Whatever an operator keeps is counted against the statement's memory (see [`sql_values::memory`]): rows beyond a
-//!   batch, and batches of long values. Nothing spills to disk (not built): a statement beyond its memory fails.
-//! - O4. Every operator's rows come in an order that follows from the plan and the data alone: hash tables are read
-//!   in the order of their first insertion.
+//! - O1. An operator is used only with the node that it was opened for.
+//! - O2. An operator is not called again after it ends or fails.
+//! - O3. Buffered rows and batches of long values are charged to the statement's memory (see
+//!   [`sql_values::memory`]). Nothing spills to disk: a statement that exceeds its limit fails.
+//! - O4. Output order depends only on the plan and the data. Hash tables are read in insertion
+//!   order.
 
 mod aggregate;
 mod append;
@@ -50,8 +50,8 @@ use crate::batch::Batch;
 use crate::context::{Run, Subplan};
 pub(crate) use input::Input;
 
-/// Makes the state of each node of their list from its operator, which is opened for a node and asked for the next rows of
-/// it. `whole`: one operator serves several nodes.
+/// Generates `Op` and its dispatch from a list of nodes and operators. `whole` marks an operator
+/// that serves several node types and receives the whole `Node`.
 macro_rules! operators {
     ($($node:ident: $op:ty $(, $whole:ident)?;)*) => {
         /// The state of a node that is being run.
@@ -134,12 +134,12 @@ impl Subplan for Op {
 }
 
 impl Op {
-    /// The state of a node before its first row.
+    /// Creates the initial state for a node.
     pub(crate) fn open(node: &Node) -> Op {
         grow_stack(|| Op::open_here(node))
     }
 
-    /// How many rows it has written, if it writes.
+    /// Returns the number of rows written, for a write operator.
     pub(crate) fn affected(&self) -> Option<u64> {
         match self {
             Op::Insert(op) | Op::Update(op) | Op::Delete(op) | Op::Merge(op) => Some(op.affected()),
@@ -147,7 +147,7 @@ impl Op {
         }
     }
 
-    /// The next rows; none at the end.
+    /// Returns the next batch, or `None` at the end.
     pub(crate) fn next<'f>(
         &'f mut self,
         node: &'f Node,
@@ -155,7 +155,7 @@ impl Op {
     ) -> GrowStack<'f, SqlResult<Option<Batch>>> {
         GrowStack::new(async move {
             run.step().await?;
-            // What is computed on the way is gone at the end; what is passed on has its own reservation.
+            // Release temporaries afterwards. The returned batch has its own reservation.
             let scratch = run.shared.pool.scratch();
             let batch = self.next_here(node, run).await;
             run.shared.pool.set_scratch(scratch);

@@ -1,8 +1,8 @@
-//! The values of expressions for the rows of a batch, part by part.
+//! Evaluates expressions over a batch in parts, to bound memory use when results are large.
 //!
-//! A batch whose values turn out to be long is taken in parts, so that what is held at a time stays small whatever is made
-//! of it. A part that does not fit in the statement's memory is tried again as a smaller one, as long as nothing was called that may
-//! write. Such calls come last; where there are several, or functions of users, the rows are taken one by one, until they are many bytes.
+//! A part that exceeds the statement's memory is retried with fewer rows, unless a call with side
+//! effects has run. Such calls are therefore evaluated last. If there are several, or any
+//! user-defined functions, rows are evaluated one by one up to a size limit.
 
 use sql_catalog::function::Body;
 use sql_plan::Expr;
@@ -14,20 +14,21 @@ use crate::batch::column::ColumnBuilder;
 use crate::batch::{Batch, FULL_BYTES, MAX_ROWS};
 use crate::context::Run;
 
-/// How much smaller a part is that is tried again.
+/// The factor by which a retried part shrinks.
 const SHRINK: usize = 8;
 
-/// How large parts are at present.
+/// The current part size, adapted to the size of the results.
 pub(super) struct Parts {
     rows: usize,
 }
 
-/// Rows of a batch, and what was computed for them.
+/// A slice of a batch and its expression values.
 pub(super) struct Part {
     pub(super) rows: Batch,
     /// A column for each expression.
     pub(super) values: Batch,
-    /// Bytes of the values, which are scratch ([`sql_values::memory::Pool::scratch`]) when the part is given.
+    /// Size of the values, still counted as scratch ([`sql_values::memory::Pool::scratch`]) on
+    /// return.
     pub(super) bytes: usize,
 }
 
@@ -36,7 +37,7 @@ impl Parts {
         Parts { rows: MAX_ROWS }
     }
 
-    /// The next part of a batch of which `done` rows are done; none at its end.
+    /// Evaluates the part that starts at row `done`. Returns `None` at the end of the batch.
     pub(super) async fn next<'e>(
         &mut self,
         batch: &Batch,
@@ -79,7 +80,8 @@ impl Parts {
     }
 }
 
-/// The values for the rows of a batch, or for the first of them. `has_asked`: something was called that may write.
+/// Evaluates the expressions for a batch or a prefix of it. Sets `has_asked` before a call that may
+/// have side effects.
 async fn columns_of<'e>(
     batch: &Batch,
     exprs: impl Iterator<Item = &'e Expr> + Clone,
@@ -87,7 +89,7 @@ async fn columns_of<'e>(
     has_asked: &mut bool,
 ) -> SqlResult<Batch> {
     let asking = exprs.clone().filter(|expr| expr.asks_sequence()).count();
-    // What a user's function gives may be long, and it is not called twice for a row.
+    // A user-defined function may return large values and must not run twice for a row.
     let is_written = |part: &Expr| matches!(part, Expr::Call { function, .. } if matches!(function.body, Body::Written(_)));
     if asking > 1
         || run.shared.pace.evaluates_singly(exprs.clone())
@@ -112,7 +114,7 @@ async fn columns_of<'e>(
     Batch::of_columns(batch.len(), types, columns, 0, &run.shared.pool)
 }
 
-/// The same row by row (A2 of `eval::question`), until they are many bytes.
+/// Evaluates row by row up to a size limit, preserving call order (A2 of `eval::question`).
 async fn rows_of<'e>(
     batch: &Batch,
     exprs: impl Iterator<Item = &'e Expr>,

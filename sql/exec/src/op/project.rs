@@ -42,7 +42,7 @@ impl Project {
                 continue;
             };
             *done += part.rows.len();
-            // What was made is kept, as long as the batch is.
+            // Move the results from scratch memory to a reservation that the batch owns.
             pool.set_scratch(scratch);
             let mut held = pool.reserve();
             held.grow(part.bytes)?;

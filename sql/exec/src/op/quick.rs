@@ -1,14 +1,15 @@
-//! Quicksort as Bentley and McIlroy engineered it ("Engineering a Sort Function", 1993), with a look at whether anything is to be done
-//! first. PostgreSQL sorts so: rows whose keys are equal come in the same order here, as long as they are read in the same one.
+//! Bentley and McIlroy's quicksort ("Engineering a Sort Function", 1993), with a check for
+//! presorted input. PostgreSQL uses the same algorithm, so equal input orders give equal orders of
+//! ties.
 
 use std::cmp::Ordering;
 
-/// Fewer are sorted by insertion.
+/// Shorter slices use insertion sort.
 const FEW: usize = 7;
-/// More than that have a pivot out of nine.
+/// Longer slices use a pseudomedian of nine as the pivot.
 const MANY: usize = 40;
 
-/// Sorts by an order. Rows that defeat the choice of the pivot are sorted in another way before that takes long.
+/// Sorts `rows`. Falls back to the standard library's sort if bad pivots exceed a depth limit.
 pub(super) fn sort<T>(rows: &mut [T], order: &mut impl FnMut(&T, &T) -> Ordering) {
     let depth = 4 * (usize::BITS - rows.len().leading_zeros());
     within(rows, order, depth);
@@ -37,7 +38,7 @@ fn within<T>(mut rows: &mut [T], order: &mut impl FnMut(&T, &T) -> Ordering, mut
         let pivot = pivot(rows, order);
         rows.swap(0, pivot);
         let (smaller, greater) = parted(rows, order);
-        // The shorter part first: the longer one needs no stack.
+        // Recurse into the shorter part and loop on the longer one, to bound the stack.
         let (left, rest) = std::mem::take(&mut rows).split_at_mut(smaller);
         let right = &mut rest[count - smaller - greater..];
         if smaller <= greater {
@@ -50,7 +51,7 @@ fn within<T>(mut rows: &mut [T], order: &mut impl FnMut(&T, &T) -> Ordering, mut
     }
 }
 
-/// The place of the middle one of three.
+/// Returns the index of the median of three rows.
 fn median<T>(
     rows: &[T],
     [a, b, c]: [usize; 3],
@@ -87,10 +88,10 @@ fn pivot<T>(rows: &[T], order: &mut impl FnMut(&T, &T) -> Ordering) -> usize {
     median(rows, [low, middle, high], order)
 }
 
-/// Puts what is smaller than the first one before all that is equal to it, and what is greater behind. How many there are of both.
+/// Partitions three ways around the first row. Returns the numbers of smaller and greater rows.
 fn parted<T>(rows: &mut [T], order: &mut impl FnMut(&T, &T) -> Ordering) -> (usize, usize) {
     let count = rows.len();
-    // What is equal gathers at both ends, up to `equal_low` and behind `equal_high`.
+    // Rows equal to the pivot collect before `equal_low` and after `equal_high`.
     let (mut equal_low, mut low) = (1, 1);
     let (mut equal_high, mut high) = (count - 1, count - 1);
     loop {
@@ -138,7 +139,7 @@ fn parted<T>(rows: &mut [T], order: &mut impl FnMut(&T, &T) -> Ordering) -> (usi
 mod tests {
     use super::*;
 
-    /// Numbers that look random.
+    /// Generates pseudorandom keys, paired with their positions.
     fn numbers(count: usize, below: u64) -> Vec<(u64, usize)> {
         let mut state = 1u64;
         let next = |at| {

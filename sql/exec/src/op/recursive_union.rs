@@ -1,4 +1,4 @@
-//! WITH RECURSIVE: round by round, each over what the last one has added.
+//! WITH RECURSIVE: each iteration reads the rows that the previous one added.
 
 use std::sync::Arc;
 
@@ -13,24 +13,24 @@ use crate::context::Run;
 use crate::keys::KeyTable;
 use crate::row::Row;
 
-/// Rows with what counts them.
+/// Rows and their memory reservation.
 #[derive(Default)]
 struct Held {
     rows: Vec<Row>,
     held: Option<Reservation>,
 }
 
-/// The round that is being run.
+/// The state of a running recursive query.
 pub(crate) struct RecursiveUnion {
     op: Op,
-    /// It is the base, and no step.
+    /// True while the non-recursive term runs.
     is_first: bool,
-    /// What the round reads.
+    /// The working table.
     last: Arc<Vec<Row>>,
     last_held: Option<Reservation>,
-    /// What it has added.
+    /// The rows added by the current iteration.
     added: Held,
-    /// All rows, of a UNION.
+    /// All rows so far, for duplicate elimination under UNION.
     seen: Option<(KeyTable, Reservation)>,
     types: Vec<SqlType>,
 }
@@ -56,7 +56,8 @@ impl RecursiveUnion {
         let pool = run.shared.pool.clone();
         loop {
             let round = if self.is_first { &node.base } else { &node.step };
-            // Others of the same number may run in between: copies of one plan.
+            // Set on every call, because copies of this plan share the number and may be
+            // interleaved.
             run.shared.rounds.insert(node.number, Arc::clone(&self.last));
             let Some(batch) = self.op.next(round, run).await? else {
                 let Held { rows, held } = std::mem::take(&mut self.added);

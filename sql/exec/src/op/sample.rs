@@ -1,4 +1,4 @@
-//! TABLESAMPLE: whether a row is in follows from its number and a seed.
+//! TABLESAMPLE: selects rows by a seeded hash of their position.
 
 use arrow_array::BooleanArray;
 use sql_plan::{Expr, node};
@@ -9,10 +9,10 @@ use super::Op;
 use crate::batch::Batch;
 use crate::context::Run;
 
-/// How far a sample has come.
+/// The state of a running Sample.
 pub(crate) struct Sample {
     op: Op,
-    /// The seed, and below which number a row's hash is in.
+    /// The seed, and the threshold below which a row's hash selects it.
     chosen: Option<(u64, u128)>,
     rows: u64,
 }

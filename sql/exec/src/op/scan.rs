@@ -1,13 +1,14 @@
-//! Reading stored tables, by the primary index or by another one with a fetch of every row.
+//! Scans stored tables through the primary index, or through a secondary index with row lookups.
 //!
-//! - S0. A page costs a request or two, however many entries it has: points are read together, and so are the rows of
-//!   another index's entries.
-//! - S1. Pages grow from 16 (or 128) to 4,096 entries, as long as they take less than 4 MiB, and never beyond what is still wanted if nothing
-//!   filters.
-//! - S2. A locking scan locks the rows that it yields. [`Matcher::of`] says when it also locks those that its filter drops.
-//! - S3. Backwards, spans are read from the last to the first, each from its end: whoever has enough has read no more
-//!   of the table than that.
-//! - S4. The buckets of a hash-sharded index are merged, so its entries come in the order of their columns like any others.
+//! - S0. A page costs one or two requests regardless of its size, because point reads and row
+//!   lookups are batched.
+//! - S1. Pages grow from 16 (or 128) to 4,096 entries while they stay under 4 MiB. Without a
+//!   filter, a page never exceeds the remaining limit.
+//! - S2. A locking scan locks the rows that it yields. [`Matcher::of`] says when it also locks
+//!   those that its filter drops.
+//! - S3. A reverse scan reads spans from last to first, each from its end, so it can stop early
+//!   too.
+//! - S4. The buckets of a hash-sharded index are merged, so its entries arrive in column order.
 
 mod merge;
 
@@ -30,11 +31,11 @@ use crate::store;
 
 /// Entries of the first page.
 const FIRST_PAGE: usize = 16;
-/// The same for a primary key range with both bounds, which is usually read to its end.
+/// First page size for a primary key range with both bounds, which is usually read to its end.
 const FIRST_PAGE_OF_RANGE: usize = 128;
-/// Entries of a page at most.
+/// Maximum number of entries per page.
 const LAST_PAGE: usize = 4 * MAX_ROWS;
-/// Bytes of a page, about: of rows that are longer there are fewer.
+/// Target page size in bytes.
 const PAGE_BYTES: usize = 4 << 20;
 
 /// A scan that is being run.
@@ -44,24 +45,24 @@ pub(crate) struct Scan {
 }
 
 struct Started {
-    /// What is still to be read, the next last.
+    /// The remaining keys and spans, as a stack.
     keys: Vec<Keys>,
-    /// The buckets that are being read, before those.
+    /// The bucket merge in progress, read before `keys`.
     merge: Option<Box<Merge>>,
-    /// Keys that a [`Matcher`] has still to examine, before those.
+    /// Keys that a [`Matcher`] has yet to examine, read before `keys`.
     candidates: Option<Candidates>,
-    /// From the last key of each span to the first.
+    /// Scan in descending key order.
     reverse: bool,
     page: usize,
-    /// How many rows are fetched at once, of entries that stand for them.
+    /// The number of index entries whose rows are fetched at once.
     fetch: usize,
-    /// Entries that were read, and whose rows were not.
+    /// Index entries whose rows have not been fetched yet.
     read: Rows,
     /// Rows that were not passed on yet.
     rows: Rows,
     /// Rows that are still wanted.
     left: u64,
-    /// By column, what rows have that were written without it.
+    /// Values for columns that a stored row lacks.
     missing: Option<Row>,
 }
 
@@ -91,7 +92,7 @@ impl Scan {
                     keys.reverse();
                 }
                 let left = limit.unwrap_or(u64::MAX);
-                // What is read is locked: no more than may be wanted.
+                // Every row read is locked, so do not read past the limit.
                 let page = match how {
                     How::Locked(_) => {
                         usize::try_from(left).unwrap_or(usize::MAX).clamp(1, FIRST_PAGE)
@@ -171,7 +172,7 @@ fn is_range_of_small_rows(scan: &node::Scan) -> bool {
         })
 }
 
-/// How many rows to ask for after so many have given these.
+/// Returns the next request size, given that a request for `count` rows returned `rows`.
 fn next_count(count: usize, rows: &Rows, most: usize) -> usize {
     match rows.bytes() {
         bytes if bytes < PAGE_BYTES / 2 => (count * 2).min(most),
@@ -179,7 +180,7 @@ fn next_count(count: usize, rows: &Rows, most: usize) -> usize {
     }
 }
 
-/// The first or the last entries of a span, and what is left of it if it may have more.
+/// Reads a page from one end of a span. Also returns the rest of the span, if it may have entries.
 async fn page_of(
     span: Range<Bytes>,
     reverse: bool,
@@ -205,9 +206,9 @@ async fn page_of(
 }
 
 impl Started {
-    /// The next entries; none at the end. May be empty.
+    /// Reads the next page, which may be empty. Returns `None` at the end.
     async fn page(&mut self, how: How, exact: bool, run: &mut Run<'_>) -> SqlResult<Option<Rows>> {
-        // What is locked for nothing is in others' way.
+        // Use smaller pages when locking, because unneeded locks block other transactions.
         let most = if matches!(how, How::Locked(_)) { MAX_ROWS } else { LAST_PAGE };
         let wanted = if exact { usize::try_from(self.left).unwrap_or(usize::MAX) } else { most };
         let page = self.page.min(wanted).min(most);
@@ -271,7 +272,7 @@ impl Started {
         Ok(true)
     }
 
-    /// Points, if those are next, `max` at most.
+    /// Pops up to `max` consecutive point keys.
     fn pop_points(&mut self, max: usize) -> Vec<Bytes> {
         let mut points = Vec::new();
         while points.len() < max

@@ -1,4 +1,4 @@
-//! INTERSECT and EXCEPT, with and without ALL. Rows come as the left input has them.
+//! INTERSECT and EXCEPT, with and without ALL. Output follows the order of the left input.
 
 use sql_plan::node;
 use sql_values::error::SqlResult;
@@ -9,7 +9,7 @@ use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::keys::KeyTable;
 
-/// How often a row is on the right, and whether it was given.
+/// How often a row occurs in the right input, and whether it has been emitted.
 #[derive(Default)]
 struct Count {
     right: u64,
@@ -57,7 +57,7 @@ impl SetOp {
                 break;
             };
             let give = if *all {
-                // Each row on the right stands for one on the left.
+                // Each right row matches at most one left row.
                 match table.find(&row) {
                     Some(number) if counts[number].right > 0 => {
                         counts[number].right -= 1;

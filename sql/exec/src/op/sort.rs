@@ -1,4 +1,4 @@
-//! ORDER BY: everything in memory, or the first rows of it.
+//! ORDER BY: in-memory sort and top-N sort.
 
 use std::cmp::Ordering;
 
@@ -56,8 +56,8 @@ impl Sort {
         }
     }
 
-    /// Of more than twice the wanted rows only the first are kept ([`first`]): rows that come after all those are not even taken out of
-    /// their batch.
+    /// Reads and sorts the input. Beyond twice `limit` rows, switches to a top-N heap ([`first`])
+    /// and no longer decodes rows that cannot enter it.
     async fn read(
         &mut self,
         input: &Node,
@@ -116,10 +116,10 @@ impl Sort {
     }
 }
 
-/// Rows that are sorted at once; longer lists are merged from such.
+/// Length of a sorted run. Longer inputs are merged from runs.
 const RUN_ROWS: usize = 8_192;
 
-/// Sorts rows by their keys. Gives way to others between runs.
+/// Sorts rows by their keys, yielding to other tasks between runs.
 pub(crate) async fn sort(
     mut rows: Vec<Keyed>,
     keys: &[SortKey],
@@ -145,7 +145,7 @@ pub(crate) async fn sort(
     Ok(rows)
 }
 
-/// Appends two sorted lists as one.
+/// Merges two sorted runs onto the end of `merged`.
 async fn merge(
     left: Vec<Keyed>,
     right: Vec<Keyed>,

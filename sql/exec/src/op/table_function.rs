@@ -1,4 +1,4 @@
-//! Functions that give rows.
+//! Set-returning functions.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 use crate::row::Row;
 
-/// Rows of functions, made as they are asked for.
+/// Produces the rows of set-returning functions on demand.
 #[derive(Default)]
 pub(crate) struct TableFunction {
-    /// By function; none once it has ended.
+    /// Each function's iterator. `None` once it is exhausted.
     rows: Vec<Option<SetRows>>,
     /// Rows given so far.
     given: i64,
@@ -72,7 +72,7 @@ impl TableFunction {
                 Some(next) if call.slots == 1 && next.len() != 1 => {
                     row.push(Datum::Record(Arc::new(Record::named(next, None))));
                 }
-                // A row that is one value: its fields.
+                // Expand a composite value into its fields.
                 Some(next) if call.slots > 1 && next.len() == 1 => {
                     let before = row.len();
                     if let Some(Datum::Record(fields)) = next.first() {
@@ -107,10 +107,10 @@ fn only_field(row: Row) -> Row {
     }
 }
 
-/// The rows of a function that a user wrote.
+/// Calls a user-defined function and returns its rows.
 async fn written(call: WrittenCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
     if call.function.strict && call.args.iter().any(Datum::is_null) {
-        // No rows, or one without a value.
+        // A set-returning function yields no rows. Any other yields one NULL.
         let is_set = matches!(call.function.body, Body::Written(written) if written.is_set);
         return Ok(Box::new((!is_set).then(|| Ok(vec![Datum::Null])).into_iter()));
     }
@@ -118,7 +118,7 @@ async fn written(call: WrittenCall, run: &mut Run<'_>) -> SqlResult<SetRows> {
     Ok(Box::new(values.into_iter().map(|value| Ok(vec![value]))))
 }
 
-/// The rows of a call, of which none is made yet.
+/// Calls a built-in function and returns a lazy iterator over its rows.
 fn start(function: &Function, args: &[Datum], run: &Run<'_>) -> SqlResult<SetRows> {
     if function.strict && args.iter().any(Datum::is_null) {
         return Ok(Box::new(std::iter::empty()));

@@ -1,4 +1,4 @@
-//! Rows of expressions.
+//! VALUES lists.
 
 use sql_plan::node;
 use sql_values::error::SqlResult;
@@ -6,7 +6,7 @@ use sql_values::error::SqlResult;
 use crate::batch::{Batch, BatchBuilder};
 use crate::context::Run;
 
-/// The first row that was not given yet.
+/// Holds the index of the next row to return.
 #[derive(Default)]
 pub(crate) struct Values {
     at: usize,

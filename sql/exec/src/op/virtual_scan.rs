@@ -1,8 +1,8 @@
-//! A scan of a system table, or of a sequence: its rows are made all at once.
+//! Scans a system table or a sequence. All rows are generated at once.
 //!
-//! - V1. Whoever makes them hears which columns are read, and which values the filter asks for: of ten thousand tables a query is mostly
-//!   about one. The filter is applied nevertheless.
-//! - V2. A scan that is repeated for many outer rows makes its rows once and hashes them.
+//! - V1. The projection and equality filters are pushed down to the generator, because most catalog
+//!   queries concern one table out of many. The scan still applies its filter.
+//! - V2. A scan that is repeated for many outer rows generates its rows once and hashes them.
 
 use sql_catalog::descriptor::{ColumnId, TableKind};
 use sql_plan::node;
@@ -19,7 +19,7 @@ use crate::row::Row;
 /// Searches by name or OID that run before the table is hashed. They make few rows each.
 const KEYED_SEARCHES: usize = 256;
 
-/// Rows that were made all at once.
+/// Holds the generated rows.
 #[derive(Default)]
 pub(crate) struct VirtualScan {
     made: Option<(std::vec::IntoIter<Row>, Reservation)>,
@@ -74,7 +74,7 @@ async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<R
     match node.table.kind {
         TableKind::Sequence(_) => {
             let state = run.ctx.sequences.state(run.txn, node.table.id).await?;
-            // PostgreSQL's log_cnt counts values that are logged ahead: none are here.
+            // PostgreSQL's log_cnt counts pre-logged values. Meridian has none.
             let row = [Datum::Int8(state.last_value), Datum::Int8(0), Datum::Bool(state.is_called)];
             Ok(vec![pick(&row, &positions(node)?)?])
         }

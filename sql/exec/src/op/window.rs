@@ -1,7 +1,7 @@
-//! Window functions, and aggregates as such.
+//! Window functions, including aggregates with OVER.
 //!
-//! The input comes sorted, so the rows of a partition come one after the other, and peers do within it. A partition is read to
-//! its end; then each of its rows is given with the values of the calls, which are computed when it is its turn.
+//! The input is sorted, so partitions and peer groups are contiguous. The operator buffers one
+//! partition, then computes the calls for each row as it emits that row.
 
 mod frame;
 mod sliding;
@@ -26,8 +26,8 @@ use crate::context::Run;
 use crate::keys::compare;
 use crate::row::Row;
 
-/// A row with what its partition is known by, what it is ordered by, and the arguments of each call. There are none where
-/// the call's filter leaves the row out.
+/// A row with its partition key, sort key and each call's arguments. The arguments are `None` if
+/// the call's FILTER rejects the row.
 struct Member {
     row: Row,
     partition: Row,
@@ -47,10 +47,10 @@ impl Member {
     }
 }
 
-/// A call within a partition.
+/// The state of one call within a partition.
 enum Call {
     Aggregate(Sliding),
-    /// One that users made: its state after the rows that are in it, if there were any.
+    /// A user-defined aggregate: its last state, if any, and the rows that the state covers.
     Fold(Option<(State, Range<usize>)>),
     Window(WindowFn),
 }
@@ -66,7 +66,7 @@ impl Call {
     }
 }
 
-/// A partition whose rows are being given.
+/// The partition being emitted.
 struct Partition {
     members: Vec<Member>,
     /// The first row of each group of peers, and the number of rows.
@@ -76,11 +76,11 @@ struct Partition {
     /// The next row, and its group.
     at: usize,
     group: usize,
-    /// For the members, and what the calls hold.
+    /// Memory reserved for `members` and `calls`.
     held: Reservation,
 }
 
-/// What a window function sees.
+/// A window function's view of the partition.
 struct View<'a> {
     members: &'a [Member],
     place: &'a Place<'a>,
@@ -111,7 +111,7 @@ impl WindowRows for View<'_> {
 }
 
 impl Partition {
-    /// The next row with its values; none at the end.
+    /// Returns the next row with the calls' results appended, or `None` at the end.
     async fn next(
         &mut self,
         node: &node::Window,
@@ -140,7 +140,7 @@ impl Partition {
                     let fold = node.calls[number].fold.as_ref();
                     let fold = fold.ok_or_else(|| SqlError::internal("no functions to fold by"))?;
                     let run_of_rows = frame.run();
-                    // What begins where the last one did goes on with its state.
+                    // Reuse the state if this frame extends the previous one.
                     let goes_on = |known: &(State, Range<usize>)| {
                         let rows = run_of_rows.as_ref();
                         rows.is_some_and(|rows| {
@@ -175,9 +175,9 @@ pub(crate) struct Window {
     input: Op,
     parts: Parts,
     types: Vec<SqlType>,
-    /// The frame's distances, once they are known.
+    /// The frame offsets, once evaluated.
     offsets: Option<Offsets>,
-    /// Rows that are read and belong to no partition yet, counted by their partition's reservation or this one.
+    /// Rows read but not yet assigned to a partition. Their memory is reserved in `ahead_held`.
     ahead: VecDeque<Member>,
     ahead_held: Option<Reservation>,
     ended: bool,
@@ -225,7 +225,7 @@ impl Window {
                     }
                 }
             }
-            // The row's values are copied.
+            // The builder has copied the row, so release its temporaries.
             pool.set_scratch(scratch);
             let interrupt = run.ctx.eval.interrupt;
             if interrupt.is_due() {

@@ -1,4 +1,4 @@
-//! What a recursive query has found last.
+//! Scans the working table of a recursive query.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 use crate::row::Row;
 
-/// The rows of a round, and how many of them were given.
+/// A cursor over the previous iteration's rows.
 #[derive(Default)]
 pub(crate) struct WorkTableScan {
     rows: Option<Arc<Vec<Row>>>,

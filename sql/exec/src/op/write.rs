@@ -1,4 +1,4 @@
-//! INSERT, UPDATE and DELETE as operators: what their inputs give is written in portions, all of it before the first row.
+//! The operator for INSERT, UPDATE, DELETE and MERGE. It writes its input in batches.
 
 use sql_plan::{Effects, Node};
 use sql_values::error::SqlResult;
@@ -9,20 +9,20 @@ use crate::batch::{Batch, next_batch};
 use crate::context::Run;
 use crate::write::{Written, input_of};
 
-/// Rows of a portion, and about their bytes: its last row may go beyond.
+/// Row and byte limits of a write batch. The last row may exceed the byte limit.
 const PORTION_ROWS: usize = 1_000;
 const PORTION_BYTES: usize = 1 << 20;
 
-/// A write that is being run: all of it before its first row.
+/// A running write. It consumes all input before it returns the first row.
 pub(crate) struct Write {
     input: Input,
     done: Option<Written>,
 }
 
 impl Write {
-    /// Of an INSERT, UPDATE or DELETE.
+    /// Opens an INSERT, UPDATE, DELETE or MERGE node.
     pub(super) fn open(node: &Node) -> Self {
-        // Another node is refused when rows are asked for.
+        // `next` rejects other node types.
         Write { input: Input::new(input_of(node).unwrap_or(node)), done: None }
     }
 
@@ -67,7 +67,7 @@ impl Write {
         next_batch(&node.types(), &mut rows, &run.shared.pool)
     }
 
-    /// Writes some rows. False at the end of the input.
+    /// Writes one batch. Returns false at the end of the input.
     async fn portion(
         &mut self,
         node: &Node,
@@ -89,7 +89,7 @@ impl Write {
                     end = Ok(false);
                     break;
                 }
-                // The rows before it come first (W4 of `write`).
+                // Write the earlier rows first: their errors take precedence (W4 of `write`).
                 Err(error) => {
                     end = Err(error);
                     break;

@@ -22,7 +22,7 @@ use crate::store;
 /// Keys of a table's primary index.
 #[derive(Clone)]
 pub(crate) enum Candidates {
-    /// In the order in which they are wanted.
+    /// Individual keys, in scan order.
     Points(Vec<Bytes>),
     Span(Range<Bytes>, Order),
 }
@@ -107,7 +107,7 @@ impl<'n> Matcher<'n> {
         (!locks_all && !merges_buckets).then_some(Matcher { scan, filter, lock, tested })
     }
 
-    /// Reads a page of at most `page_size` rows of a span, or all points, and locks at most `wanted`.
+    /// Reads up to `page_size` rows of a span, or all points, and locks at most `wanted`.
     pub(crate) async fn lock(
         mut self,
         mut candidates: Candidates,

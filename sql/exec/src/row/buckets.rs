@@ -1,14 +1,14 @@
-//! Hash-sharded indexes: keys that ascend are all written at one end of an index, which one range serves. Here each key has its bucket
-//! before its columns, and every bucket has an end of its own.
+//! Hash-sharded indexes. Sequential keys all land at one end of an index, making one range a
+//! hotspot. A bucket byte before the columns spreads these writes.
 //!
 //! ```text
 //!  03 ‖ table ‖ index ‖ bucket ‖ columns [‖ primary key columns]
 //! ```
 //!
-//! - H1. The bucket follows from the bytes of the key columns alone. So equal values lie in one bucket (I3 of `row`), where one key
-//!   says whether they are unique.
-//! - H2. Without their buckets the keys are those of an index that has none. Scans merge the buckets by them (`op::scan`), so nobody
-//!   who plans by the order of an index has to know of buckets.
+//! - H1. The bucket depends only on the encoded key columns. Equal values encode equally
+//!   (I3 of `row`), so they share a bucket and a uniqueness check reads one key.
+//! - H2. Apart from the bucket, keys match those of an unsharded index. Scans merge the buckets in
+//!   that order (`op::scan`), so the planner can rely on index order without knowing about buckets.
 
 use std::ops::Range;
 
@@ -17,7 +17,8 @@ use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
 
 use super::{index_prefix, prefix_end};
 
-/// The bucket of key columns, from 1: FNV-1a, whose high bits are stirred before they choose. It is of the storage format.
+/// Returns the one-based bucket for encoded columns, using FNV-1a and a final mixing step. This
+/// function is part of the storage format.
 fn bucket_of(columns: &[u8], buckets: u8) -> u8 {
     let add = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let hash = columns.iter().fold(0xcbf2_9ce4_8422_2325, add);
@@ -25,7 +26,7 @@ fn bucket_of(columns: &[u8], buckets: u8) -> u8 {
     ((stirred >> 32) % u64::from(buckets)) as u8 + 1
 }
 
-/// Puts the bucket into a key that has all columns of its index from `start` on, and nothing behind them.
+/// Inserts the bucket byte at `start`. The rest of the key must be exactly the index's columns.
 #[inline]
 pub(super) fn insert(key: &mut Vec<u8>, start: usize, index: &IndexDescriptor) {
     if index.buckets > 0 {
@@ -33,8 +34,8 @@ pub(super) fn insert(key: &mut Vec<u8>, start: usize, index: &IndexDescriptor) {
     }
 }
 
-/// What a span of keys without buckets is in each bucket that can have any of them. With `is_one_key` it is of all entries with one value
-/// of every column.
+/// Maps an unbucketed span to one span per bucket. If `is_one_key`, the span fixes every column and
+/// maps to a single bucket.
 pub fn in_buckets(
     table: &TableDescriptor,
     index: &IndexDescriptor,

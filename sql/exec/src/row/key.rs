@@ -1,4 +1,4 @@
-//! Datums in keys: bytes whose order is the order of the values.
+//! Order-preserving encoding of datums in keys.
 
 mod json;
 
@@ -15,19 +15,19 @@ use sql_values::types::{
 
 use super::{corrupted, ordered};
 
-/// Before a value. Descending columns have every byte inverted, so that NULL comes first there.
+/// Tag of a non-NULL value. Descending columns invert every byte, so NULL sorts first there.
 const VALUE: u8 = 0x10;
-/// NULL: after every value.
+/// Tag of NULL, which sorts after every value.
 const NULL: u8 = 0xf0;
-/// After the last element of an array: before every element.
+/// Array terminator, which sorts before every element.
 const ARRAY_END: u8 = 0x01;
 
-/// The same of an array whose dimensions follow: behind the plain one of the same elements.
+/// Terminator of an array whose dimensions follow. Sorts after a plain array of the same elements.
 const SHAPED_END: u8 = 0x02;
-/// The same of one that begins before 1, which comes before the plain one.
+/// Terminator of a one-dimensional array with a lower bound below 1. Sorts before the plain array.
 const EARLY_END: u8 = 0x00;
 
-/// The two least bytes are escaped in strings, so that the terminator is less than whatever follows in a longer string.
+/// Strings escape bytes 00 and 01, so that the terminator sorts before any continuation.
 const ESCAPE: u8 = 0x01;
 const TERMINATOR: u8 = 0x01;
 const ESCAPED_ZERO: u8 = 0x02;
@@ -39,17 +39,17 @@ const NUMERIC_ZERO: u8 = 3;
 const NUMERIC_POSITIVE: u8 = 4;
 const NUMERIC_INFINITY: u8 = 5;
 const NUMERIC_NAN: u8 = 6;
-/// After the last digit of a numeric: before every digit.
+/// Numeric terminator, which sorts before every digit.
 const NUMERIC_END: u8 = 0x01;
 
-/// Digits of seven bits (see [`ordered`]) in what is of one length.
+/// Lengths of fixed-width fields, in 7-bit digits (see [`ordered`]).
 const WEIGHT_DIGITS: usize = 3;
 const FLOAT_DIGITS: usize = 10;
 const SPAN_DIGITS: usize = 11;
-/// Makes an interval's microseconds positive: months, days and time together are less than 2^74.
+/// Bias that makes an interval's total microseconds positive. Their magnitude is below 2^74.
 const SPAN_ZERO: i128 = 1 << 75;
 
-/// Appends a value of a column of this type. An error if the value is not of the type, or the type has no order.
+/// Appends a value to a key. Fails if the value is not of type `ty` or the type has no ordering.
 pub fn encode_key_datum(
     out: &mut Vec<u8>,
     ty: SqlType,
@@ -90,7 +90,7 @@ fn encode(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
         (Form::Numeric, Datum::Numeric(value)) => put_numeric(out, value),
         (Form::Text | Form::Padded, _) if let Some(order) = ty.text_order() => match value {
             Datum::Text(text) => put_string(out, &order.key(ty.unpadded(text))),
-            // The bound of a span, which a condition has as a sort key already.
+            // A span bound that is already a collation sort key.
             Datum::Bytea(key) => put_string(out, key),
             _ => return Err(mismatch()),
         },
@@ -153,12 +153,13 @@ fn encode(out: &mut Vec<u8>, ty: SqlType, value: &Datum) -> SqlResult<()> {
     Ok(())
 }
 
-/// Where an end of a range lies: before all values, at one, or behind all; and beside a value: before it, or behind.
+/// Range bound tags: negative infinity, finite and positive infinity. After a finite value, `FIRST`
+/// and `LAST` place the bound just before or just after it.
 const FIRST: u8 = 1;
 const AT: u8 = 2;
 const LAST: u8 = 3;
 
-/// An empty range comes first, then by the lower end, then by the upper one.
+/// Encodes a range. Empty ranges sort first, and others by lower bound, then upper bound.
 fn put_range(out: &mut Vec<u8>, ty: SqlType, range: &Range) -> SqlResult<()> {
     let Some((lower, upper)) = &range.bounds else {
         out.push(FIRST);
@@ -181,7 +182,7 @@ fn put_range(out: &mut Vec<u8>, ty: SqlType, range: &Range) -> SqlResult<()> {
     Ok(())
 }
 
-/// Bits in the order of values: zeros alike, NaN last.
+/// Maps a float to order-preserving bits. Both zeros are equal, and NaN sorts last.
 fn float_bits(value: f64) -> u64 {
     let canonical = if value.is_nan() {
         f64::NAN.abs()
@@ -210,8 +211,8 @@ fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(&[ESCAPE, TERMINATOR]);
 }
 
-/// The weight, then every digit of four decimals in two of seven bits, the first of them plus one, then the end. Of a
-/// negative number, inverted.
+/// Encodes a class byte, the weight, the digits and a terminator. Each base-10000 digit takes two
+/// 7-bit digits, the first incremented by one. Negative numbers invert all bytes after the class.
 fn put_numeric(out: &mut Vec<u8>, value: &Numeric) {
     let class = match value.sign {
         NumericSign::NegativeInfinity => NUMERIC_NEGATIVE_INFINITY,
@@ -239,7 +240,7 @@ fn put_numeric(out: &mut Vec<u8>, value: &Numeric) {
     }
 }
 
-/// Bytes of a key as they were before a descending column inverted them.
+/// Reads key bytes, undoing the inversion of a descending column.
 struct Reader<'a, 'b> {
     rest: &'a mut &'b [u8],
     invert: u8,
@@ -306,7 +307,7 @@ impl Reader<'_, '_> {
                 }
                 let bounded = digits.first().is_some_and(|d| *d != 0)
                     && digits.last().is_some_and(|d| *d != 0);
-                // As many places as the last digit has.
+                // Keys do not store the scale, so derive it from the position of the last digit.
                 let scale = (digits.len() as i64 - 1 - i64::from(weight)).max(0) * 4;
                 if !bounded || scale > 16_384 {
                     return Err(corrupted("a key has a numeric out of range"));
@@ -366,7 +367,7 @@ impl Reader<'_, '_> {
         Ok(Range { ty: ty_of_range, bounds: Some((lower, upper)) })
     }
 
-    /// The dimensions of an array, whose elements are there.
+    /// Reads the dimensions that follow an array's elements.
     fn shaped(&mut self, values: Vec<Datum>) -> SqlResult<Array> {
         let invalid = || corrupted("a key has an array of another size than it says");
         let count: u8 = self.integer()?;
@@ -396,7 +397,8 @@ impl Reader<'_, '_> {
             Form::Float4 => Datum::Float4(self.float()? as f32),
             Form::Float8 => Datum::Float8(self.float()?),
             Form::Numeric => Datum::Numeric(self.numeric()?),
-            // Where different texts are equal a key does not say which it was made of: it stands for itself.
+            // The key of a nondeterministic collation does not contain the text, so return the key
+            // itself.
             Form::Text | Form::Padded if let Some(order) = ty.text_order() => {
                 let key = self.string()?;
                 order.text_in(&key).map(Datum::text).unwrap_or_else(|| Datum::Bytea(key.into()))
@@ -460,12 +462,12 @@ impl Reader<'_, '_> {
     }
 }
 
-/// An interval of this span: of those that are equal, the one with the least time and days.
+/// Converts total microseconds to the equal interval with the smallest day and time fields.
 fn interval_of(span: i128) -> SqlResult<Interval> {
     let month = 30 * i128::from(datetime::DAY);
     let day = i128::from(datetime::DAY);
     let invalid = |_| corrupted("a key has an interval out of range");
-    // What months cannot hold, days and time can.
+    // Overflow from months goes into days and time.
     let months = (span / month).clamp(i128::from(i32::MIN), i128::from(i32::MAX));
     let rest = span - months * month;
     let days = (rest / day).clamp(i128::from(i32::MIN), i128::from(i32::MAX));
@@ -476,7 +478,7 @@ fn interval_of(span: i128) -> SqlResult<Interval> {
     })
 }
 
-/// Takes a value of a column of this type off the front.
+/// Decodes one value from the front of `rest`.
 pub fn decode_key_datum(rest: &mut &[u8], ty: SqlType, descending: bool) -> SqlResult<Datum> {
     Reader { rest, invert: if descending { 0xff } else { 0 } }.datum(ty)
 }

@@ -1,15 +1,15 @@
-//! Numbers as bytes in the order of the numbers, none of them 00 or ff: whoever must not have zeros in a key has nothing to
-//! escape, whether a column is ascending or, with every byte inverted, descending.
+//! Order-preserving number encoding that avoids bytes 00 and ff. Keys therefore have no zeros to
+//! escape, even when a descending column inverts every byte.
 //!
 //! ```text
 //!  digit    7 bits, plus one                       01..=80
-//!  integer  05..=0e  and 10 to 1 digits            negative: the fewer digits, the greater
+//!  integer  05..=0e  and 10 to 1 digits            negative: fewer digits sort higher
 //!           10..=cf                                0 to 191, in one byte
-//!           d1..=da  and 1 to 10 digits            greater
+//!           d1..=da  and 1 to 10 digits            above 191
 //! ```
 //!
-//! The lengths are in the order of the numbers, and among numbers of one length the digits are. (The idea of a first byte that
-//! tells sign, length and small numbers at once is CockroachDB's.)
+//! The first byte orders numbers of different lengths, and the digits order those of equal length.
+//! The idea of encoding sign, length and small values in the first byte comes from CockroachDB.
 
 use sql_values::error::SqlResult;
 
@@ -17,15 +17,15 @@ use super::corrupted;
 
 const DIGIT_BITS: usize = 7;
 const DIGIT_MASK: u128 = 0x7f;
-/// Digits that an integer has at most.
+/// Maximum number of digits in an integer.
 const DIGITS_MAX: usize = 10;
 
-/// Before `n` digits of a negative integer it is this, less `n`.
+/// A negative integer of `n` digits starts with `NEGATIVE - n`.
 const NEGATIVE: u8 = 0x0f;
 /// The integer zero.
 const SMALL: u8 = 0x10;
 const SMALL_MAX: i128 = 191;
-/// Before `n` digits of an integer beyond the small ones it is this, plus `n`.
+/// An integer above `SMALL_MAX` with `n` digits starts with `LARGE + n`.
 const LARGE: u8 = 0xd0;
 
 /// Appends the last `digits` digits of a number.
@@ -34,7 +34,7 @@ pub(super) fn put_digits(out: &mut Vec<u8>, value: u128, digits: usize) {
     out.extend((0..digits).rev().map(digit));
 }
 
-/// Takes a number of so many digits, at most 18, off what `next` gives.
+/// Decodes a number of `digits` digits, at most 18, from the bytes that `next` returns.
 pub(super) fn take_digits(
     digits: usize,
     mut next: impl FnMut() -> SqlResult<u8>,
@@ -55,7 +55,7 @@ pub(super) fn put_integer(out: &mut Vec<u8>, value: impl Into<i128>) {
         out.push(SMALL + value as u8);
         return;
     }
-    // Of a negative one, all bits beyond the digits are set, and go without saying.
+    // The leading one bits of a negative number are implied.
     let magnitude = if value < 0 { !value } else { value };
     let bits = (i128::BITS - magnitude.leading_zeros()) as usize;
     let digits = bits.div_ceil(DIGIT_BITS).max(1);
@@ -63,7 +63,7 @@ pub(super) fn put_integer(out: &mut Vec<u8>, value: impl Into<i128>) {
     put_digits(out, value as u128, digits);
 }
 
-/// Takes an integer off what `next` gives. There is only one way in which it is written.
+/// Decodes an integer from the bytes that `next` returns. Rejects non-canonical encodings.
 pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult<i128> {
     let first = next()?;
     let (negative, digits) = match first {
@@ -76,7 +76,7 @@ pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult
         return Err(invalid());
     }
     let value = take_digits(digits, next)? as i128;
-    // What needs no more than one digit less.
+    // Magnitudes below this would fit in fewer digits.
     let less = if digits > 1 { 1 << (DIGIT_BITS * (digits - 1)) } else { 0 };
     if !negative {
         return if value >= less && value > SMALL_MAX { Ok(value) } else { Err(invalid()) };
@@ -85,7 +85,8 @@ pub(super) fn take_integer(mut next: impl FnMut() -> SqlResult<u8>) -> SqlResult
     if value < -less { Ok(value) } else { Err(invalid()) }
 }
 
-/// Of two ascending keys of one length that are the same up to a last integer: by how much it grows. Of others, anything.
+/// Returns the difference between two ascending keys of equal length that differ only in a final
+/// integer. The result is unspecified for other keys.
 pub(crate) fn steps(first: &[u8], last: &[u8]) -> Option<u64> {
     let common = first.iter().zip(last).take_while(|(a, b)| a == b).count();
     let (first, last) = (&first[common..], &last[common..]);
@@ -116,7 +117,7 @@ mod tests {
         value
     }
 
-    /// Around every power of two, and so around every change of length.
+    /// Returns integers around every power of two, which covers every change of encoded length.
     fn integers() -> Vec<i128> {
         let mut all: Vec<i128> = (-300..300).collect();
         for power in 1..=64 {
@@ -166,7 +167,7 @@ mod tests {
             &[0xd1, 0x81],
             &[0xd1],
             &[0xd2, 0x02],
-            // Longer than need be, and small.
+            // Non-canonical encodings.
             &[0xd2, 0x01, 0x80],
             &[0xd1, 0x05],
             &[0x0d, 0x80, 0x80],

@@ -20,7 +20,7 @@ impl Random {
         self.next() % bound
     }
 
-    /// An integer near the edges as often as anywhere.
+    /// Returns an integer, biased towards boundary values.
     fn int(&mut self) -> i64 {
         match self.below(6) {
             0 => self.next() as i64,
@@ -76,7 +76,7 @@ impl Random {
             SqlType::Timestamp(_) => Datum::Timestamp(self.int()),
             SqlType::TimestampTz(_) => Datum::TimestampTz(self.int()),
             SqlType::Interval(_) => {
-                // Equal spans in different parts too.
+                // Include intervals that are equal but have different fields.
                 let (months, days) = (self.below(3) as i32 - 1, self.below(61) as i32 - 30);
                 let micros = (self.below(5) as i64 - 2) * datetime::DAY / 2;
                 match self.below(3) {
@@ -160,7 +160,7 @@ fn keys_are_ordered_as_their_values() {
                 assert_eq!(key_a.cmp(&key_b), expected, "{ty:?} {a:?} {b:?}");
                 let may_have_zeros = ty == SqlType::Uuid || (ty == SqlType::Bytea && descending);
                 assert!(may_have_zeros || !key_a.contains(&0), "{ty:?} {a:?} {key_a:x?}");
-                // I2: what follows does not disturb the order.
+                // A suffix does not affect the order (I2).
                 let longer = [&key_a[..], &[0xff]].concat();
                 let shorter = [&key_b[..], &[0x00]].concat();
                 if expected.is_ne() {
@@ -291,7 +291,7 @@ fn rows_come_back_as_they_were_written() {
         for _ in 0..500 {
             let row = vec![Datum::Int8(random.int()), random.datum(ty)];
             let back = decode_row(&table, &encode_row(&table, &row).unwrap()).unwrap();
-            // NaN differs from itself, and zeros have signs: their bits are what must come back.
+            // Compare debug output, because `==` rejects NaN and ignores the sign of zero.
             assert_eq!(format!("{back:?}"), format!("{row:?}"));
         }
     }

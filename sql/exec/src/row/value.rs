@@ -1,5 +1,5 @@
-//! Rows as values: columns by number, each with a tag of its representation, so that a reader needs no schema to skip
-//! what it does not know.
+//! Row value encoding. Each column has a number and a type tag, so a reader can skip unknown
+//! columns without the schema.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use sql_values::types::{
 
 use super::{VALUE_VERSION, corrupted};
 
-/// Arrays and records nest at most so deep.
+/// Maximum nesting depth of stored arrays and records.
 const DEPTH_MAX: u8 = 8;
 
 const NULL: u8 = 0;
@@ -35,18 +35,18 @@ const UUID: u8 = 16;
 const OID: u8 = 17;
 const ARRAY: u8 = 18;
 const RECORD: u8 = 19;
-/// An oid as a number of any length, and bytes with their length before them.
+/// Followed by a varint type OID and length-prefixed bytes.
 const PACKED: u8 = 20;
-/// The names of a record's fields, and the record. Only within executions: what a row has of it is left out.
+/// Followed by field names and the record. Used only in memory. Names in a stored row are ignored.
 const NAMED: u8 = 21;
-/// The dimensions of an array, and the array, where it has others than one from 1 on.
+/// Followed by dimensions and the array. Omitted for a one-dimensional array that starts at 1.
 const SHAPED: u8 = 22;
-/// The oid of a range's type, what is said of its bounds, and those that it has.
+/// Followed by the range type's OID, a flags byte and the finite bounds.
 const RANGE: u8 = 23;
-/// The number of an enum's type, and the place of its label, in a row without a type. Only within executions: no row has it.
+/// An enum in an untyped record: its type number and its label's sort key. Never stored.
 const LABELLED: u8 = 24;
 
-/// The value of a row: one datum a column of the table, in its order.
+/// Encodes a row. `row` has all columns, in table order.
 pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     if row.len() != table.columns.len() {
         return Err(SqlError::internal(format!(
@@ -65,8 +65,8 @@ pub fn encode_row(table: &TableDescriptor, row: &[Datum]) -> SqlResult<Bytes> {
     Ok(out.freeze())
 }
 
-/// The columns of a row that are asked for, by the numbers that it has them under, in that order. None was not there yet when the row was written: it has
-/// its default of that time, or NULL.
+/// Decodes the columns with the given stored IDs, in that order. `None` means that the column was
+/// added after the row was written, so its value is the default it was added with, or NULL.
 pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option<Datum>>> {
     let mut out = vec![None; wanted.len()];
     Wanted::new(wanted).each(bytes, &mut |at, value| {
@@ -76,10 +76,10 @@ pub fn decode_columns(bytes: &[u8], wanted: &[ColumnId]) -> SqlResult<Vec<Option
     Ok(out)
 }
 
-/// Columns of rows that are asked for.
+/// The columns to decode from each row.
 pub(crate) struct Wanted<'c> {
     columns: &'c [ColumnId],
-    /// One of them is asked for more than once.
+    /// True if `columns` contains a duplicate.
     twice: bool,
 }
 
@@ -93,8 +93,8 @@ impl<'c> Wanted<'c> {
         self.columns.len()
     }
 
-    /// Shows the columns of a row, each by its place among those that are asked for, in the row's order. Those that the row
-    /// lacks are not shown.
+    /// Calls `show` for each requested column in stored order, with its index in the request. Skips
+    /// columns that the row lacks.
     pub(crate) fn each<'b>(
         &self,
         bytes: &'b [u8],
@@ -105,7 +105,7 @@ impl<'c> Wanted<'c> {
         if version != VALUE_VERSION {
             return Err(corrupted("a row has an unknown version"));
         }
-        // Columns lie in the table's order, and are mostly wanted in it.
+        // Columns are stored in table order and usually requested in that order.
         let mut likely = 0;
         let mut left = self.columns.len();
         while !rest.is_empty() && (left > 0 || self.twice) {
@@ -136,13 +136,13 @@ impl<'c> Wanted<'c> {
     }
 }
 
-/// A row: one datum a column of the table. Columns that it lacks have what rows of before have.
+/// Decodes all columns. Columns added after the row was written get their `missing` value.
 pub fn decode_row(table: &TableDescriptor, bytes: &[u8]) -> SqlResult<Vec<Datum>> {
     let wanted: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
     decode_wanted(table, &wanted, bytes)
 }
 
-/// Some columns of a row, in the order that they are asked for. As [`decode_row`] for those that it lacks.
+/// Like [`decode_row`], but decodes only `wanted`, in that order.
 pub fn decode_wanted(
     table: &TableDescriptor,
     wanted: &[ColumnId],
@@ -151,7 +151,7 @@ pub fn decode_wanted(
     let found = decode_columns(bytes, &table.layout.all_stored(wanted))?.into_iter().zip(wanted);
     let ty = |id| table.position(id).map_or(SqlType::Unknown, |at| table.columns[at].ty);
     let adopted = |(value, id): (Option<Datum>, &ColumnId)| match value {
-        // Rows know enums by places alone, and records without names.
+        // Restore enum labels and record field names, which rows do not store.
         Some(
             value @ (Datum::Packed(TypeId::Enum, _)
             | Datum::Array(_)
@@ -167,18 +167,18 @@ pub fn decode_wanted(
     Ok(found.map(adopted).collect())
 }
 
-/// What rows have in a column that they were written without.
+/// Returns a column's value for rows written before the column was added.
 pub(crate) fn missing(table: &TableDescriptor, column: ColumnId) -> Datum {
     let column = table.position(column).map(|position| &table.columns[position]);
     column.and_then(|column| column.missing.clone()).unwrap_or(Datum::Null)
 }
 
-/// A value of a row, where it lies: texts are not copied.
+/// A decoded value that borrows strings from the stored row.
 pub(crate) enum Value<'b> {
     Null,
     Text(&'b str),
     Bytea(&'b [u8]),
-    /// Any other.
+    /// A value of any other type.
     Datum(Datum),
 }
 
@@ -193,7 +193,7 @@ impl Value<'_> {
     }
 }
 
-/// A datum by itself, as it is in rows.
+/// Encodes a single datum in the row format.
 pub fn encode_datum(value: &Datum) -> SqlResult<Bytes> {
     let mut out = BytesMut::new();
     put_datum(&mut out, value, DEPTH_MAX)?;
@@ -206,7 +206,7 @@ pub fn decode_datum(mut bytes: &[u8]) -> SqlResult<Datum> {
     if bytes.is_empty() { Ok(value) } else { Err(corrupted("a value has a tail")) }
 }
 
-/// A datum for as long as an execution lasts: it may be nested as deeply as values are, where rows have a bound.
+/// Encodes a datum for use within an execution, allowing deeper nesting than stored rows do.
 pub(crate) fn encode_passing(value: &Datum) -> SqlResult<BytesMut> {
     let mut out = BytesMut::with_capacity(16);
     put_datum(&mut out, value, u8::MAX)?;
@@ -226,7 +226,7 @@ fn put_varint(out: &mut BytesMut, mut value: u64) {
     out.put_u8(value as u8);
 }
 
-/// Small numbers of either sign are short.
+/// Appends a zigzag varint.
 fn put_signed(out: &mut BytesMut, value: i64) {
     put_varint(out, (value << 1 ^ value >> 63) as u64);
 }
@@ -236,7 +236,7 @@ fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-/// `left` is how many levels may be nested yet.
+/// Appends a datum. `left` is the remaining nesting depth.
 fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
     let mut signed = |tag: u8, value: i64| {
         out.put_u8(tag);
@@ -295,7 +295,7 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
             put_varint(out, ty.def().oid.into());
             put_bytes(out, bytes);
         }
-        // Within a row without a type nobody else would know of which enum it is. No stored row has this.
+        // Inside an untyped record, the value must carry its enum type. Stored rows never use this.
         Datum::Enum(value) if (DEPTH_MAX + 1..u8::MAX).contains(&left) => {
             out.put_u8(LABELLED);
             put_signed(out, SqlType::Enum(value.ty()).number());
@@ -319,7 +319,7 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
         }
         Datum::Range(range) => put_range(out, range, left)?,
         Datum::Record(record) => {
-            // Whoever has the type of a stored one has the names, as they are by then.
+            // Stored records omit field names: readers take the current names from the type.
             if let Some(names) = record.names().filter(|_| left > DEPTH_MAX) {
                 out.put_u8(NAMED);
                 put_varint(out, names.len() as u64);
@@ -331,7 +331,7 @@ fn put_datum(out: &mut BytesMut, value: &Datum, left: u8) -> SqlResult<()> {
     Ok(())
 }
 
-/// Which bounds a range has, and which of them belong to it.
+/// Range flags: which bounds are present and which are inclusive.
 const LOWER: u8 = 1;
 const UPPER: u8 = 2;
 const LOWER_INCLUSIVE: u8 = 4;
@@ -517,7 +517,7 @@ fn get_value<'b>(rest: &mut &'b [u8], left: u8) -> SqlResult<Value<'b>> {
     }))
 }
 
-/// Passes over a datum that nobody wants, without making it. What is within it is not looked at.
+/// Skips a datum. Common types are neither decoded nor validated.
 fn skip_datum(rest: &mut &[u8], left: u8) -> SqlResult<()> {
     let start = *rest;
     let fixed = match rest.try_get_u8().map_err(short)? {
@@ -544,7 +544,7 @@ fn skip_datum(rest: &mut &[u8], left: u8) -> SqlResult<()> {
             get_bytes(rest)?;
             0
         }
-        // Arrays, records and numbers of many digits are rare enough.
+        // Arrays, records and numerics are rare enough to decode and discard.
         _ => {
             *rest = start;
             get_datum(rest, left)?;

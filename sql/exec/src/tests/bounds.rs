@@ -1,4 +1,4 @@
-//! Statements without an end in sight: each operator counts its work, and what it keeps.
+//! Tests that every operator accounts for its work and memory on unbounded input.
 
 use sql_values::error::{SqlResult, SqlState};
 use sql_values::interrupt::{Interrupt, Reason};
@@ -9,9 +9,9 @@ use super::support::{Session, begin};
 use super::texts::planned;
 use crate::{Execution, Row};
 
-/// More numbers than anybody waits for.
+/// An effectively infinite input.
 const MANY: &str = "generate_series(1, 1000000000000)";
-/// Work that a test waits for.
+/// The work budget of a test statement.
 const WORK: u32 = 30_000;
 
 async fn run(session: &Session, text: &str) -> SqlResult<Vec<Row>> {
@@ -86,7 +86,7 @@ async fn what_is_kept_is_counted() {
         "SELECT array_to_string(array_agg(repeat('x', 1000)), ',') FROM generate_series(1, 2000)"
             .to_owned(),
     ] {
-        // What is not kept would go on for ever.
+        // The work limit stops a statement that fails to account for its memory.
         let result = run(&within(1 << 20, 10_000_000), &text).await;
         let Err(error) = result else { panic!("{text}: it has ended") };
         assert_eq!(error.state, SqlState::OUT_OF_MEMORY, "{text}: {error}");
@@ -94,7 +94,7 @@ async fn what_is_kept_is_counted() {
     }
 }
 
-/// Aggregates hold what they hold, not what they were given; what streams holds nothing.
+/// Aggregates are charged for their state, not their input. Streaming operators retain nothing.
 #[tokio::test(start_paused = true)]
 async fn what_is_not_kept_is_not_counted() {
     let long = "SELECT repeat('x', 500) || g AS s FROM generate_series(1, 5000) g";
@@ -124,7 +124,7 @@ async fn what_is_not_kept_is_not_counted() {
     }
 }
 
-/// A batch of long values is cut, and what it held is given back when it is gone.
+/// Batches of long values are split, and their memory is released when they are dropped.
 #[tokio::test(start_paused = true)]
 async fn long_values_stream() {
     let session = within(8 << 20, u32::MAX);
@@ -143,7 +143,7 @@ async fn long_values_stream() {
     all.grow(8 << 20).unwrap();
 }
 
-/// What a statement writes leaves portion by portion.
+/// A statement flushes its writes in batches.
 #[tokio::test(start_paused = true)]
 async fn writes_of_many_rows_need_little_memory() {
     let mut txn = begin();
@@ -163,7 +163,7 @@ async fn writes_of_many_rows_need_little_memory() {
     }
 }
 
-/// Of a select list, functions that give rows are read side by side.
+/// Set-returning functions in a select list advance in lockstep.
 #[tokio::test(start_paused = true)]
 async fn sets_of_a_select_list_end_with_the_longest() {
     let text = "SELECT generate_series(1, 3), generate_series(11, 12), 7";

@@ -14,7 +14,7 @@ use crate::{Row, from_txn};
 
 const ROWS: i32 = 40;
 
-/// Rows from which a deletion is one entry.
+/// Minimum number of rows for which DELETE uses a range tombstone.
 const MUCH: usize = 10;
 
 /// A database with the rows 1 to 40.
@@ -44,7 +44,7 @@ fn delete(input: Node) -> Node {
     })
 }
 
-/// Of a table whose other indexes are not kept, with a change to the scan of it.
+/// Builds a DELETE on the table without its secondary indexes. `change` modifies the scan.
 fn plain(input: Node, change: impl FnOnce(&mut node::Scan)) -> Node {
     let Node::Scan(mut scan) = input else { panic!("a scan") };
     let mut table = TableDescriptor::clone(&scan.table);
@@ -79,7 +79,7 @@ async fn a_whole_table_goes_with_its_indexes_by_an_entry_each() {
     assert_eq!((cluster.count(Space::Erased), cluster.count(Space::History)), (3, 0));
     let mut after = db.begin(TxnOptions::default());
     assert_eq!(contents(&mut after).await, [] as [Row; 0]);
-    // The same rows again, and whoever asks for them.
+    // Rows inserted over the range tombstone are readable.
     let mut again = db.begin(TxnOptions::default());
     run(&mut again, insert(&[(7, Some(-7), Some("y")), (99, None, None)]), true).await;
     again.commit().await.unwrap();
@@ -123,7 +123,7 @@ async fn what_is_less_or_not_alone_goes_row_by_row() {
         txn.commit().await.unwrap();
         assert_eq!((cluster.count(Space::Erased), left(&db).await), (0, 40 - count as usize));
     }
-    // A WITH query: something follows.
+    // A DELETE in a WITH query is not the transaction's last operation.
     let (cluster, db) = filled().await;
     let mut txn = db.begin(TxnOptions::default());
     let mut with = plan(values(&[&[Some(1)]]));

@@ -64,7 +64,7 @@ async fn a_statement_beyond_its_memory_fails_with_a_hint() {
         assert!(error.hint.is_some());
         assert_eq!(rows(&mut begin(), node).await.unwrap().len(), 1_000);
     }
-    // What streams needs nothing.
+    // A streaming plan reserves no memory.
     let session = Session { memory: Pool::new(100), ..Session::default() };
     session.run(&mut begin(), &plan(many)).await.unwrap();
 }

@@ -1,4 +1,4 @@
-//! Statements on real transactions, by plans written by hand.
+//! Runs explicitly constructed plans on real transactions.
 
 mod bounds;
 mod erase;

@@ -52,7 +52,7 @@ async fn joins_of_every_kind_by_hash_and_by_loop() {
             let found = rows(&mut txn, join(kind, by_hash, None)).await.unwrap();
             assert_eq!(found, expected, "{kind:?} {by_hash}");
         }
-        // What else must hold decides about matches, not about rows.
+        // The extra join condition limits matches but does not filter left rows.
         let only = Some(call(GT, slot(3), int(5)));
         let found = rows(&mut txn, join(JoinKind::Left, by_hash, only)).await.unwrap();
         assert_eq!(found, of(&[alone, pair(2, 20, 2, 6), pair(2, 21, 2, 6), null]));
@@ -110,7 +110,7 @@ async fn subqueries_see_their_row_and_run_only_when_needed() {
     let found = rows(&mut txn, node).await.unwrap();
     let counts: Vec<_> = found.iter().map(|row| row[1].clone()).collect();
     assert_eq!(counts, [0, 2, 2, 0].map(Datum::Int8));
-    // More than one row is an error, if anybody asks.
+    // More than one row is an error only if the subquery is evaluated.
     let many = || subquery(SubqueryKind::Scalar, values(&[&[Some(1)], &[Some(2)]]), SqlType::Int4);
     let case = |condition| Expr::Case {
         branches: vec![(condition, many())],
@@ -136,7 +136,7 @@ async fn subqueries_see_their_row_and_run_only_when_needed() {
     assert_eq!(rows(&mut txn, within(&[Some(2), None])).await.unwrap(), [n.clone(), n.clone()]);
     assert_eq!(rows(&mut txn, within(&[Some(2)])).await.unwrap(), [f.clone(), n.clone()]);
     assert_eq!(rows(&mut txn, within(&[])).await.unwrap(), [f.clone(), f.clone()]);
-    // Many rows are looked up.
+    // Large results use the hash table.
     let mut many: Vec<Option<i32>> = (2..40).map(Some).collect();
     assert_eq!(rows(&mut txn, within(&many)).await.unwrap(), [f, n.clone()]);
     many.push(None);
@@ -148,7 +148,7 @@ async fn subqueries_see_their_row_and_run_only_when_needed() {
 #[tokio::test(start_paused = true)]
 async fn a_subquery_reaches_past_its_neighbours() {
     let mut txn = begin();
-    // For each left row, whether a right row exists for which no left row has its number plus the outer's.
+    // The innermost subquery adds columns of both enclosing queries.
     let inner = subquery(
         SubqueryKind::Scalar,
         Node::Values(node::Values {
@@ -195,7 +195,7 @@ async fn groups_and_aggregates() {
             vec![n.clone(), i(30), i(30), i(0), i(1)],
         ]
     );
-    // One group of nothing.
+    // Empty input yields one group.
     let nothing = Node::Aggregate(node::Aggregate {
         input: Box::new(values(&[])),
         keys: vec![],
@@ -226,7 +226,7 @@ async fn sorts_know_where_nulls_go() {
     assert_eq!(found, at(&[3, 1, 2, 0]));
     let found = rows(&mut txn, sort(key(slot(0), true, false), Some(2))).await.unwrap();
     assert_eq!(found, at(&[1, 2]));
-    // Many rows, of which few are wanted.
+    // Top-N sort.
     let many: Vec<[Option<i32>; 2]> = (0..5_000).map(|n| [Some(n * 7 % 50), Some(n)]).collect();
     let many: Vec<&[Option<i32>]> = many.iter().map(|row| &row[..]).collect();
     let node = |limit| {
@@ -236,7 +236,7 @@ async fn sorts_know_where_nulls_go() {
             limit,
         })
     };
-    // Which of those with equal keys come is open, as it is in PostgreSQL.
+    // Ties at the limit are unspecified, as in PostgreSQL.
     let keys = |rows: &[Row]| rows.iter().map(|row| row[0].clone()).collect::<Vec<_>>();
     let all = rows(&mut txn, node(None)).await.unwrap();
     let limit = Expr::Const(Datum::Int8(120), SqlType::Int8);

@@ -135,7 +135,7 @@ async fn a_lookup_for_each_row_finds_its_row_or_none() {
     let mut txn = filled(5).await;
     let keys = || Box::new(values(&[&[Some(3)], &[Some(9)], &[None], &[Some(1)]]));
     let by_id = || scan(FIRST_INDEX, vec![equal(outer(0, 0))]);
-    // The second way reads the same span with a bound, which is no point.
+    // Reads the same key as a range, which bypasses the direct operators.
     let at_id = || {
         let bounds = vec![KeyBound::Lower(outer(0, 0), true), KeyBound::Upper(outer(0, 0), true)];
         let span = IndexSpan { bounds, ..IndexSpan::default() };
@@ -161,7 +161,7 @@ async fn a_lookup_for_each_row_finds_its_row_or_none() {
     }
 }
 
-/// Keeps rows, and how many there were whenever it was asked whether it is ready.
+/// Counts rows and records the count at each call of `ready`.
 #[derive(Default)]
 struct Sink {
     rows: usize,

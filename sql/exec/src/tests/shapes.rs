@@ -1,5 +1,5 @@
-//! The rules that rewrite plans change what a statement costs and nothing else: random queries over small tables with
-//! NULLs give the same rows as they were bound and as they were optimised.
+//! Tests that optimizer rules preserve results: random queries over small tables with NULLs return
+//! the same rows before and after optimization.
 
 use std::fmt::Write as _;
 
@@ -27,7 +27,7 @@ struct Maker {
     names: usize,
 }
 
-/// A table under a name.
+/// An alias and an index into `TABLES`.
 type Source = (String, usize);
 
 impl Maker {
@@ -79,7 +79,7 @@ impl Maker {
         }
     }
 
-    /// A condition that ties an inner source to an outer one.
+    /// Generates a condition that correlates an inner source with an outer one.
     fn tie(&mut self, inner: &Source, outer: &Source) -> String {
         let operator = self.pick(&["=", "=", "=", "<"]);
         let mut tie = format!("{} {operator} {}", self.column(inner), self.column(outer));
@@ -89,7 +89,7 @@ impl Maker {
         tie
     }
 
-    /// One value of the rows that match a source's row.
+    /// Generates a correlated aggregate subquery.
     fn aggregate(&mut self, source: &Source) -> String {
         let inner = self.source();
         let (column, outer) = (self.column(&inner), self.column(source));
@@ -115,7 +115,7 @@ impl Maker {
         all
     }
 
-    /// A query, and whether the order of its rows is told.
+    /// Generates a query, and reports whether its row order is defined.
     fn query(&mut self) -> (String, bool) {
         let source = self.source();
         let (name, table) = (&source.0, TABLES[source.1].0);
@@ -180,7 +180,7 @@ impl Maker {
                     sources.push(next);
                 }
                 let columns: Vec<String> = sources.iter().map(|s| self.column(s)).collect();
-                // Written in another order than they are tied.
+                // Make the FROM order differ from the order of the join conditions.
                 let at = self.below(sources.len());
                 sources.rotate_left(at);
                 if self.below(2) == 0 {

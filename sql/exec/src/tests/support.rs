@@ -57,13 +57,13 @@ impl CatalogView for NoCatalog {
     }
 }
 
-/// What a test gives its statements.
+/// The execution context of test statements.
 pub(crate) struct Session {
     pub(crate) interrupt: Interrupt,
     pub(crate) params: Vec<Datum>,
     pub(crate) memory: Pool,
     pub(crate) changes: ChangeLog,
-    /// Never by direct operators.
+    /// Disables the direct operators.
     pub(crate) by_operators: bool,
     /// As [`ExecContext::may_repeat`].
     pub(crate) may_repeat: bool,
@@ -109,7 +109,7 @@ impl Session {
         }
     }
 
-    /// All rows, and what was affected.
+    /// Runs a plan and returns its rows and affected row count.
     pub(crate) async fn run(&self, txn: &mut Txn, plan: &Plan) -> SqlResult<(Vec<Row>, u64)> {
         let context = self.context();
         let plan = &mut plan.clone();
@@ -126,7 +126,7 @@ pub(crate) async fn rows(txn: &mut Txn, root: Node) -> SqlResult<Vec<Row>> {
     Ok(Session::default().run(txn, &plan(root)).await?.0)
 }
 
-/// Runs a write, twice over: both ways must agree. Returns its rows and its count.
+/// Runs a write with batch and with direct operators, which must agree. Returns its rows and count.
 pub(crate) async fn write(txn: &mut Txn, root: Node) -> SqlResult<(Vec<Row>, u64)> {
     let plan = plan(root);
     let savepoint = txn.savepoint().unwrap();
@@ -224,7 +224,7 @@ pub(crate) fn call(oid: u32, left: Expr, right: Expr) -> Expr {
     Expr::Call { function: function(oid), args: vec![left, right], ty }
 }
 
-/// Rows of integers; none is NULL.
+/// Builds a Values node of integers. `None` is NULL.
 pub(crate) fn values(rows: &[&[Option<i32>]]) -> Node {
     let width = rows.first().map_or(0, |row| row.len());
     let value = |value: &Option<i32>| value.map_or_else(null, int);
@@ -292,7 +292,7 @@ pub(crate) fn point(id: i32) -> Node {
     scan(FIRST_INDEX, vec![equal(int(id))])
 }
 
-/// What a table holds, by every index.
+/// Returns the table's rows, checking that all indexes agree.
 pub(crate) async fn contents(txn: &mut Txn) -> Vec<Row> {
     let found = rows(txn, all()).await.unwrap();
     for index in [2, 3] {

@@ -1,4 +1,4 @@
-//! From text to rows: parsed, bound, run, twice over where there are two ways.
+//! Runs SQL text end to end, with both batch and direct operators.
 
 use sql_catalog::CatalogView;
 use sql_parse::{Statement, parse};
@@ -80,7 +80,7 @@ async fn filled() -> Txn {
     txn
 }
 
-/// Statements with their outcome, line by line.
+/// Runs each statement and checks its output lines.
 async fn check(txn: &mut Txn, cases: &[(&str, &[&str])]) {
     for (text, expected) in cases {
         assert_eq!(ask(txn, text).await, *expected, "{text}");

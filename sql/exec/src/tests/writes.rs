@@ -70,7 +70,7 @@ async fn a_duplicate_key_is_refused_with_its_constraint() {
     assert_eq!((object.table.unwrap(), object.constraint.unwrap()), ("t".into(), "t_pkey".into()));
     let error = write(&mut txn, insert(&[TWO, (3, Some(10), None)])).await.unwrap_err();
     assert_eq!(error.detail.unwrap(), "Key (n)=(10) already exists.");
-    // Within one statement, too; and NULLs are not equal.
+    // Duplicates within one statement conflict too, but NULLs do not.
     let error = write(&mut txn, insert(&[TWO, TWO])).await.unwrap_err();
     assert_eq!(error.state, SqlState::UNIQUE_VIOLATION);
     write(&mut txn, insert(&[(7, None, None), (8, None, None)])).await.unwrap();
@@ -113,7 +113,7 @@ async fn an_update_moves_the_entries() {
     let set = vec![(1, call(ADD, slot(1), int(1))), (2, text("z"))];
     assert_eq!(write(&mut txn, update(point(1), set)).await.unwrap(), (vec![], 1));
     assert_eq!(contents(&mut txn).await, [(1, Some(11), Some("z")), TWO].map(t_row));
-    // The key itself.
+    // Update the primary key.
     write(&mut txn, update(point(1), vec![(0, int(9))])).await.unwrap();
     assert_eq!(contents(&mut txn).await, [TWO, (9, Some(11), Some("z"))].map(t_row));
     let error = write(&mut txn, update(point(9), vec![(0, int(2))])).await.unwrap_err();
@@ -127,12 +127,13 @@ async fn an_update_moves_the_entries() {
 async fn an_update_does_not_meet_its_own_rows() {
     let mut txn = begin();
     write(&mut txn, insert(&[ONE, TWO, (3, Some(30), None)])).await.unwrap();
-    // Every row moves behind the end of the scan.
+    // Every row moves ahead of the scan position.
     let set = vec![(0, call(ADD, slot(0), int(100)))];
     assert_eq!(write(&mut txn, update(all(), set)).await.unwrap().1, 3);
     let ids: Vec<_> = contents(&mut txn).await.into_iter().map(|row| row[0].clone()).collect();
     assert_eq!(ids, [101, 102, 103].map(Datum::Int4));
-    // Nor does it fail for one whose key it has still to change, as PostgreSQL's does that comes to 101 first.
+    // A key may collide with a row that is yet to be updated. PostgreSQL fails if it visits 101
+    // first.
     let set = || vec![(0, call(ADD, slot(0), int(1)))];
     assert_eq!(write(&mut txn, update(all(), set())).await.unwrap().1, 3);
     let error = write(&mut txn, update(point(103), set())).await.unwrap_err();
@@ -165,7 +166,7 @@ async fn deletes_give_back_what_they_deleted() {
 async fn on_conflict_does_nothing_or_updates() {
     let mut txn = begin();
     write(&mut txn, insert(&[ONE])).await.unwrap();
-    // Any unique index.
+    // Without a conflict target, every unique index is an arbiter.
     let node = on_conflict(&[(5, Some(10), None), (1, None, None), TWO, TWO], None, None);
     let (rows, count) = write(&mut txn, node).await.unwrap();
     assert_eq!((rows, count), (ints(&[&[Some(2), Some(20)]]), 1));
@@ -178,10 +179,10 @@ async fn on_conflict_does_nothing_or_updates() {
     write(&mut txn, node).await.unwrap();
     let expected = [(1, Some(15), Some("a")), (2, Some(20), Some("hit")), (3, Some(30), None)];
     assert_eq!(contents(&mut txn).await, expected.map(t_row));
-    // Another index than the arbiter still refuses.
+    // A conflict on a non-arbiter index is still an error.
     let node = on_conflict(&[(8, Some(20), None)], Some(1), None);
     assert_eq!(write(&mut txn, node).await.unwrap_err().state, SqlState::UNIQUE_VIOLATION);
-    // And no row twice.
+    // DO UPDATE cannot affect a row twice.
     let node = on_conflict(&[(1, Some(1), None), (1, Some(2), None)], Some(1), Some(set.clone()));
     let error = write(&mut txn, node).await.unwrap_err();
     assert_eq!(error.state, SqlState::CARDINALITY_VIOLATION);
@@ -226,7 +227,7 @@ async fn who_inserts_the_same_key_waits() {
     let ((result, mut again), ()) = futures::join!(second, async {
         first.commit().await.unwrap();
     });
-    // It waited, and found either the row or that it must begin again.
+    // After waiting, the second transaction either sees the row or must retry.
     let state = result.unwrap_err().state;
     assert!(
         [SqlState::UNIQUE_VIOLATION, SqlState::SERIALIZATION_FAILURE].contains(&state),
@@ -253,7 +254,7 @@ async fn a_portal_over_a_write_has_written_before_its_first_row() {
     assert_eq!(tag(&plan, execution.affected()), "INSERT 0 2");
 }
 
-/// Rows of a load: their keys are all of a span.
+/// Builds a bulk insert of consecutive keys.
 fn load(ids: std::ops::Range<i32>) -> Node {
     insert(&ids.map(|id| (id, None, None)).collect::<Vec<_>>())
 }
@@ -280,7 +281,7 @@ async fn a_load_of_new_keys_locks_none_of_them_if_it_may_be_run_again() {
         other.commit().await.unwrap();
         let error = from_txn(loading.commit().await.unwrap_err());
         assert_eq!(error.state, SqlState::SERIALIZATION_FAILURE);
-        // What is there is seen, by whichever way.
+        // Both the span check and per-key reads detect the existing row.
         for ids in [0..100, 20..52, 40..51] {
             let mut again = db.begin(TxnOptions::default());
             let error = write(&mut again, ids, true).await.unwrap_err();

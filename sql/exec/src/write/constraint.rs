@@ -1,4 +1,4 @@
-//! What a row must satisfy, and what is said when it does not.
+//! Row constraint checks and their error messages.
 
 use sql_catalog::descriptor::layout::Transition;
 use sql_catalog::descriptor::{ColumnDescriptor, ColumnId, IndexDescriptor, TableDescriptor};
@@ -35,7 +35,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The value of a carrier as its job would compute it, whatever this session has set.
+    /// Computes a schema change's shadow column with the job's settings instead of the session's.
     async fn carried(
         &mut self,
         transition: &Transition,
@@ -92,7 +92,7 @@ impl Run<'_> {
         self.check_partition(table, row, rules).await
     }
 
-    /// The row lies within the partition that it is written to.
+    /// Checks the partition constraint.
     pub(super) async fn check_partition(
         &mut self,
         table: &TableDescriptor,
@@ -106,7 +106,7 @@ impl Run<'_> {
         Err(self.outside_partition(table, row)?)
     }
 
-    /// 23514 for a row that its table does not hold.
+    /// Builds the partition constraint violation (23514).
     pub(super) fn outside_partition(
         &self,
         table: &TableDescriptor,
@@ -155,7 +155,7 @@ impl Run<'_> {
         Ok(format!("Failing row contains ({}).", shown.join(", ")))
     }
 
-    /// A key of a unique index is there already.
+    /// Builds the unique violation error for `row`.
     pub(super) fn duplicate(
         &self,
         table: &TableDescriptor,

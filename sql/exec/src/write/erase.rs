@@ -1,12 +1,12 @@
-//! DELETE of everything that a table, or a span of its primary key, has: by the span and not by the row, if that is much.
+//! Uses range tombstones for a large DELETE of a whole table or primary key span.
 //!
-//! Flow: the rows are deleted one by one, as by any DELETE, until there are enough of them; then all rows of the span are
-//! counted, and what the transaction writes is the deletion of the span, and of the other indexes if the whole table
-//! goes ([`txn::db::Txn::delete_spans`]).
+//! The DELETE starts row by row. At a threshold, it counts the rows in the span and replaces its
+//! writes with a deletion of the span, and of the secondary indexes if the whole table is deleted
+//! ([`txn::db::Txn::delete_spans`]).
 //!
-//! - E1. Only of a statement that is a transaction by itself and may be run again: nothing can follow in the transaction,
-//!   and if the commit cannot do it, the statement runs again row by row.
-//! - E2. The count is a read of the transaction: at the commit the span still holds these rows and no others.
+//! - E1. This applies only to a retryable single-statement transaction. Nothing else can follow in
+//!   the transaction, and if the commit fails, the statement is retried row by row.
+//! - E2. The count is a transactional read, so at commit the span still holds exactly these rows.
 
 use bytes::Bytes;
 use sql_plan::Node;
@@ -28,8 +28,8 @@ const PAGE: usize = 10_000;
 type KeySpan = (Bytes, Bytes);
 
 impl Run<'_> {
-    /// Lets the transaction delete by spans what the statement deletes, of which some has been deleted row by row. False: it
-    /// has to go on so.
+    /// Tries to replace the statement's row deletions with span deletions. Returns false if it must
+    /// continue row by row.
     pub(crate) async fn erase(&mut self, node: &Node, written: &mut Written) -> SqlResult<bool> {
         let is_all = self.ctx.may_repeat && !self.shared.has_ctes;
         if !is_all || self.shared.pending.has_written_through() {
@@ -43,7 +43,7 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// The span of the rows that are deleted, and the spans of their entries in other indexes, if nothing else is there.
+    /// Returns the primary and secondary index spans to delete, if they contain only deleted rows.
     async fn whole_spans(&mut self, node: &Node) -> SqlResult<Option<(KeySpan, Vec<KeySpan>)>> {
         let Node::Delete(Delete { table, input, leaves: None, returning: None, .. }) = node else {
             return Ok(None);
@@ -51,7 +51,7 @@ impl Run<'_> {
         let Node::Scan(Scan { index, spans, filter: None, limit: None, .. }) = &**input else {
             return Ok(None);
         };
-        // Who refers to its rows wants to know which have gone, and triggers do.
+        // Referencing foreign keys and triggers need the individual rows.
         if !table.references.is_empty() || !table.triggers.is_empty() {
             return Ok(None);
         }
@@ -70,7 +70,7 @@ impl Run<'_> {
         })
     }
 
-    /// How many rows there are in a span; none if there are too many.
+    /// Counts the rows in a span. Returns `None` above `MAX_DELETED_KEYS`.
     async fn count(&mut self, (mut start, end): KeySpan) -> SqlResult<Option<u64>> {
         let mut count = 0;
         loop {

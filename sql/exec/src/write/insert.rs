@@ -11,7 +11,7 @@ use crate::context::Run;
 use crate::row::Row;
 use crate::store::{self, Entry};
 
-/// What to do about a conflict, and in which of several tables.
+/// An ON CONFLICT clause and, if rows are routed, the target leaf table.
 pub(super) struct Conflict<'c> {
     pub(super) said: &'c OnConflict,
     pub(super) leaf: Option<(&'c Leaf, &'c Leaves)>,
@@ -34,7 +34,8 @@ impl Run<'_> {
         Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text))
     }
 
-    /// Inserts a row. Gives the row as written, or none if a conflict left nothing to be written.
+    /// Inserts a row and returns it as written. Returns `None` if ON CONFLICT or a trigger skipped
+    /// it.
     pub(super) async fn insert(
         &mut self,
         table: &TableDescriptor,
@@ -61,7 +62,7 @@ impl Run<'_> {
         }
         for index in table.maintained() {
             let entry = store::entry(table, index, &row)?;
-            // An arbiter has just been asked.
+            // Arbiter indexes were checked above.
             let is_arbiter = on_conflict.is_some() && arbiter.is_none_or(|id| id == index.id);
             let is_open = entry.exclusive && !is_arbiter;
             if is_open && self.locked(&entry.key).await?.is_some() {
@@ -124,7 +125,7 @@ impl Run<'_> {
         }
         let value = value.ok_or_else(|| store::missing_row(table, index))?;
         let existing = store::decode_row(table, &value)?;
-        // The statement speaks of rows of the table that it names.
+        // The clause's expressions use the column layout of the statement's target table.
         let over: Row = match leaf {
             Some((leaf, _)) => [shown(leaf, &existing), shown(leaf, &proposed)].concat(),
             None => existing.iter().cloned().chain(proposed).collect(),

@@ -1,9 +1,10 @@
-//! Writes to a table whose rows others have: each row is taken to the table that it belongs to, as a row of that one.
+//! Writes to partitioned and inherited tables. Each row is routed to its leaf table and converted
+//! to that table's layout.
 //!
-//! - L1. What a statement says is about the table that it names: assignments, conditions, RETURNING. What a row must satisfy
-//!   is about the table that it lies in.
-//! - L2. An UPDATE that gives a row another partition deletes it there and inserts it here. For constraints of others it is
-//!   the same row (`ChangeLog::moved`).
+//! - L1. Assignments, conditions and RETURNING refer to the statement's target table. Constraints
+//!   come from the leaf table.
+//! - L2. An UPDATE that changes a row's partition deletes and reinserts the row. Referencing
+//!   foreign keys treat it as the same row (`ChangeLog::moved`).
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing, TriggerDescriptor};
@@ -18,7 +19,7 @@ use crate::context::Run;
 use crate::eval::output;
 use crate::row::Row;
 
-/// The leaf that an input row lies in, and what it is there.
+/// Returns an input row's leaf index, its leaf, and the row in the leaf's layout.
 fn lies_in<'l>(
     table: &TableDescriptor,
     leaves: &'l Leaves,
@@ -33,7 +34,7 @@ fn lies_in<'l>(
     let at = leaves.find(*oid);
     let found = at.and_then(|at| leaves.all.get(at).map(|leaf| (at, leaf)));
     let (at, leaf) = found.ok_or_else(|| SqlError::internal("a row of another table"))?;
-    // On its way here it was a row without a type: the labels of enums are the table's to say.
+    // The row arrived as an untyped record, so restore enum labels from the column types.
     let columns = &leaf.table.columns;
     let typed = |(at, value): (usize, &Datum)| match columns.get(at) {
         Some(column) => column.ty.adopt(value.clone()),
@@ -43,7 +44,7 @@ fn lies_in<'l>(
 }
 
 impl Run<'_> {
-    /// The place among the leaves of a new row, as the table has it that the statement names.
+    /// Returns the index of the leaf for a new row, given in the target table's layout.
     async fn place_of(
         &mut self,
         table: &TableDescriptor,
@@ -51,7 +52,7 @@ impl Run<'_> {
         row: &[Datum],
     ) -> SqlResult<usize> {
         let Some(division) = &leaves.division else {
-            // It stays where it is written.
+            // Without partitioning, the row goes to the target table itself.
             let own = leaves.find(table.id.0);
             return own.ok_or_else(|| SqlError::internal("a new row without a table"));
         };
@@ -67,7 +68,7 @@ impl Run<'_> {
         }
     }
 
-    /// 23514.
+    /// Builds the error for a row that matches no partition (23514).
     fn no_partition(&self, division: &Division, key: &[Datum]) -> SqlError {
         let types = division.key.iter().map(Expr::ty);
         let shown = key.iter().zip(types).map(|(value, ty)| match value {
@@ -87,7 +88,7 @@ impl Run<'_> {
             .about(about)
     }
 
-    /// A row that has changed still belongs to its leaf.
+    /// True if a changed row still belongs to `leaf`.
     pub(super) async fn stays(
         &mut self,
         leaf: &Leaf,
@@ -99,7 +100,8 @@ impl Run<'_> {
         Ok(leaves.all[to].table.id == leaf.table.id)
     }
 
-    /// 23514 for a new row that a trigger of its partition has given another one; 0A000 if it is one of the whole.
+    /// Fails if a BEFORE trigger moved a new row out of its partition: with 23514 for the
+    /// partition's own trigger, or 0A000 for one inherited from the parent.
     async fn check_not_moved(
         &mut self,
         leaf: &Leaf,
@@ -124,7 +126,7 @@ impl Run<'_> {
         )))
     }
 
-    /// What a new row is in its leaf.
+    /// Routes a new row and converts it to its leaf's layout.
     pub(super) async fn placed<'l>(
         &mut self,
         table: &TableDescriptor,
@@ -135,7 +137,7 @@ impl Run<'_> {
         Ok((leaf, self.eval_all(&leaf.row, row).await?))
     }
 
-    /// Inserts a row of the table that the statement names. Gives it as written, with the slots behind it.
+    /// Inserts a row into its leaf. Returns it in the target table's layout, with the extra slots.
     pub(super) async fn insert_among(
         &mut self,
         table: &TableDescriptor,
@@ -195,7 +197,7 @@ impl Run<'_> {
             let shows = leaf.rules.shows.as_ref();
             self.ctx.changes.show(shows, Event::Update, Some(&old), None)?;
             let rules = Rules { shows: None, ..there.rules.clone() };
-            // A trigger may have taken it away.
+            // A BEFORE INSERT trigger may suppress the row.
             let Some(written) = self.insert(&there.table, placed, &rules, None).await? else {
                 return Ok(None);
             };

@@ -1,4 +1,4 @@
-//! Keys that are about to be written are locked and read: one by one, or many at once before.
+//! Locks and reads keys before they are written, individually or in prefetch batches.
 
 use bytes::Bytes;
 use sql_values::error::SqlResult;
@@ -10,19 +10,18 @@ use crate::errors::OrSql;
 use crate::row;
 use crate::store;
 
-/// Keys read at once, whose values are not counted before they are here.
+/// Keys per prefetch. Bounded because values are charged to the pool only after they arrive.
 const PREFETCHED_KEYS: usize = 1_000;
-/// Fewer keys are locked and read one by one.
+/// Minimum number of keys for which one span read replaces per-key locking reads.
 const ABSENT_KEYS: usize = 32;
 
-/// True iff ascending keys, `count` of them, from one to another, are about all that there can be: they end in integers that
-/// count up.
+/// True if `count` sorted keys from `first` to `last` end in consecutive integers.
 fn is_dense(count: usize, first: &[u8], last: &[u8]) -> bool {
     row::steps(first, last) == Some(count as u64 - 1)
 }
 
 impl Run<'_> {
-    /// Finds out which keys were written through, of rows that are about to be updated or deleted.
+    /// Records which of the rows about to be updated or deleted were written by an earlier flush.
     pub(super) async fn find_written(&mut self, keys: &[Bytes]) -> SqlResult<()> {
         if self.shared.pending.has_written_through() && !keys.is_empty() {
             let written = self.txn.written_since_pin(keys).await.or_sql()?;
@@ -31,7 +30,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Locks and reads keys, with what the statement has written through.
+    /// Locks and reads keys, including the statement's flushed writes.
     async fn lock_newest(&mut self, keys: &[Bytes]) -> SqlResult<Vec<Option<Bytes>>> {
         if self.txn.mutation(Mutant::UniqueKeyUnlocked) {
             return self.txn.get_many(keys).await.or_sql();
@@ -45,7 +44,7 @@ impl Run<'_> {
         Ok(values)
     }
 
-    /// What a key that is about to be written has now, after it is locked.
+    /// Locks a key that is about to be written and returns its current value.
     pub(super) async fn locked(&mut self, key: &Bytes) -> SqlResult<Option<Bytes>> {
         match self.shared.pending.known(key) {
             Some(value) => Ok(value.clone()),
@@ -53,9 +52,9 @@ impl Run<'_> {
         }
     }
 
-    /// True iff it is known, for the price of one read, that none of these keys is there: they ascend and are all that a
-    /// short span could have, as those of a load are. Nothing is locked then. Should another transaction write one of
-    /// them meanwhile, this one cannot be serialized, and waits for the locks when it runs again.
+    /// True if one span read proves that none of the keys exists. Applies to dense, sorted keys, as
+    /// in a bulk load, and takes no locks. If another transaction writes one of them, this one gets
+    /// a serialization failure and takes the locks on retry.
     async fn are_absent(&mut self, keys: &[Bytes]) -> SqlResult<bool> {
         let (Some(first), Some(last)) = (keys.first(), keys.last()) else { return Ok(false) };
         if !self.ctx.may_repeat
@@ -72,11 +71,10 @@ impl Run<'_> {
         Ok(found.or_sql()?.is_empty())
     }
 
-    /// Locks and reads keys that are about to be written, so that [`Run::locked`] knows them: a few requests, where
-    /// each key by itself would be one.
+    /// Locks and reads keys in batches, so that [`Run::locked`] needs no request per key.
     pub(super) async fn prefetch(&mut self, mut keys: Vec<Bytes>) -> SqlResult<()> {
         keys.retain(|key| self.shared.pending.known(key).is_none());
-        // One key is read when its turn comes.
+        // A single key is read on demand.
         if keys.len() < 2 {
             return Ok(());
         }

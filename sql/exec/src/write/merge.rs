@@ -1,4 +1,4 @@
-//! MERGE: each row is inserted, updated, deleted or left, as the first clause says that fits.
+//! MERGE: applies the first matching WHEN clause to each row.
 
 use sql_plan::node;
 use sql_plan::node::{MergeAction, MergeClause};
@@ -10,7 +10,7 @@ use crate::context::Run;
 use crate::row::Row;
 
 impl Run<'_> {
-    /// Does what is to be done with a row. None if it is left.
+    /// Processes one input row. Returns `None` if nothing is written.
     pub(super) async fn merge(&mut self, node: &node::Merge, input: Row) -> SqlResult<Option<Row>> {
         let node::Merge { table, clauses, rules, leaves, .. } = node;
         let leaves = leaves.as_deref();
@@ -53,7 +53,7 @@ impl Run<'_> {
     }
 }
 
-/// True iff an input row begins with a row of the table: a key is never NULL.
+/// True if the input row matched a target row, whose primary key is never NULL.
 pub(super) fn has_row(
     table: &sql_catalog::descriptor::TableDescriptor,
     input: &Row,

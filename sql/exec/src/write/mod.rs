@@ -1,27 +1,27 @@
 //! INSERT, UPDATE, DELETE, MERGE.
 //!
-//! - W1. What a statement writes is kept in [`crate::pending::Pending`] until all of it has run, and goes to the transaction then. So
-//!   no read of a statement sees its own writes (the Halloween problem; data-modifying WITH queries), and a
-//!   statement that fails has written nothing.
-//!   A statement that writes more than it should keep writes through to the transaction, portion by portion: until it is
-//!   done, its reads are those of a transaction that has not ([`txn::db::Txn::pin`]), and if it fails a savepoint
-//!   undoes it.
-//! - W2. Only questions of uniqueness look at [`crate::pending::Pending`]: there, a key is what the statement has made of it (also what it
-//!   has written through), or else what a locking read finds. The lock makes others that would write the same key wait.
-//!   A statement that may be run again asks whether a whole span of new keys is empty, and locks nothing if it is; nor does it lock the
-//!   row of a single key that nobody else wants at the time. If somebody does before the commit it runs again, and locks.
-//! - W3. A row is written once by a statement: who comes second to a row that was updated or deleted leaves it (as
-//!   PostgreSQL does), and ON CONFLICT DO UPDATE refuses.
-//! - W4. Rows are taken one after the other: NOT NULL, checks, then uniqueness, index by index in the table's
-//!   order. What fails first is reported.
-//! - W5. Rows come in portions ([`prefetch`]): the keys that W2 will ask for are locked and read together before the first
-//!   row of a portion is taken. That changes when they are locked, and nothing else.
-//! - W6. What is written to a table whose rows others have is written to those ([`leaves`]).
-//! - W7. What deletes a whole span may become one write ([`erase`]), if it is the transaction's only statement.
-//! - W8. An index has one entry for a row: that of what the row is now.
-//! - W9. An update may take a unique key from a row that the statement has still to come to: whether that one gives it up
-//!   is known when the statement is done. So `SET n = n + 1` does not depend on the order of the rows.
-//! - W10. Triggers are called, or noted, by what writes a row ([`trigger`]): there is no other way to write one.
+//! - W1. Writes are buffered in [`crate::pending::Pending`] and applied to the transaction when the
+//!   statement ends. A statement therefore never reads its own writes (the Halloween problem,
+//!   data-modifying WITH queries), and a failed statement writes nothing. A large statement flushes
+//!   its buffer early. Its reads then stay pinned to the earlier state ([`txn::db::Txn::pin`]), and
+//!   a savepoint undoes the writes on failure.
+//! - W2. Only uniqueness checks consult [`crate::pending::Pending`]. They see the statement's own
+//!   writes, including flushed ones, and otherwise use a locking read, which blocks other writers
+//!   of the key. A retryable statement skips the locks for an empty span of new keys and for a
+//!   single uncontended row. If a conflict arises before the commit, it retries with locks.
+//! - W3. A statement writes each row at most once. As in PostgreSQL, a second update or delete is
+//!   skipped, and ON CONFLICT DO UPDATE raises an error.
+//! - W4. Rows are checked in order: NOT NULL, CHECK, then uniqueness in the table's index order.
+//!   The first failure is reported.
+//! - W5. The keys for a batch's uniqueness checks (W2) are locked and read together before its
+//!   first row is processed ([`prefetch`]). This changes only when they are locked.
+//! - W6. Writes to a partitioned or inherited table go to its leaf tables ([`leaves`]).
+//! - W7. A DELETE of a whole span may become a range tombstone ([`erase`]), if it is the
+//!   transaction's only statement.
+//! - W8. An index has one entry per row, which reflects the row's current values.
+//! - W9. An update may claim a unique key from a row that it has not reached yet. The conflict is
+//!   checked at the end of the statement, so `SET n = n + 1` does not depend on row order.
+//! - W10. Every path that writes a row fires or queues its triggers ([`trigger`]).
 
 mod constraint;
 mod erase;
@@ -45,7 +45,7 @@ use sql_values::types::Datum;
 use crate::context::Run;
 use crate::row::Row;
 
-/// What a write has done.
+/// A write's row count and RETURNING rows.
 pub(crate) struct Written {
     /// Rows inserted, updated or deleted.
     pub(crate) affected: u64,
@@ -58,7 +58,7 @@ impl Written {
         Written { affected: 0, returned: VecDeque::new(), held: run.shared.pool.reserve() }
     }
 
-    /// Writes what rows of the input ask for. An error comes with the number of the row that it is about, from zero.
+    /// Writes a batch of input rows. An error carries the zero-based index of the failing row.
     pub(crate) async fn write_all(
         &mut self,
         node: &Node,
@@ -74,7 +74,7 @@ impl Written {
         Ok(())
     }
 
-    /// Writes what a row of the input asks for.
+    /// Writes one input row.
     async fn write(&mut self, node: &Node, row: Row, run: &mut Run<'_>) -> SqlResult<()> {
         let (written, returning) = match node {
             Node::Insert(node::Insert { table, rules, leaves, on_conflict, returning, .. }) => {
@@ -103,13 +103,13 @@ impl Written {
         Ok(())
     }
 
-    /// Takes the rows to return, in order, one by one.
+    /// Drains the RETURNING rows in order.
     pub(crate) fn returned(&mut self) -> impl Iterator<Item = Row> {
         std::iter::from_fn(|| self.returned.pop_front())
     }
 }
 
-/// What is written goes to the table itself, or to those that have its rows.
+/// Dispatches a write to the table itself or to its leaf tables.
 impl Run<'_> {
     async fn insert_row(
         &mut self,
@@ -154,7 +154,7 @@ impl Run<'_> {
     }
 }
 
-/// Where the rows of a write come from.
+/// Returns the input of a write node.
 pub(crate) fn input_of(node: &Node) -> SqlResult<&Node> {
     match node {
         Node::Insert(node::Insert { input, .. })
@@ -165,7 +165,8 @@ pub(crate) fn input_of(node: &Node) -> SqlResult<&Node> {
     }
 }
 
-/// Sets the columns of `row` to the values of expressions over `over`; of a leaf those that the columns are there.
+/// Applies assignments to `row`, evaluating them over `over`. With a `leaf`, maps the target
+/// columns to the leaf's layout.
 async fn assign(
     row: &mut [Datum],
     assignments: &[(usize, Expr)],
@@ -186,7 +187,7 @@ async fn assign(
     Ok(())
 }
 
-/// A row of a leaf as one of the table that the statement names, with the slots behind that one's columns.
+/// Converts a leaf's row to the target table's layout and appends the two extra slots.
 fn shown(leaf: &Leaf, row: &[Datum]) -> Row {
     let value = |place: &Option<usize>| place.and_then(|at| row.get(at)).cloned();
     let mut shown: Row =

@@ -11,20 +11,21 @@ use crate::context::Run;
 use crate::row::Row;
 use crate::store;
 
-/// What a row has in an index.
+/// The state of a row's entry in an index that may still be under construction.
 #[derive(Clone, Copy, PartialEq)]
 enum Standing {
-    /// What is under its key is its own, if anything is.
+    /// The entry under the row's key, if any, belongs to this row.
     Entered,
-    /// Nothing yet.
+    /// The row has no entry yet.
     Absent,
-    /// Nothing yet, and another row has its key. That entry stays: the build may have passed its row.
+    /// The row has no entry, and another row holds its key. That entry must stay, because the
+    /// backfill may have passed the other row.
     Duplicate,
 }
 
 impl Run<'_> {
-    /// Updates the row that an input row begins with. Gives the new row followed by the input's further slots, or none
-    /// if the statement has written that row before.
+    /// Updates the table row at the start of `input`. Returns the new row followed by the remaining
+    /// input slots, or `None` if the row was already written or a trigger skipped it.
     pub(super) async fn update(
         &mut self,
         table: &TableDescriptor,
@@ -50,8 +51,8 @@ impl Run<'_> {
         Ok(Some(input))
     }
 
-    /// Deletes the row that an input row begins with. Gives the input row, or none if the statement has written that
-    /// row before.
+    /// Deletes the table row at the start of `input`. Returns `input`, or `None` if the row was
+    /// already written or a trigger skipped it.
     pub(super) async fn delete(
         &mut self,
         table: &TableDescriptor,
@@ -71,7 +72,7 @@ impl Run<'_> {
         Ok(Some(input))
     }
 
-    /// Deletes what a row has in the indexes.
+    /// Deletes a row's index entries.
     pub(super) async fn remove_entries(
         &mut self,
         table: &TableDescriptor,
@@ -92,7 +93,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// How a row that is there stands in an index that is being built.
+    /// Returns the state of an existing row's entry in an index under construction.
     async fn standing(
         &mut self,
         table: &TableDescriptor,
@@ -110,8 +111,8 @@ impl Run<'_> {
         Ok(if is_anothers { Standing::Duplicate } else { Standing::Entered })
     }
 
-    /// Puts a row in the place of another. Entries that stay as they are are not touched, but for the row's own: it is
-    /// what tells that the row was written.
+    /// Replaces `old` with `new`. Skips unchanged secondary entries, but always writes the primary
+    /// entry, which marks the row as written.
     pub(super) async fn replace(
         &mut self,
         table: &TableDescriptor,
@@ -134,7 +135,8 @@ impl Run<'_> {
                 let is_open = after.exclusive && !self.txn.mutation(Mutant::UniqueKeyTaken);
                 if is_open && self.locked(&after.key).await?.is_some() {
                     let error = self.duplicate(table, index, new);
-                    // W9. What the statement has put there stays.
+                    // The statement will not release a key that it wrote itself, so do not defer
+                    // the check (W9).
                     if self.shared.pending.contains(&after.key) {
                         return Err(error);
                     }
@@ -151,7 +153,8 @@ impl Run<'_> {
         self.after((table, rules), Some(old), Some(new)).await
     }
 
-    /// The statement has written the row before, and leaves it. 27000 if something has that it called.
+    /// True if the statement has already written the row and must skip it. Fails with 27000 if a
+    /// trigger or function wrote it.
     pub(super) async fn is_left(
         &mut self,
         table: &TableDescriptor,

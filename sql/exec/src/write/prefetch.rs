@@ -1,7 +1,8 @@
-//! Which keys a portion of rows will ask for (W2), so that they are locked and read together.
+//! Predicts the keys of a batch's uniqueness checks (W2), to lock and read them together.
 //!
-//! - F1. A guess: a key that is missed is read when its turn comes, and one that is guessed wrongly stays locked until the end of
-//!   the transaction. So no error of a row is reported here; each is found again, in its turn.
+//! - F1. Prediction is best effort. A missed key is read on demand, and an unneeded key stays
+//!   locked until the transaction ends. Row errors are ignored here and recur when the row is
+//!   written.
 
 use bytes::Bytes;
 use sql_catalog::descriptor::{IndexDescriptor, TableDescriptor};
@@ -15,11 +16,11 @@ use crate::row::Row;
 use crate::store;
 
 impl Run<'_> {
-    /// Locks and reads what is going to be asked for the rows of a write's input.
+    /// Locks and reads the keys that writing `rows` will need.
     pub(super) async fn prefetch_rows(&mut self, node: &Node, rows: &[Row]) -> SqlResult<()> {
         match node {
             Node::Insert(node::Insert { table, leaves: Some(leaves), on_conflict, .. }) => {
-                // Which is the arbiter matters little: a few keys more are locked.
+                // Ignoring the arbiter only locks a few extra keys.
                 let may_update = on_conflict.as_ref().is_some_and(|said| said.update.is_some());
                 if may_update { Ok(()) } else { self.prefetch_placed(table, leaves, rows).await }
             }
@@ -47,7 +48,7 @@ impl Run<'_> {
         }
     }
 
-    /// The same of rows that others will have.
+    /// Prefetches for inserted rows that are routed to leaf tables.
     async fn prefetch_placed(
         &mut self,
         table: &TableDescriptor,
@@ -66,7 +67,7 @@ impl Run<'_> {
         self.prefetch(keys).await
     }
 
-    /// A row may come that the statement has written through (W3).
+    /// Finds rows that an earlier flush has written, so that none is written twice (W3).
     async fn prefetch_written(&mut self, table: &TableDescriptor, rows: &[Row]) -> SqlResult<()> {
         if !self.shared.pending.has_written_through() {
             return Ok(());
@@ -79,7 +80,7 @@ impl Run<'_> {
         self.find_written(&keys).await
     }
 
-    /// The arbiters first: a row that meets a conflict asks for no other index.
+    /// Prefetches arbiter keys first, because a conflicting row needs no other index.
     async fn prefetch_conflicts(
         &mut self,
         table: &TableDescriptor,
@@ -117,8 +118,8 @@ impl Run<'_> {
         })
     }
 
-    /// The keys that updated rows move to. What the rows will be is worked out here and again in its turn, which only
-    /// an update of a unique index's columns pays for.
+    /// Returns the new unique keys of updated rows. This evaluates the assignments an extra time,
+    /// but only if they change a unique index's columns.
     async fn moved_keys(
         &mut self,
         table: &TableDescriptor,
@@ -152,7 +153,7 @@ impl Run<'_> {
     }
 }
 
-/// The keys that nobody else may have, of rows in indexes.
+/// Returns the rows' keys that need uniqueness checks in the given indexes.
 fn keys_of<'a>(
     table: &TableDescriptor,
     indexes: impl IntoIterator<Item = &'a IndexDescriptor> + Clone,

@@ -1,13 +1,13 @@
-//! Triggers: functions that are called when rows are written.
+//! Trigger execution.
 //!
-//! - G1. Which ones fire the plan says ([`sql_plan::Rules::fires`]), by the descriptor of the table that has the row. No row is written but
-//!   by what calls [`Run::before`] and [`Run::after`].
-//! - G2. Those BEFORE and INSTEAD OF are called in the row's turn. Those AFTER are noted ([`crate::changes`]), and called when the
-//!   statement is done.
-//! - G3. What is called sees the rows that the statement has written before, and the statement sees nothing of what is written there: as
-//!   in PostgreSQL. The first discards prefetched keys, so it is done only for functions that use the statement's tables
-//!   ([`crate::Unwritten`]).
-//! - G4. A row that something called has written behind the statement's back is not written over: 27000.
+//! - G1. The plan lists the triggers to fire ([`sql_plan::Rules::fires`]), from the descriptor of
+//!   the table that stores the row. Every row write calls [`Run::before`] and [`Run::after`].
+//! - G2. BEFORE and INSTEAD OF triggers run as each row is processed. AFTER triggers are queued
+//!   ([`crate::changes`]) until the statement ends.
+//! - G3. As in PostgreSQL, a trigger sees the statement's earlier writes, and the statement does
+//!   not see the trigger's. Exposing the writes discards prefetched keys, so it is done only for
+//!   functions that use the statement's tables ([`crate::Unwritten`]).
+//! - G4. Modifying a row that a trigger or function has already changed fails with 27000.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
@@ -21,7 +21,7 @@ use crate::context::Run;
 use crate::row::Row;
 use crate::store;
 
-/// What a statement does, in the order in which its own triggers fire before it.
+/// Returns a write's table, rules and events, in the firing order of BEFORE statement triggers.
 fn deeds(node: &Node) -> Option<(&TableDescriptor, &Rules, Vec<Event>)> {
     Some(match node {
         Node::Insert(node::Insert { table, rules, on_conflict, .. }) => {
@@ -47,7 +47,7 @@ fn deeds(node: &Node) -> Option<(&TableDescriptor, &Rules, Vec<Event>)> {
     })
 }
 
-/// Something may be called in the turn of one of its rows.
+/// True if the table or any leaf has a BEFORE or INSTEAD OF trigger.
 fn calls_for_rows(node: &Node) -> bool {
     let (Node::Insert(node::Insert { table, leaves, .. })
     | Node::Update(node::Update { table, leaves, .. })
@@ -61,7 +61,7 @@ fn calls_for_rows(node: &Node) -> bool {
     triggers.into_iter().any(|trigger| trigger.timing != Timing::After)
 }
 
-/// Puts what a function has made of a row in its place.
+/// Copies a trigger's result into the visible columns of `row`.
 fn adopt(table: &TableDescriptor, row: &mut [Datum], values: Vec<Datum>) {
     let visible = table.columns.iter().zip(row).filter(|(column, _)| !column.hidden);
     for ((_, place), value) in visible.zip(values) {
@@ -70,7 +70,7 @@ fn adopt(table: &TableDescriptor, row: &mut [Datum], values: Vec<Datum>) {
 }
 
 impl Run<'_> {
-    /// Calls a trigger's function: what it has made of the row, or none if it gives nothing.
+    /// Calls a trigger function and returns its result row, if any.
     async fn call(&mut self, firing: Firing<'_>) -> SqlResult<Option<Vec<Datum>>> {
         let mut unwritten = self.shared.pending.lend(Some(firing.table.id));
         let given = self.ctx.routines.fire(self.txn, firing, &mut unwritten).await;
@@ -79,7 +79,7 @@ impl Run<'_> {
         back.map(|()| given)
     }
 
-    /// The condition of a trigger holds for a row.
+    /// True if the trigger is enabled and its WHEN condition holds.
     async fn applies(
         &mut self,
         fires: &Fires,
@@ -96,7 +96,8 @@ impl Run<'_> {
         self.holds(when, &both).await
     }
 
-    /// Triggers before a row is written, which may change it; or instead of that. False: it is to be left.
+    /// Fires BEFORE and INSTEAD OF row triggers, which may change `new`. Returns false to skip the
+    /// row.
     pub(super) async fn before(
         &mut self,
         (table, rules): (&TableDescriptor, &Rules),
@@ -139,7 +140,7 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// Takes note of a row that was written, for constraints and for triggers after that.
+    /// Records a written row for constraint checks and AFTER triggers.
     pub(super) async fn after(
         &mut self,
         (table, rules): (&TableDescriptor, &Rules),
@@ -180,7 +181,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Triggers of a statement before it reads anything.
+    /// Fires BEFORE statement triggers, before the statement reads anything.
     pub(crate) async fn begin_write(&mut self, node: &Node) -> SqlResult<()> {
         if calls_for_rows(node) {
             self.shared.pending.keep_own();
@@ -217,7 +218,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Notes the triggers of a statement that has written all its rows.
+    /// Queues AFTER statement triggers, once all rows are written.
     pub(crate) async fn end_write(&mut self, node: &Node) -> SqlResult<()> {
         let Some((table, rules, events)) = deeds(node) else { return Ok(()) };
         if table.triggers.is_empty() {
@@ -239,7 +240,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// 27000 for a row that something called has written (G4).
+    /// Fails with 27000 if a trigger or function has already changed the row (G4).
     pub(super) async fn check_untouched(
         &mut self,
         table: &TableDescriptor,

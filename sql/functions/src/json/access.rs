@@ -1,4 +1,4 @@
-//! What is within a value: fields and elements, by names, places and paths.
+//! Extracts JSON fields and elements by key, index or path.
 
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
@@ -17,7 +17,7 @@ fn given(ctx: &EvalContext<'_>, part: &Part<'_>, plain: bool) -> SqlResult<Datum
     })
 }
 
-/// The value of a key. Of several with this key, the last.
+/// Returns the value of a key. The last duplicate wins.
 fn text_field(ctx: &EvalContext<'_>, text: &str, name: &str, plain: bool) -> SqlResult<Datum> {
     let mut found = None;
     if shape(text) == Shape::Object {
@@ -76,7 +76,7 @@ fn jsonb_field_text(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     plain(ctx, jsonb(args, 0)?.get(text(args, 1)?))
 }
 
-/// An element by its place. A scalar is here like an array of it.
+/// Returns the element at an index. A scalar acts as a one-element array.
 fn element_of(args: &[Datum]) -> SqlResult<Option<Json<'_>>> {
     let (json, place) = (jsonb(args, 0)?, int(args, 1)?);
     Ok(if json.is_scalar() {
@@ -94,7 +94,7 @@ fn jsonb_element_text(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum>
     plain(ctx, element_of(args)?)
 }
 
-/// The texts of a path; none if one is NULL, which leads nowhere.
+/// Returns the path steps, or `None` if any is NULL, since such a path matches nothing.
 pub(super) fn path(args: &[Datum], at: usize) -> SqlResult<Option<Vec<&str>>> {
     fn step(value: &Datum) -> Option<&str> {
         match value {
@@ -105,7 +105,7 @@ pub(super) fn path(args: &[Datum], at: usize) -> SqlResult<Option<Vec<&str>>> {
     Ok(array(args, at)?.iter().map(step).collect())
 }
 
-/// The place that a text names, as PostgreSQL reads integers of paths.
+/// Parses a path step as an array index, as PostgreSQL does.
 pub(super) fn place(text: &str) -> Option<i64> {
     let text = text.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b');
     text.parse::<i32>().ok().map(i64::from)
@@ -144,7 +144,7 @@ fn text_step(ctx: &EvalContext<'_>, within: &Datum, step: &str, plain: bool) -> 
     }
 }
 
-/// What a path leads to.
+/// Returns the value at `path`.
 pub(super) fn follow<'j>(json: Json<'j>, path: &[&str]) -> Option<Json<'j>> {
     path.iter().try_fold(json, |json, step| match json.node() {
         Node::Object(_) => json.get(step),
@@ -205,7 +205,7 @@ fn jsonb_array_length(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     }
 }
 
-/// Counts a part that becomes a row.
+/// Accounts for the work and memory of one output row.
 fn count(ctx: &EvalContext<'_>, bytes: usize) -> SqlResult<()> {
     ctx.spend(1)?;
     ctx.reserve_piece(bytes + 4 * size_of::<Datum>())
@@ -325,7 +325,7 @@ fn exists(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(has(jsonb(args, 0)?, text(args, 1)?)))
 }
 
-/// The keys that are asked for, without NULLs.
+/// Returns the non-NULL keys of the second argument.
 fn keys(args: &[Datum]) -> SqlResult<impl Iterator<Item = &str>> {
     Ok(array(args, 1)?.iter().filter_map(|key| match key {
         Datum::Text(key) => Some(&**key),
@@ -355,7 +355,7 @@ fn exists_all(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::Bool(true))
 }
 
-/// True iff a value has all of another: members with equal values, elements in any order and number.
+/// True if `outer` contains `inner`. The order and multiplicity of array elements are ignored.
 fn includes(ctx: &EvalContext<'_>, outer: Json<'_>, inner: Json<'_>) -> SqlResult<bool> {
     ctx.spend(1)?;
     match (outer.node(), inner.node()) {
@@ -375,7 +375,7 @@ fn includes(ctx: &EvalContext<'_>, outer: Json<'_>, inner: Json<'_>) -> SqlResul
             for element in elements {
                 let mut is_found = false;
                 for candidate in all {
-                    // What is within an array is no more than itself: only by itself is a scalar like an array of it.
+                    // An array contains a bare scalar only at the top level.
                     if candidate.is_scalar() == element.is_scalar()
                         && grow_stack(|| includes(ctx, candidate, element))?
                     {
@@ -408,7 +408,7 @@ fn contained(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     contains_all(ctx, jsonb(args, 1)?, jsonb(args, 0)?)
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3207, "jsonb_array_length", &[JSONB], INT4, jsonb_array_length),

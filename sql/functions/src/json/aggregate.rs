@@ -1,4 +1,4 @@
-//! Values of many rows.
+//! JSON aggregates.
 
 use sql_catalog::function::VALUE_LEN_MAX;
 use sql_values::types::json::write_string;
@@ -22,7 +22,7 @@ fn no_name() -> SqlError {
     invalid("field name must not be null")
 }
 
-/// What a row makes is counted by the group while it is there, not by the row.
+/// Runs `add` without charging its memory to the row, because the group accounts for it.
 fn counted<T>(ctx: &EvalContext<'_>, add: impl FnOnce() -> SqlResult<T>) -> SqlResult<T> {
     let before = ctx.memory.scratch();
     let added = add();
@@ -123,7 +123,7 @@ fn value<const IS_OBJECT: bool>() -> Box<dyn Accumulator> {
     Box::new(Value { writer: None, is_object: IS_OBJECT })
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 pub(super) static FUNCTIONS: &[Function] = &[
     aggregate(3175, "json_agg", &[ANY_ELEMENT], JSON, text::<false>),
     aggregate(3197, "json_object_agg", &[ANY, ANY], JSON, text::<true>),

@@ -1,4 +1,4 @@
-//! Values with something set, added or taken away. What stays is copied as it is.
+//! Functions that set, insert or delete parts of a JSON value. Unchanged parts are copied verbatim.
 
 use sql_values::error::SqlResult;
 use sql_values::stack::grow_stack;
@@ -8,7 +8,7 @@ use sql_values::types::json::{Event, Json, Node, Reader, Step, Writer, write_str
 use super::access::{place, type_name};
 use super::*;
 
-/// Elements of an array; a scalar is one of it, and so is an object.
+/// Copies the elements of an array. A scalar or object counts as one element.
 fn copy_elements(json: Json<'_>, writer: &mut Writer) {
     match json.node() {
         Node::Array(elements) => elements.for_each(|element| writer.copy(element)),
@@ -34,7 +34,7 @@ fn concat(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })
 }
 
-/// Without what has one of these names: members by their keys, elements that are such strings.
+/// Removes the object keys or string elements that match `is_gone`.
 fn without(
     ctx: &EvalContext<'_>,
     json: Json<'_>,
@@ -99,17 +99,17 @@ fn delete_element(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })
 }
 
-/// What is done where a path ends.
+/// The operation to apply at the end of a path.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Change {
     Delete,
-    /// Only what is there.
+    /// Replace the value only if it exists.
     Replace,
-    /// Or else added.
+    /// Replace the value, or add it if missing.
     Set,
     InsertBefore,
     InsertAfter,
-    /// Set, with all that the path needs on its way: what a subscript that is assigned to does.
+    /// Like `Set`, but also creates missing parents. Used for subscript assignment.
     Fill,
 }
 
@@ -119,7 +119,7 @@ impl Change {
     }
 }
 
-/// A change of what a path leads to.
+/// An edit of the value at a path.
 struct Edit<'a> {
     ctx: &'a EvalContext<'a>,
     path: &'a [Datum],
@@ -134,7 +134,7 @@ impl Edit<'_> {
         }
     }
 
-    /// Writes what is not there yet from this place of the path on: arrays where it has places, otherwise objects.
+    /// Creates the missing path from step `at` on: arrays for integer steps, otherwise objects.
     fn make(&self, at: usize, writer: &mut Writer) -> SqlResult<()> {
         let Some(Datum::Text(step)) = self.path.get(at) else {
             self.put(writer);
@@ -156,7 +156,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Elements between the last one that there is and the one that is set.
+    /// Pads an array with nulls up to the assigned element.
     fn nulls(&self, count: i64, writer: &mut Writer) -> SqlResult<()> {
         let count = usize::try_from(count).unwrap_or(0);
         self.ctx.reserve(count)?;
@@ -167,7 +167,7 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// Writes a value that is at this place of the path, changed.
+    /// Writes `json`, the value at path step `at`, with the edit applied.
     fn write(&self, json: Json<'_>, at: usize, writer: &mut Writer) -> SqlResult<()> {
         self.ctx.spend(1)?;
         let step = match self.path.get(at) {
@@ -271,7 +271,8 @@ impl Edit<'_> {
     }
 }
 
-/// `value[path] = element`: where there is no value yet, it becomes what the path begins with.
+/// Implements `value[path] = element`. A NULL value becomes an array or an object, depending on the
+/// first subscript.
 fn set_element(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let path = array(args, 1)?;
     if path.iter().any(Datum::is_null) {
@@ -314,7 +315,7 @@ fn edit(
         return Err(invalid(format!("cannot {what} path in scalar")));
     }
     let path = array(args, 1)?;
-    // Of what is empty nothing is looked for, whatever the path says.
+    // Deleting or replacing in an empty container is a no-op, even with an invalid path.
     let is_empty = match json.node() {
         Node::Array(mut elements) => elements.next().is_none(),
         Node::Object(mut members) => members.next().is_none(),
@@ -341,7 +342,7 @@ fn insert(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     edit(ctx, args, change, Some(jsonb(args, 2)?))
 }
 
-/// `jsonb_set` that says what a NULL means.
+/// `jsonb_set` with configurable handling of a NULL value.
 fn set_lax(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let [target, path, value, create, treatment] = args else { return Ok(Datum::Null) };
     if target.is_null() || path.is_null() || create.is_null() {
@@ -393,7 +394,7 @@ fn json_strip_nulls(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
                 continue;
             }
             Event::End => {}
-            // A string that ends like an opening has its quote behind it.
+            // A string ends in a quote, so `begins` cannot mistake it for a delimiter.
             _ if !begins(&out) => out.push(','),
             _ => {}
         }
@@ -455,7 +456,7 @@ fn pretty(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(out))
 }
 
-/// A scalar as a value of another type.
+/// Casts a JSON scalar to an SQL type.
 fn scalar_as(ctx: &EvalContext<'_>, args: &[Datum], to: SqlType) -> SqlResult<Datum> {
     let json = jsonb(args, 0)?;
     match (json.node(), to) {
@@ -488,7 +489,7 @@ casts! {
     to_numeric: SqlType::Numeric(None);
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(2580, "float8", &[JSONB], FLOAT8, to_float8),

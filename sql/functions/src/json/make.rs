@@ -1,4 +1,5 @@
-//! Any value as `json` or `jsonb`: what is no number, boolean, array or row is a string with its text.
+//! Converts SQL values to `json` or `jsonb`. Types other than numbers, booleans, arrays and records
+//! become strings.
 
 use sql_values::error::SqlResult;
 use sql_values::types::json::{Writer, is_number, write_string};
@@ -10,13 +11,13 @@ fn is_time(value: &Datum) -> bool {
     matches!(value, Datum::Date(_) | Datum::Timestamp(_) | Datum::TimestampTz(_))
 }
 
-/// Dates and times as ISO 8601 has them, whatever the session's style.
+/// Formats a date or timestamp as ISO 8601, regardless of `DateStyle`.
 fn time(ctx: &EvalContext<'_>, value: &Datum) -> String {
     let format = ctx.text_format().with_style(TextStyle::DEFAULT);
     let mut text = value.to_text(value.natural_type(), &format);
     let Some(at) = text.find(' ').filter(|_| !matches!(value, Datum::Date(_))) else { return text };
     text.replace_range(at..=at, "T");
-    // An offset of whole hours is written short elsewhere.
+    // The regular output omits the minutes of a whole-hour offset.
     if let Some(sign) = text[at..].find(['+', '-']).map(|sign| at + sign) {
         let end = text[sign..].find(' ').map_or(text.len(), |blank| sign + blank);
         if !text[sign..end].contains(':') {
@@ -26,7 +27,7 @@ fn time(ctx: &EvalContext<'_>, value: &Datum) -> String {
     text
 }
 
-/// What a scalar looks like within a JSON text, and whether that is no string.
+/// Returns a scalar's JSON text, and true if it is written without quotes.
 fn scalar_text(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<(String, bool)> {
     Ok(match value {
         Datum::Bool(value) => (value.to_string(), true),
@@ -45,7 +46,7 @@ fn scalar_text(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<(String, bool)
     })
 }
 
-/// Appends a value to a JSON text. `between` stands between the parts of the outermost array or row.
+/// Appends a value as JSON text. `between` separates the items of the outermost array or record.
 pub(super) fn write_json(
     ctx: &EvalContext<'_>,
     value: &Datum,
@@ -155,7 +156,7 @@ fn json(
 }
 
 fn to_json(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // A second argument asks for lines.
+    // The second argument requests line breaks.
     let between = if args.len() > 1 && boolean(args, 1)? { ",\n " } else { "," };
     let Some(value) = args.first() else { return Ok(Datum::Null) };
     json(ctx, |out| write_json(ctx, value, between, out))
@@ -166,7 +167,7 @@ fn to_jsonb(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     written(ctx, |writer| write_jsonb(ctx, value, writer))
 }
 
-/// A value as the key of a member.
+/// Converts a value to an object key.
 pub(super) fn key(ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<String> {
     match value {
         Datum::Array(_) | Datum::Record(_) | Datum::Packed(TypeId::Json | TypeId::Jsonb, _) => {
@@ -256,7 +257,7 @@ fn name(value: &Datum) -> SqlResult<&str> {
     }
 }
 
-/// Keys and values of one array, or of two.
+/// Returns key-value pairs from one array, or from separate key and value arrays.
 fn texts(args: &[Datum]) -> SqlResult<Vec<(&str, &Datum)>> {
     let subscripts = |text: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, text));
     let keys = array(args, 0)?;
@@ -319,7 +320,7 @@ fn jsonb_object(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     })
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3153, "array_to_json", &[ANY_ARRAY], JSON, to_json).stable(),

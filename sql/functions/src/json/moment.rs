@@ -1,4 +1,4 @@
-//! Dates and times among the items of a path: what `.datetime()` makes of a string.
+//! Datetime items in JSON paths, as produced by `.datetime()`.
 
 use std::cmp::Ordering;
 
@@ -8,7 +8,7 @@ use sql_values::types::datetime::{self, DAY, SECOND, Zone};
 use super::*;
 use crate::from_char::{Parts, from_standard};
 
-/// Templates that `.datetime()` tries where it has none, in order.
+/// Templates that `.datetime()` tries, in order, when none is given.
 const TEMPLATES: [&str; 19] = [
     "yyyy-mm-dd",
     "HH24:MI:SS.USTZH:TZM",
@@ -41,7 +41,7 @@ enum Kind {
 }
 
 impl Kind {
-    /// As errors call it.
+    /// Returns the type name used in error messages.
     fn name(self) -> &'static str {
         match self {
             Kind::Date => "date",
@@ -57,14 +57,14 @@ impl Kind {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
     kind: Kind,
-    /// By the clocks of its own zone: since 2000, or since midnight.
+    /// Local microseconds since 2000, or since midnight for a time.
     micros: i64,
     /// Seconds east of UTC, where it has a zone.
     east: i32,
 }
 
 impl Moment {
-    /// Reads a string by a template, or by the first of ISO 8601's that fits.
+    /// Parses a string with `template`, or else with the first ISO 8601 template that matches.
     pub(super) fn read(text: &str, template: Option<&str>) -> SqlResult<Moment> {
         if let Some(template) = template {
             return by_template(text, template);
@@ -76,7 +76,7 @@ impl Moment {
         })
     }
 
-    /// What `.type()` says.
+    /// Returns the result of `.type()`.
     pub(super) fn type_name(self) -> &'static str {
         match self.kind {
             Kind::Date => "date",
@@ -87,7 +87,7 @@ impl Moment {
         }
     }
 
-    /// As a string of JSON.
+    /// Formats the value for a JSON string.
     pub(super) fn shown(self) -> String {
         let mut text = String::new();
         match self.kind {
@@ -111,8 +111,8 @@ impl Moment {
         text
     }
 
-    /// The order of two; none if they cannot be compared. Where only one has a zone, the other is in the session's: an error
-    /// unless the function takes that into account.
+    /// Compares two values, or returns `None` if they are not comparable. If only one has a zone,
+    /// the other uses the session's, which is an error unless `with_zone` is set.
     pub(super) fn compare(
         self,
         other: Moment,
@@ -130,7 +130,7 @@ impl Moment {
                 return Ok(Some(self.micros.cmp(&other.micros)));
             }
             let order = self.utc().cmp(&other.utc());
-            // Of two times at once the one further east is less.
+            // For equal UTC times, the zone further east sorts first.
             let by_zone = if is_time(self) { other.east.cmp(&self.east) } else { Ordering::Equal };
             return Ok(Some(order.then(by_zone)));
         }

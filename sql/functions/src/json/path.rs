@@ -1,11 +1,12 @@
-//! SQL's path language over `jsonb`.
+//! Evaluates SQL/JSON paths over `jsonb`.
 //!
-//! Items are handed on as they are found, and whoever takes them says whether it wants more: so a path that only has to lead
-//! somewhere stops at the first item, as PostgreSQL's do, whatever errors come behind it.
+//! Items are streamed to a sink, which can stop the evaluation. As in PostgreSQL, an existence test
+//! can therefore stop at the first item without reaching later errors.
 //!
-//! - A path is *lax* unless it says strict: what is not there is no error, arrays stand for their elements where a single item is
-//!   wanted, and a single item for an array of it.
-//! - A predicate is true, false or unknown: errors of its operands make it unknown, but not those that end a statement.
+//! - A path is *lax* unless declared strict: missing members are not errors, arrays are unwrapped
+//!   where a single item is expected, and single items are wrapped where an array is expected.
+//! - A predicate is true, false or unknown. Data errors in its operands make it unknown; other
+//!   errors abort the statement.
 
 use std::cmp::Ordering;
 use std::ops::Deref;
@@ -21,7 +22,7 @@ use super::*;
 use crate::pattern::{RegexOptions, regex};
 use crate::search::Search;
 
-/// What a path leads to: a value of JSON, or a date or time, which is a string to whoever knows none.
+/// A path result: a JSON value, or a datetime together with its JSON string form.
 #[derive(Clone, Copy)]
 struct Item<'j> {
     json: Json<'j>,
@@ -42,10 +43,10 @@ impl<'j> Deref for Item<'j> {
     }
 }
 
-/// Takes an item; false if it wants no more.
+/// Receives an item and returns false to stop.
 type Sink<'s> = &'s mut dyn FnMut(Item<'_>) -> SqlResult<bool>;
 
-/// What a path is run over.
+/// The inputs of a path evaluation.
 struct Run<'a> {
     ctx: &'a EvalContext<'a>,
     strict: bool,
@@ -55,14 +56,14 @@ struct Run<'a> {
     vars: Json<'a>,
 }
 
-/// What the names of an expression mean.
+/// The bindings visible to an expression.
 #[derive(Clone, Copy)]
 struct Scope<'s> {
     /// `@`
     current: Item<'s>,
-    /// The last place of the array whose subscript it is.
+    /// `last`: the last index of the array being subscripted.
     last: i64,
-    /// What is not there is no error, whatever the path says.
+    /// True to ignore structural errors even in strict mode.
     forgiving: bool,
 }
 
@@ -70,7 +71,7 @@ fn error(state: SqlState, text: impl Into<String>) -> SqlError {
     SqlError::new(state, text)
 }
 
-/// An error of data, which a predicate takes for unknown and a silent call for nothing.
+/// True for data exceptions, which make a predicate unknown and are suppressed in silent mode.
 fn is_of_data(error: &SqlError) -> bool {
     error.state.0.starts_with("22")
 }
@@ -98,7 +99,7 @@ impl Run<'_> {
         !self.strict || scope.forgiving
     }
 
-    /// Shows the items of an expression.
+    /// Evaluates an expression and passes its items to `sink`.
     fn items(&self, expr: &Expr, scope: Scope<'_>, sink: Sink<'_>) -> SqlResult<bool> {
         self.ctx.spend(1)?;
         if expr.is_predicate() {
@@ -156,7 +157,7 @@ impl Run<'_> {
         }
     }
 
-    /// The same, with the elements of arrays in their place if the path is lax.
+    /// Like `items`, but unwraps arrays in lax mode.
     fn unwrapped(&self, expr: &Expr, scope: Scope<'_>, sink: Sink<'_>) -> SqlResult<bool> {
         self.items(expr, scope, &mut |item| match item.node() {
             Node::Array(elements) if !self.strict => {
@@ -197,8 +198,8 @@ impl Run<'_> {
         }
     }
 
-    /// Shows what accessors lead to from an item. `unwraps`: an array stands for its elements where the first of them
-    /// wants something else.
+    /// Applies `accessors` to an item and passes the results to `sink`. With `unwraps`, an array is
+    /// unwrapped if the first accessor does not take arrays.
     fn steps(
         &self,
         item: Item<'_>,
@@ -308,7 +309,7 @@ impl Run<'_> {
                 if *first == 0 && !go(item)? {
                     return Ok(false);
                 }
-                // Levels up to the item's own have nothing within.
+                // Level 0 is the item itself, so there is no need to descend.
                 if *last == 0 {
                     return Ok(true);
                 }
@@ -347,7 +348,7 @@ impl Run<'_> {
         }
     }
 
-    /// All that is so many levels within an item.
+    /// Visits the descendants of `item` at levels `first` to `last`.
     fn within(
         &self,
         item: Json<'_>,
@@ -357,7 +358,7 @@ impl Run<'_> {
     ) -> SqlResult<bool> {
         self.ctx.spend(1)?;
         let mut each = |inner: Json<'_>| {
-            // Only `last` to `last`: what has nothing within.
+            // `**{last}` selects only the leaves.
             let is_leaf = first == u32::MAX && last == u32::MAX && inner.is_scalar();
             if (level >= first || is_leaf) && !go(inner.into())? {
                 return Ok(false);
@@ -387,7 +388,7 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// A place in an array.
+    /// Evaluates an array subscript.
     fn place(&self, expr: &Expr, scope: Scope<'_>) -> SqlResult<i64> {
         let mut found = Vec::new();
         grow_stack(|| {
@@ -406,7 +407,7 @@ impl Run<'_> {
         })
     }
 
-    /// What a method makes of an item. Of an object's members, an array of them.
+    /// Applies an item method. For `.keyvalue()`, returns an array of the pairs.
     fn method(
         &self,
         method: Method,
@@ -456,7 +457,7 @@ impl Run<'_> {
             }
             (Method::Double, _) => return refused(non_numeric, "a string or numeric value"),
             (Method::Keyvalue, Node::Object(members)) => {
-                // Which object of all they are of: where it lies in the value.
+                // The object's ID is its byte offset in the document.
                 let start = item.bytes().as_ptr().addr();
                 let whole = self.root.bytes().as_ptr().addr();
                 let id = Numeric::from(start.saturating_sub(whole) as i64);
@@ -480,7 +481,7 @@ impl Run<'_> {
         }))
     }
 
-    /// Errors of data are unknown.
+    /// Maps data exceptions to unknown.
     fn known(&self, truth: SqlResult<Option<bool>>) -> SqlResult<Option<bool>> {
         match truth {
             Err(error) if is_of_data(&error) => Ok(None),
@@ -511,13 +512,13 @@ impl Run<'_> {
                 let mut is_found = false;
                 let searched = self.items(inner, scope, &mut |_| {
                     is_found = true;
-                    // A strict path is to be without errors to its end.
+                    // A strict path is evaluated fully to detect errors.
                     Ok(self.strict)
                 });
                 self.known(searched.map(|_| Some(is_found)))
             }
             Expr::Binary(operator, left, right) => {
-                // Both sides are made to their ends: an error in either leaves it unknown, whatever else there is.
+                // Evaluate both sides fully, because any error makes the result unknown.
                 let whole = |side| self.unwrapped(side, scope, &mut |_| Ok(true)).map(drop);
                 let tested = whole(left).and_then(|()| whole(right)).and_then(|()| {
                     self.any(left, scope, |item| {
@@ -539,7 +540,7 @@ impl Run<'_> {
         })
     }
 
-    /// What an operator says of two items; unknown if they cannot be compared.
+    /// Compares two items. Returns unknown if they are not comparable.
     fn compare(
         &self,
         operator: Operator,
@@ -560,7 +561,8 @@ impl Run<'_> {
         }
     }
 
-    /// True if a test holds for an item, unknown if it cannot be said of one. A lax path stops at the first of either.
+    /// Tests whether any item satisfies `test`. A lax path stops at the first true result, a strict
+    /// path at the first unknown.
     fn any(
         &self,
         expr: &Expr,
@@ -584,7 +586,7 @@ impl Run<'_> {
     }
 }
 
-/// What an operator says of two values; unknown if they cannot be compared.
+/// Compares two JSON values. Returns unknown if they are not comparable.
 fn compare(operator: Operator, left: Json<'_>, right: Json<'_>) -> Option<bool> {
     use Operator::*;
     if operator == StartsWith {
@@ -592,7 +594,7 @@ fn compare(operator: Operator, left: Json<'_>, right: Json<'_>) -> Option<bool> 
     }
     let order = match (left.node(), right.node()) {
         (Node::Null, Node::Null) => Ordering::Equal,
-        // They differ, and neither is less.
+        // Null and non-null are unequal and unordered.
         (Node::Null, _) | (_, Node::Null) => return Some(operator == NotEqual),
         (Node::Bool(a), Node::Bool(b)) => a.cmp(&b),
         (Node::Number, Node::Number) => left.number().compare(&right.number()),
@@ -614,8 +616,8 @@ fn holds(operator: Operator, order: Ordering) -> bool {
     }
 }
 
-/// Runs the path of a call: target, path, and if they are given variables and whether errors count for nothing. True if one
-/// did.
+/// Evaluates a path. The arguments are the target, the path, and optionally `vars` and `silent`.
+/// Returns true if an error was suppressed.
 fn run<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum], sink: Sink<'_>) -> SqlResult<bool> {
     let root = jsonb(args, 0)?;
     let Some(Datum::Packed(_, path)) = args.get(1) else {
@@ -625,7 +627,7 @@ fn run<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum], sink: Sink<'_>) ->
     let none = document(Writer::object)?;
     let (vars, silent) = match args.len() {
         4 => (jsonb(args, 2)?, boolean(args, 3)?),
-        // The operators'.
+        // The operators have no variables and are silent.
         _ => (none.json(), true),
     };
     if !matches!(vars.node(), Node::Object(_)) {
@@ -674,7 +676,7 @@ fn path_match<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResul
     }
 }
 
-/// All items, counted.
+/// Collects all items and reserves their memory.
 fn all<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Vec<Datum>> {
     let mut found = Vec::new();
     run::<TZ>(ctx, args, &mut |item| {
@@ -698,11 +700,11 @@ fn path_query_array<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> Sq
 }
 
 fn path_query_first<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    // All of them, since an error behind the first is one.
+    // Evaluate all items, because an error after the first must still be reported.
     Ok(all::<TZ>(ctx, args)?.into_iter().next().unwrap_or(Datum::Null))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(1177, "jsonb_path_exists_tz", &[JSONB, JSONPATH, JSONB, BOOL], BOOL, path_exists::<true>).stable(),

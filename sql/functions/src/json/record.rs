@@ -1,5 +1,6 @@
-//! Rows of what objects hold. Which columns there are is written with the call, or follows from a composite type. The binder hands it
-//! in behind the arguments: an array of names and one of types, or the composite type; types by their numbers.
+//! Converts JSON objects to rows. The columns come from a column definition list or a composite
+//! type. The binder passes them as trailing arguments: arrays of names and type numbers, or the
+//! composite type's number.
 
 use std::sync::Arc;
 
@@ -47,7 +48,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The values of keys, in their order.
+    /// Returns the value for each of `names`.
     fn fields(self, names: &[Datum]) -> SqlResult<Vec<Option<Source<'a>>>> {
         let mut found = vec![None; names.len()];
         let name = |name: &Datum, key: &str| matches!(name, Datum::Text(name) if **name == *key);
@@ -79,7 +80,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// As text by itself: a string without its quotes; none of `null`.
+    /// Returns the value as text, with strings unquoted, or `None` for `null`.
     fn plain(self) -> SqlResult<Option<String>> {
         match self {
             Source::Value(json) => Ok(json.to_plain()),
@@ -103,8 +104,8 @@ impl<'a> Source<'a> {
     }
 }
 
-/// A part as a value of a type. `key` is where it was found, for errors; `before` is what stands there: of a row what the part
-/// lacks.
+/// Converts a JSON value to `ty`. `key` is used in errors, and `before` supplies missing record
+/// fields.
 fn value_of(
     ctx: &EvalContext<'_>,
     source: Source<'_>,
@@ -147,8 +148,8 @@ fn value_of(
     crate::input(ctx, ty, &text)
 }
 
-/// An array while it is read. How many dimensions it has is decided by the first element that is no array; whatever is in an
-/// innermost one is an element, arrays too.
+/// State for reading an array. The first non-array element fixes the number of dimensions. Anything
+/// at that depth is an element, even an array.
 struct Elements<'c> {
     ctx: &'c EvalContext<'c>,
     element: SqlType,
@@ -156,7 +157,7 @@ struct Elements<'c> {
     key: &'c str,
     /// How many dimensions there are, once that is known.
     dimensions: Option<usize>,
-    /// The places of the arrays that are being read, from 0.
+    /// Zero-based index at each open nesting level.
     path: Vec<usize>,
 }
 
@@ -198,7 +199,7 @@ impl Elements<'_> {
         }
     }
 
-    /// 22P02 for what stands where an array should.
+    /// Returns the 22P02 error for a value that should be an array.
     fn no_array(&self) -> SqlError {
         let place: String = self.path.iter().map(|place| format!("[{place}]")).collect();
         let place = match place.as_str() {
@@ -209,11 +210,11 @@ impl Elements<'_> {
     }
 }
 
-/// What rows are made of.
+/// The columns of the result rows.
 struct Fields {
     names: Vec<Datum>,
     types: Vec<SqlType>,
-    /// Of a type that has a name.
+    /// The composite type, unless the record is anonymous.
     of: Option<&'static CompositeType>,
 }
 
@@ -223,7 +224,7 @@ impl Fields {
         Fields { names, types: ty.fields.iter().map(|field| field.ty).collect(), of: Some(ty) }
     }
 
-    /// Those of the rows that a call makes, which its last arguments say: a type, or names and types.
+    /// Reads the result columns from the trailing arguments: a type, or names and types.
     fn of_result(args: &[Datum], name: &str) -> SqlResult<Fields> {
         if let [.., Datum::Array(names), Datum::Array(types)] = args {
             if names.is_empty() {
@@ -241,7 +242,7 @@ impl Fields {
         }
     }
 
-    /// An object as a row; what it lacks is as in another row.
+    /// Converts an object to a row, taking missing fields from `before`.
     fn read(
         &self,
         ctx: &EvalContext<'_>,
@@ -271,13 +272,13 @@ fn no_row(name: &str) -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, text)
 }
 
-/// Types by their numbers.
+/// Decodes type numbers.
 fn numbered(types: &[Datum]) -> Vec<SqlType> {
     let ty = |number: &Datum| number.as_i64().and_then(SqlType::numbered);
     types.iter().map(|number| ty(number).unwrap_or(SqlType::Text)).collect()
 }
 
-/// The fields of the row that is filled.
+/// Returns the fields of the base record.
 fn filled(base: Option<&Datum>) -> &[Datum] {
     match base {
         Some(Datum::Record(fields)) => fields,
@@ -287,7 +288,8 @@ fn filled(base: Option<&Datum>) -> &[Datum] {
 
 fn populate(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some(source) = args.get(1).filter(|json| !json.is_null()) else {
-        // Even then it must be a row. Only of JSON as text there is a third argument.
+        // The base must be a row type even for NULL input. Only the `json` variant has a third
+        // argument.
         if !matches!(args, [.., Datum::Array(_), Datum::Array(_)]) {
             let is_text = matches!(args.get(2), Some(Datum::Bool(_)));
             Fields::of_result(
@@ -342,7 +344,7 @@ fn populate_all(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
-/// The columns that the call asks for.
+/// Returns the call's column definition list.
 fn columns(args: &[Datum]) -> SqlResult<(&[Datum], Vec<SqlType>)> {
     if args.len() < 3 {
         let text = "could not determine row type for result of a function that gives records";
@@ -409,7 +411,7 @@ fn to_recordset(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
     Ok(Box::new(rows.into_iter().map(Ok)))
 }
 
-/// By oid.
+/// Functions to register, listed by oid.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(3209, "jsonb_populate_record", &[ANY_ELEMENT, JSONB], ANY_ELEMENT, populate).with_type().stable().lenient(),

@@ -1,11 +1,11 @@
-//! The parts of a `json`, by their places in its text.
+//! Locates elements and members in `json` text.
 
 use std::borrow::Cow;
 
 use sql_values::error::SqlResult;
 use sql_values::types::json::{Event, Reader};
 
-/// What a text is at its outermost.
+/// The kind of the top-level value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
     Array,
@@ -16,14 +16,14 @@ pub(super) enum Shape {
 /// An element of an array, or a member of an object.
 pub(super) struct Part<'t> {
     pub(super) key: Option<Cow<'t, str>>,
-    /// As it is written.
+    /// The original text of the value.
     pub(super) value: &'t str,
-    /// What it begins with: of a string or a number, all of it.
+    /// The first parser event, which is the whole value for a scalar.
     pub(super) first: Event<'t>,
 }
 
 impl Part<'_> {
-    /// As text by itself: a string without its quotes; none of `null`.
+    /// Returns the value as text, with strings unquoted, or `None` for `null`.
     pub(super) fn plain(&self) -> Option<&str> {
         match &self.first {
             Event::Null => None,
@@ -33,19 +33,19 @@ impl Part<'_> {
     }
 }
 
-/// Shows the parts of a text, from the first to the last. A scalar is its only part.
+/// Calls `show` for each top-level element or member in order, or once for a scalar.
 pub(super) fn parts<'t>(
     text: &'t str,
     mut show: impl FnMut(Part<'t>) -> SqlResult<()>,
 ) -> SqlResult<Shape> {
     let mut reader = Reader::decoding(text);
     let mut key = None;
-    // A part that is an array or an object itself, until it ends.
+    // The start of the nested array or object being read.
     let mut open: Option<(usize, Event<'t>)> = None;
     while let Some(event) = reader.next()? {
         let place = reader.place();
         match (reader.depth(), event) {
-            // The outermost itself.
+            // The top-level container's own delimiters.
             (1, Event::Array | Event::Object) | (0, Event::End) => {}
             (1, Event::End) => {
                 if let Some((start, first)) = open.take() {
@@ -61,7 +61,7 @@ pub(super) fn parts<'t>(
     Ok(shape(text))
 }
 
-/// What a text is at its outermost.
+/// Returns the kind of the top-level value.
 pub(super) fn shape(text: &str) -> Shape {
     match text.trim_start().as_bytes().first() {
         Some(b'[') => Shape::Array,

@@ -1,4 +1,4 @@
-//! OpenPGP's bytes as lines of text (RFC 4880, 6).
+//! OpenPGP ASCII armor (RFC 4880, section 6).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +9,7 @@ use super::{failed, invalid};
 use crate::signature::*;
 use crate::{EvalContext, SetRows};
 
-/// Bytes of a line, which has 76 letters for them.
+/// Input bytes per line, which encode to 76 characters.
 const LINE_BYTES: usize = 57;
 
 fn checksum(data: &[u8]) -> String {
@@ -21,7 +21,7 @@ fn checksum(data: &[u8]) -> String {
     STANDARD.encode(&crc.to_be_bytes()[1..])
 }
 
-/// The texts of an array of keys or of values.
+/// Validates and returns an array of header keys or values.
 fn header_parts<'a>(args: &'a [Datum], at: usize, what: &str) -> SqlResult<Vec<&'a str>> {
     let part = |part: &'a Datum| match part {
         Datum::Text(text) if !text.is_ascii() => {
@@ -67,7 +67,7 @@ fn broken() -> SqlError {
     failed("Corrupt ascii-armor")
 }
 
-/// The lines of the headers, and what lies between them and the end. Whatever stands around is nobody's.
+/// Returns the header lines and the body. Text outside the armor is ignored.
 fn parts(text: &str) -> Option<(&str, &str)> {
     let line_at = |text: &str, word: &str| {
         let mut found = text.match_indices(word).map(|(at, _)| at);

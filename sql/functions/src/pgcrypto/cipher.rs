@@ -1,4 +1,4 @@
-//! Block ciphers, and bytes under one: `encrypt` and `decrypt`.
+//! Block ciphers and the raw `encrypt` and `decrypt` functions.
 
 use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};
 use aes::{Aes128, Aes192, Aes256};
@@ -12,7 +12,7 @@ use super::{failed, invalid};
 use crate::EvalContext;
 use crate::signature::*;
 
-/// A cipher with its key. Blocks have its size.
+/// A keyed block cipher. Each block must have `size` bytes.
 pub(super) trait Keyed {
     fn size(&self) -> usize;
     fn forward(&self, block: &mut [u8]);
@@ -33,12 +33,12 @@ impl<C: BlockCipherEncrypt + BlockCipherDecrypt> Keyed for C {
     }
 }
 
-/// So many of the bytes, with zeros for those that lack.
+/// Truncates or zero-pads to `size` bytes.
 fn filled(bytes: &[u8], size: usize) -> Vec<u8> {
     bytes.iter().copied().chain(std::iter::repeat(0)).take(size).collect()
 }
 
-/// The cipher of a name, with as much of a key as it takes.
+/// Creates the named cipher, truncating or padding the key to a supported size.
 pub(super) fn keyed(name: &str, key: &[u8]) -> Option<Box<dyn Keyed>> {
     fn with<C: KeyInit + Keyed + 'static>(key: &[u8], size: usize) -> Option<Box<dyn Keyed>> {
         Some(Box::new(C::new_from_slice(&filled(key, size)).ok()?))
@@ -47,7 +47,7 @@ pub(super) fn keyed(name: &str, key: &[u8]) -> Option<Box<dyn Keyed>> {
         ("aes" | "rijndael", ..=16) => with::<Aes128>(key, 16),
         ("aes" | "rijndael", ..=24) => with::<Aes192>(key, 24),
         ("aes" | "rijndael", _) => with::<Aes256>(key, 32),
-        // It goes round and round its key, so a short one may be repeated.
+        // The Blowfish key schedule cycles through the key, so repeating a short key is equivalent.
         ("bf" | "blowfish", length @ 1..4) => with::<Blowfish>(&key.repeat(4), 4 * length),
         ("bf" | "blowfish", length) => with::<Blowfish>(key, length.clamp(4, 56)),
         ("cast5", length) => with::<Cast5>(key, length.clamp(5, 16)),
@@ -57,7 +57,7 @@ pub(super) fn keyed(name: &str, key: &[u8]) -> Option<Box<dyn Keyed>> {
     }
 }
 
-/// What a call of `encrypt` or `decrypt` asks for: `aes-cbc/pad:pkcs`.
+/// The mode of an `encrypt` or `decrypt` call, such as `aes-cbc/pad:pkcs`.
 struct Mode<'a> {
     vector: &'a [u8],
     is_chained: bool,
@@ -66,7 +66,7 @@ struct Mode<'a> {
 }
 
 impl Mode<'_> {
-    /// None if the data does not fit.
+    /// Encrypts or decrypts. Returns `None` if the length or padding is invalid.
     fn apply(&self, cipher: &dyn Keyed, mut data: Vec<u8>) -> Option<Vec<u8>> {
         let size = cipher.size();
         if self.is_padded && self.is_forward {

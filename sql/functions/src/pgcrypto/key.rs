@@ -1,4 +1,5 @@
-//! Public and secret keys of OpenPGP, by RSA and ElGamal (RFC 4880, 5.5), and the key of a message under one (5.1, 13.1).
+//! OpenPGP RSA and ElGamal keys (RFC 4880, section 5.5) and public-key encrypted session keys
+//! (sections 5.1 and 13.1).
 
 use num_bigint::BigUint;
 use sha1::{Digest, Sha1};
@@ -10,24 +11,24 @@ use super::{corrupt, failed, random_bytes};
 use crate::EvalContext;
 use crate::signature::*;
 
-/// Of algorithms: the two numbers of RSA that may encrypt, and ElGamal's.
+/// Algorithm IDs: the two RSA variants that can encrypt, and ElGamal.
 const RSA: [u8; 2] = [1, 2];
 const ELGAMAL: u8 = 16;
-/// Units of a statement's work that a power is, at the least.
+/// Work units charged for one modular exponentiation (a lower bound).
 const POWER_WORK: usize = 100_000;
 
-/// A subkey that is for encryption.
+/// An encryption subkey.
 pub(super) struct Key {
     id: [u8; 8],
     algorithm: u8,
-    /// Of RSA `n`, `e`; of ElGamal `p`, `g`, `y`.
+    /// `n`, `e` for RSA; `p`, `g`, `y` for ElGamal.
     public: Vec<BigUint>,
-    /// What follows them in the packet of a secret key.
+    /// The rest of the packet, for a secret key.
     secret: Vec<u8>,
 }
 
 impl Key {
-    /// None if it is only for signatures.
+    /// Parses a key packet. Returns `None` for a signing-only key.
     fn read(body: &[u8]) -> SqlResult<Option<Key>> {
         let mut from = Reader(body);
         if from.byte()? != 4 {
@@ -49,14 +50,15 @@ impl Key {
             .chain_update(open)
             .finalize();
         let id = *print.last_chunk().ok_or_else(corrupt)?;
-        // Also so that nothing is divided by zero.
+        // This also prevents division by zero.
         if public[0].bits() < 64 {
             return Err(failed("Public key too short"));
         }
         Ok(Some(Key { id, algorithm, public, secret: from.0.to_vec() }))
     }
 
-    /// The one among the packets of a key; secret or public, if that is said.
+    /// Finds the single encryption subkey. `is_secret` optionally requires a secret or a public
+    /// key.
     pub(super) fn among(
         ctx: &EvalContext<'_>,
         packets: &[u8],
@@ -88,7 +90,7 @@ impl Key {
         found.ok_or_else(|| failed("No encryption key found"))
     }
 
-    /// Of RSA `d`, of ElGamal `x`: the first of the secret numbers.
+    /// Returns the secret exponent: `d` for RSA, `x` for ElGamal.
     fn exponent(&self, ctx: &EvalContext<'_>, password: Option<&[u8]>) -> SqlResult<BigUint> {
         let mut from = Reader(&self.secret);
         let usage = from.byte()?;
@@ -127,7 +129,7 @@ impl Key {
         Ok(base.modpow(exponent, &self.public[0]))
     }
 
-    /// The packet that tells the key of a message to who has the secret of this one.
+    /// Builds a packet with the session key encrypted to this public key.
     pub(super) fn wrap(
         &self,
         ctx: &EvalContext<'_>,
@@ -157,7 +159,7 @@ impl Key {
         Ok(packet(tag::PUBLIC_SESSION_KEY, &[&[3], &self.id, &[self.algorithm], &numbers]))
     }
 
-    /// The cipher and the key of a message, from the body of such a packet.
+    /// Decrypts a session key packet and returns the message's cipher and key.
     pub(super) fn unwrap(
         &self,
         ctx: &EvalContext<'_>,
@@ -190,7 +192,7 @@ impl Key {
     }
 }
 
-/// `pgp_key_id`: of a key, or of the one that a message is for.
+/// `pgp_key_id`: returns the ID of a key, or of the key that a message is encrypted to.
 pub(super) fn id(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let (packets, shown) = (bytes(args, 0)?, |id: &[u8]| {
         id.iter().map(|byte| format!("{byte:02X}")).collect::<String>()

@@ -1,11 +1,12 @@
-//! Messages of OpenPGP, under a password or a public key (RFC 4880, 11.3).
+//! OpenPGP messages encrypted with a password or a public key (RFC 4880, section 11.3).
 //!
 //! ```text
-//!  session key packet ‖ encrypted( random block ‖ its last two bytes ‖ [compressed] literal data ‖ [SHA-1 of all that] )
+//! session key packet ‖
+//! encrypted( random block ‖ its last two bytes ‖ [compressed] literal data ‖ [SHA-1 hash] )
 //! ```
 //!
-//! Nothing within is looked at before that hash is found right, and the two bytes are not asked first: an answer by them would tell an attacker
-//! two bytes of every block (Mister and Zuccherato, 2005).
+//! Decryption verifies the hash before parsing the contents. It skips the two-byte quick check,
+//! which would reveal two bytes of every block to an attacker (Mister and Zuccherato, 2005).
 
 use miniz_oxide::deflate::{compress_to_vec, compress_to_vec_zlib};
 use miniz_oxide::inflate::{
@@ -22,15 +23,15 @@ use super::{corrupt, failed, random_bytes};
 use crate::EvalContext;
 use crate::signature::*;
 
-/// The head of the packet that the hash is.
+/// Header of the modification detection code (MDC) packet.
 const HASH_HEAD: [u8; 2] = [0xd3, 20];
 const ZIP: u8 = 1;
 const ZLIB: u8 = 2;
 
-/// What a call's last argument says: `compress-algo=1, cipher-algo=aes256`.
+/// The options argument, such as `compress-algo=1, cipher-algo=aes256`.
 struct Options {
     cipher: Algorithm,
-    /// What the message's key is encrypted with, if it is not the password's own.
+    /// Cipher for the session key, if that is separate from the password-derived key.
     key_cipher: Option<Algorithm>,
     has_session_key: bool,
     mode: u8,
@@ -78,7 +79,7 @@ impl Options {
                 ("convert-crlf", _) => options.converts_lines = number != 0,
                 ("disable-mdc", _) => options.is_protected = number == 0,
                 ("unicode-mode", _) => options.is_unicode = number != 0,
-                // For pgcrypto's own tests, to which it says what it has found.
+                // Ignore the options that only pgcrypto's own tests use.
                 (name, _) if name == "debug" || name.starts_with("expect-") => {}
                 _ => return Err(illegal()),
             }
@@ -86,7 +87,7 @@ impl Options {
         Ok(options)
     }
 
-    /// The packet that tells a message's key to who has the password, and that key.
+    /// Returns the symmetric session key packet and the message key.
     fn under_password(
         &self,
         ctx: &EvalContext<'_>,
@@ -113,12 +114,12 @@ impl Options {
         ))
     }
 
-    /// What is encrypted of a value.
+    /// Builds the plaintext: a literal packet, optionally compressed.
     fn content(&self, ctx: &EvalContext<'_>, value: &Datum) -> SqlResult<Vec<u8>> {
         let literal = |kind: u8, data: &[u8]| packet(tag::LITERAL, &[&[kind, 0, 0, 0, 0, 0], data]);
         let kind = if self.is_unicode { b'u' } else { b't' };
         let length = data(value)?.len();
-        // It is there four times at the end, and its lines may have become longer.
+        // The data ends up in four copies, and CRLF conversion can double it.
         (0..4)
             .try_for_each(|_| ctx.reserve(if self.converts_lines { 2 * length } else { length }))?;
         let literal = match value {
@@ -150,7 +151,7 @@ fn unknown_compression() -> SqlError {
     failed("Unsupported compression algorithm")
 }
 
-/// The cipher begins anew behind the random bytes of a packet without a hash.
+/// Runs CFB for a packet without an MDC, resynchronizing after the random prefix.
 fn in_two_parts(
     ctx: &EvalContext<'_>,
     cipher: &dyn Keyed,
@@ -190,7 +191,7 @@ pub(super) fn encrypt(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum>
     Ok(Datum::Bytea(message.into()))
 }
 
-/// The cipher and the key of a message, from the packet that tells them to who has the password.
+/// Recovers the message's cipher and key from a symmetric session key packet.
 fn by_password(
     ctx: &EvalContext<'_>,
     body: &[u8],
@@ -207,7 +208,7 @@ fn by_password(
     }
 }
 
-/// The packets within an encrypted one.
+/// Decrypts a packet, verifies its MDC if present, and returns the inner packets.
 fn opened(
     ctx: &EvalContext<'_>,
     cipher: &dyn Keyed,
@@ -233,7 +234,7 @@ fn opened(
     Ok(body)
 }
 
-/// What a packet has compressed. It gets more room until that is enough, or more than the statement has.
+/// Decompresses a packet, doubling the output limit until the data fits or memory runs out.
 fn inflated(ctx: &EvalContext<'_>, body: &[u8]) -> SqlResult<Vec<u8>> {
     let (inflate, data): (fn(&[u8], usize) -> _, _) =
         match body.split_first().ok_or_else(corrupt)? {
@@ -252,7 +253,7 @@ fn inflated(ctx: &EvalContext<'_>, body: &[u8]) -> SqlResult<Vec<u8>> {
     }
 }
 
-/// The kind and the data of the one literal packet among some, which may be compressed once.
+/// Returns the format and data of the single literal packet. Allows one level of compression.
 fn literal(ctx: &EvalContext<'_>, packets: &[u8], may_inflate: bool) -> SqlResult<(u8, Vec<u8>)> {
     let mut from = Reader(packets);
     match (from.packet(ctx)?, from.0) {
@@ -262,7 +263,7 @@ fn literal(ctx: &EvalContext<'_>, packets: &[u8], may_inflate: bool) -> SqlResul
         (Some((tag::LITERAL, mut body)), []) => {
             let mut head = Reader(&body);
             let (kind, name) = (head.byte()?, head.integer(1)?);
-            // And the date.
+            // Skip the file name and the date.
             head.take(name + 4)?;
             Ok((kind, body.split_off(name + 6)))
         }

@@ -1,6 +1,7 @@
-//! Of pgcrypto, what is more than a hash (those are `extension`'s): passwords, ciphers, and OpenPGP (RFC 4880) as far as that has it.
+//! pgcrypto's password hashes, ciphers and OpenPGP subset (RFC 4880). Digests are in `extension`.
 //!
-//! As there, nothing is signed, and nothing resists who can measure how long it takes. Not done: `crypt` by DES, of which eight letters count.
+//! As in pgcrypto, there are no signatures and no protection against timing attacks. DES-based
+//! `crypt`, which uses only eight characters, is not supported.
 
 mod armor;
 mod cipher;
@@ -23,7 +24,7 @@ fn failed(text: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::EXTERNAL_ROUTINE_EXCEPTION, text)
 }
 
-/// One error for both, so that nobody learns from it how far a guess has come.
+/// Returns one error for wrong keys and corrupt data, so that it cannot serve as an oracle.
 fn corrupt() -> SqlError {
     failed("Wrong key or corrupt data")
 }
@@ -32,7 +33,7 @@ fn random_bytes(ctx: &EvalContext<'_>, count: usize) -> Vec<u8> {
     std::iter::repeat_with(|| (ctx.random)().to_be_bytes()).flatten().take(count).collect()
 }
 
-/// By oid, as those of `extension` are.
+/// Registry entries. The oids come from the same range as those in `extension`.
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
     scalar(15_531, "gen_salt", &[TEXT], TEXT, password::salt).volatile(),

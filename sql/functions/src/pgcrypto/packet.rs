@@ -1,4 +1,5 @@
-//! What keys and messages of OpenPGP are made of (RFC 4880): packets (4), numbers (3.2), ciphers in feedback mode (13.9), keys from passwords (3.7).
+//! OpenPGP primitives, with their RFC 4880 sections: packets (4), multiprecision integers (3.2),
+//! CFB mode (13.9) and string-to-key derivation (3.7).
 
 use md5::Md5;
 use num_bigint::BigUint;
@@ -23,14 +24,15 @@ pub(super) mod tag {
     pub(crate) const MARKER: u8 = 10;
     pub(crate) const LITERAL: u8 = 11;
     pub(crate) const PUBLIC_SUBKEY: u8 = 14;
-    /// Encrypted, with a hash of what is in it.
+    /// Encrypted and integrity-protected data.
     pub(crate) const PROTECTED: u8 = 18;
 }
 
-/// Bits of a number at most: a power of such takes half a second, and cannot be stopped.
+/// Maximum integer size. An exponentiation of this size takes half a second and cannot be
+/// interrupted.
 const NUMBER_BITS: usize = 8_192;
 
-/// Bytes that are read from the front. What lacks is corrupt.
+/// A byte reader that reports truncated input as corrupt.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -38,7 +40,7 @@ impl<'a> Reader<'a> {
         self.0.split_off(..count).ok_or_else(corrupt)
     }
 
-    /// An unsigned number of so many bytes, four at most.
+    /// Reads a big-endian unsigned integer of up to four bytes.
     pub(super) fn integer(&mut self, bytes: usize) -> SqlResult<usize> {
         Ok(self.take(bytes)?.iter().fold(0, |number, byte| number << 8 | usize::from(*byte)))
     }
@@ -61,7 +63,7 @@ impl<'a> Reader<'a> {
         loop {
             let (length, is_last) = match (head >> 6, head & 3) {
                 (0 | 1, _) => return Err(corrupt()),
-                // The old format.
+                // Old-format packet header.
                 (2, 3) => (self.0.len(), true),
                 (2, size) => (self.integer(1 << size)?, true),
                 _ => match self.integer(1)? {
@@ -82,7 +84,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A packet. No value is so long that its length needs more than four bytes.
+/// Encodes a packet. The length of any SQL value fits in four bytes.
 pub(super) fn packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let mut out = vec![0xc0 | tag];
     match parts.iter().map(|part| part.len()).sum::<usize>() {
@@ -94,23 +96,23 @@ pub(super) fn packet(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     out
 }
 
-/// A number as packets have it.
+/// Encodes a multiprecision integer.
 pub(super) fn number(number: &BigUint) -> Vec<u8> {
     [&(number.bits() as u16).to_be_bytes()[..], &number.to_bytes_be()].concat()
 }
 
-/// The sum of bytes that stands behind a key.
+/// Returns the 16-bit checksum that follows a key.
 pub(super) fn checksum(key: &[u8]) -> [u8; 2] {
     key.iter().fold(0u16, |sum, byte| sum.wrapping_add((*byte).into())).to_be_bytes()
 }
 
-/// A cipher of OpenPGP's.
+/// An OpenPGP symmetric cipher.
 #[derive(Clone, Copy)]
 pub(super) struct Algorithm {
     pub(super) number: u8,
-    /// What pgcrypto's options call it.
+    /// The name in pgcrypto options.
     name: &'static str,
-    /// Bytes of a key.
+    /// Key length in bytes.
     pub(super) key: usize,
 }
 
@@ -141,7 +143,7 @@ impl Algorithm {
     }
 }
 
-/// Encrypts or decrypts in cipher feedback mode. A vector that is short has zeros behind it.
+/// Encrypts or decrypts in CFB mode. A short IV is zero-padded.
 pub(super) fn feed_back(
     ctx: &EvalContext<'_>,
     cipher: &dyn Keyed,
@@ -162,13 +164,13 @@ pub(super) fn feed_back(
     Ok(())
 }
 
-/// Hashes by their numbers, with what pgcrypto's options call them.
+/// Hash algorithm IDs and their names in pgcrypto options.
 const HASHES: [(u8, &str); 6] =
     [(1, "md5"), (2, "sha1"), (2, "sha-1"), (8, "sha256"), (9, "sha384"), (10, "sha512")];
 
-/// How a key is made of a password.
+/// A string-to-key specifier, which derives a key from a password.
 pub(super) struct Derivation {
-    /// 0 is a hash of the password, 1 of a salt and that, 3 of these two again and again.
+    /// 0 is simple, 1 is salted, 3 is iterated and salted.
     pub(super) mode: u8,
     pub(super) hash: u8,
     pub(super) salt: Vec<u8>,
@@ -182,7 +184,7 @@ impl Derivation {
         Ok(found.ok_or_else(|| failed("Unsupported digest algorithm"))?.0)
     }
 
-    /// What a count stands for.
+    /// Decodes a count to the number of bytes to hash.
     pub(super) fn bytes(count: u8) -> usize {
         (16 + usize::from(count & 15)) << ((count >> 4) + 6)
     }

@@ -1,4 +1,5 @@
-//! Hashes of passwords: bcrypt (Provos and Mazières, 1999), and FreeBSD's by MD5 (Kamp, 1994) for those who have such.
+//! Password hashes: bcrypt (Provos and Mazières, 1999), and FreeBSD's MD5 crypt (Kamp, 1994) for
+//! existing hashes.
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, general_purpose};
@@ -16,11 +17,11 @@ const LETTERS: GeneralPurpose = GeneralPurpose::new(
     general_purpose::NO_PAD.with_decode_allow_trailing_bits(true),
 );
 
-/// Logarithms of the numbers of rounds that bcrypt has.
+/// Valid bcrypt costs (base-2 logarithm of the number of rounds).
 const COSTS: std::ops::RangeInclusive<i32> = 4..=31;
-/// Bytes of a password that count.
+/// Number of password bytes that bcrypt uses.
 const PASSWORD_BYTES: usize = 72;
-/// Units of a statement's work that a round is: it takes about a tenth of a millisecond.
+/// Work units charged per round, which takes about 0.1 ms.
 const ROUND_WORK: usize = 1_000;
 
 pub(super) fn salt(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
@@ -49,7 +50,8 @@ pub(super) fn salt(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(format!("$2a${cost:02}${}", LETTERS.encode(bytes))))
 }
 
-/// The rounds are gone through here and not by a library, because there may be 2^31 and the statement can be stopped between them.
+/// Hashes a password. The up to 2^31 rounds run here, not in a library, so that the statement can
+/// be cancelled between them.
 pub(super) fn crypt(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     if let Some(setting) = text(args, 1)?.strip_prefix("$1$") {
         return by_md5(ctx, text(args, 0)?.as_bytes(), setting);
@@ -82,7 +84,7 @@ pub(super) fn crypt(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     Ok(Datum::text(format!("$2a${cost:02}${salt}{hash}")))
 }
 
-/// The lowest bits of a number in crypt's letters, six at a time.
+/// Encodes the low bits of `number` in the crypt alphabet, six per character.
 fn letters(number: u32, count: usize) -> impl Iterator<Item = char> {
     let letter = move |at: usize| {
         base64::alphabet::CRYPT.as_str().as_bytes()[(number >> (6 * at)) as usize & 63]

@@ -1,4 +1,4 @@
-//! Every function with arguments as large as they come: what it makes is counted, and it stops when it is asked to.
+//! Calls every function with extreme arguments to check memory accounting and cancellation.
 
 use sql_catalog::function::{Body, EvalContext, NoSession, ParamType, WindowRows};
 use sql_values::error::SqlState;
@@ -12,11 +12,11 @@ use crate::{cast as run_cast, input, output};
 
 /// Bytes of a long argument.
 const LONG: usize = 1 << 18;
-/// A function that does not stop goes on for hours; the machine may be busy.
+/// Time limit per call. It allows for a busy machine, since a runaway call takes hours.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(20);
-/// What is not worth counting.
+/// Number of bytes that may go unaccounted.
 const SLACK: usize = 4 << 10;
-/// Rows taken of a set.
+/// Number of rows to read from a set-returning function.
 const ROWS: usize = 1_000;
 
 pub(crate) fn context<'a>(interrupt: &'a Interrupt, memory: &'a Pool) -> EvalContext<'a> {
@@ -36,7 +36,7 @@ pub(crate) fn context<'a>(interrupt: &'a Interrupt, memory: &'a Pool) -> EvalCon
     }
 }
 
-/// Extreme values of a type: the n-th of a few.
+/// Returns one of three extreme values of a type.
 fn extreme(ty: SqlType, nth: usize) -> Datum {
     let long = |piece: &str| Datum::text(piece.repeat(LONG / piece.len()));
     match ty {
@@ -77,7 +77,7 @@ fn extreme(ty: SqlType, nth: usize) -> Datum {
                     SqlType::Numeric(_) => Datum::Numeric(Numeric::parse("1e131000").unwrap()),
                     other => extreme(other, nth),
                 };
-                // Numbers of which a few bytes are much text.
+                // These numerics are small in memory but very long as text.
                 let count = if matches!(item, Datum::Numeric(_)) { 1_000 } else { 20_000 };
                 Datum::Array(vec![item; count].into())
             }
@@ -134,7 +134,7 @@ impl WindowRows for OneRow<'_> {
     }
 }
 
-/// Runs a call, and returns what it has made: `Err` is the error's SQLSTATE.
+/// Calls a function and returns its results, or the SQLSTATE of its error.
 fn call(
     function: &Function,
     ctx: &EvalContext<'_>,
@@ -165,7 +165,7 @@ fn call(
     made.map_err(|error| error.state)
 }
 
-/// Fails if it takes long.
+/// Runs `run` and panics if it exceeds `PATIENCE`.
 #[expect(clippy::disallowed_methods, reason = "how long it takes is what is tested")]
 fn timed<R>(what: &str, run: impl FnOnce() -> R) -> R {
     let begun = std::time::Instant::now();
@@ -176,7 +176,7 @@ fn timed<R>(what: &str, run: impl FnOnce() -> R) -> R {
 
 #[test]
 fn what_functions_make_is_counted_and_all_of_them_end() {
-    // So much work that a loop that counts is seen to end.
+    // A work budget that ends any loop that checks for interrupts.
     const WORK: u32 = 20_000;
     for function in registry().all_functions() {
         for nth in 0..3 {
@@ -186,13 +186,13 @@ fn what_functions_make_is_counted_and_all_of_them_end() {
             let interrupt = Interrupt::bounded(WORK);
             let ctx = context(&interrupt, &pool);
             let Ok(made) = timed(&what, || call(function, &ctx, &args)) else { continue };
-            // Numbers have a bound of their own, and are counted by the evaluator.
+            // Numerics have their own size limit, and the evaluator accounts for them.
             let is_text = |value: &&Datum| !matches!(value, Datum::Numeric(_));
             let made: usize = made.iter().filter(is_text).map(heap_bytes).sum();
             let given: usize = args.iter().map(heap_bytes).max().unwrap_or(0);
             let is_set = matches!(function.body, Body::Set(..));
             let allowed = if is_set { ROWS * 64 } else { pool.scratch() };
-            // Shares of an argument cost nothing.
+            // A result that shares an argument's memory needs no reservation.
             let is_share = made <= given && pool.scratch() == 0;
             assert!(made <= allowed + SLACK || is_share, "{what}: {made} bytes of {allowed}");
         }
@@ -209,7 +209,7 @@ fn functions_stop_when_they_are_asked_to() {
             let pool = Pool::new(usize::MAX);
             let ctx = context(&interrupt, &pool);
             let what = format!("{} ({}), arguments {nth}", function.name, function.oid);
-            // They fail, or are through at once: a pass over an argument.
+            // The call must fail, or finish after one pass over its arguments.
             let _ = timed(&what, || call(function, &ctx, &args));
         }
     }
@@ -270,7 +270,7 @@ fn texts_of_values_and_values_of_texts_are_counted() {
     assert_eq!(error.state, SqlState::OUT_OF_MEMORY);
 }
 
-/// PostgreSQL's own bound comes first: no setting of ours helps against it.
+/// PostgreSQL's value size limit applies regardless of memory settings.
 #[test]
 fn values_beyond_a_gibibyte_are_refused_as_postgresql_does() {
     let (interrupt, pool) = (Interrupt::bounded(u32::MAX), Pool::new(usize::MAX));

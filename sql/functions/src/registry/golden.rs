@@ -1,5 +1,6 @@
-//! `testdata/values.tsv`: what PostgreSQL 15 answers, by inputs, casts, binary formats and function calls, in the time
-//! zone America/New_York. Columns are separated by tabs, `\N` is NULL, `!` begins an error.
+//! Checks `testdata/values.tsv`: PostgreSQL 15's results for inputs, casts, binary formats and
+//! function calls in the America/New_York time zone. Columns are tab-separated, `\N` is NULL and
+//! `!` starts an error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -65,7 +66,7 @@ fn literal(ctx: &EvalContext<'_>, field: &str) -> SqlResult<(SqlType, Datum)> {
     Ok((ty, if text == "\\N" { Datum::Null } else { input(ctx, ty, text)? }))
 }
 
-/// The type of a result: the signature's, or what the arguments make of it.
+/// Returns the result type, resolving polymorphic types from the arguments.
 fn result_type(function: &Function, args: &[SqlType]) -> SqlType {
     use sql_catalog::function::ParamType::{AnyArray, AnyElement, Exact};
     let element = || {
@@ -108,7 +109,7 @@ fn call(ctx: &EvalContext<'_>, fields: &[&str]) -> SqlResult<String> {
             unreachable!("they are not recorded here")
         }
         Body::Aggregate(make) | Body::OrderedSet(make) => {
-            // The only argument is an array: one row an element.
+            // The first argument is an array with one element per input row.
             let mut state = make();
             if let Datum::Array(values) = &args[0] {
                 for value in values.iter() {

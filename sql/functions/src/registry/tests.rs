@@ -41,7 +41,7 @@ fn casts_fit_their_functions() {
         let text_like = |ty: SqlType| ty.is_text() || ty.is_oid() || ty == SqlType::Int4;
         let ParamType::Exact(argument) = function.args[0] else { panic!("{oid}") };
         let ParamType::Exact(result) = function.result else { panic!("{oid}") };
-        // A network is an address as it is.
+        // `cidr` is binary-coercible to `inet`.
         let is_same = registry().cast(cast.from, argument).map(|cast| cast.method);
         let is_same = argument == cast.from || is_same == Some(CastMethod::Binary);
         assert!(is_same || text_like(argument), "{oid}");

@@ -1,4 +1,4 @@
-//! The actions of ALTER TABLE, and how those are read that sqlparser does not know.
+//! ALTER TABLE actions, and parsers for those that sqlparser does not support.
 
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::types::SqlType;
@@ -15,10 +15,10 @@ use crate::Name;
 use crate::cursor::Cursor;
 use crate::types::NamedType;
 
-/// What is said of how rows are stored: nothing that matters here.
+/// Storage actions that are accepted and ignored.
 const IGNORED: [&str; 4] = ["set without", "cluster on", "replica identity", "set access method"];
 
-/// A part of ALTER TABLE.
+/// One action of ALTER TABLE.
 #[derive(Clone, Debug)]
 pub enum AlterAction {
     /// SET LOGGED, or SET UNLOGGED.
@@ -38,14 +38,14 @@ pub enum AlterAction {
     AddColumn {
         /// The column.
         column: ColumnSpec,
-        /// Constraints written with it.
+        /// The column's inline constraints.
         constraints: Vec<ConstraintSpec>,
         /// IF NOT EXISTS.
         if_not_exists: bool,
     },
     /// DROP COLUMN.
     DropColumn {
-        /// Its name.
+        /// The column name.
         name: String,
         /// IF EXISTS.
         if_exists: bool,
@@ -54,7 +54,7 @@ pub enum AlterAction {
     },
     /// DROP CONSTRAINT.
     DropConstraint {
-        /// Its name.
+        /// The constraint name.
         name: String,
         /// IF EXISTS.
         if_exists: bool,
@@ -65,45 +65,45 @@ pub enum AlterAction {
     ValidateConstraint(String),
     /// RENAME CONSTRAINT.
     RenameConstraint {
-        /// From.
+        /// The old name.
         from: String,
-        /// To.
+        /// The new name.
         to: String,
     },
     /// RENAME TO.
     Rename(String),
     /// RENAME COLUMN.
     RenameColumn {
-        /// From.
+        /// The old name.
         from: String,
-        /// To.
+        /// The new name.
         to: String,
     },
     /// ALTER COLUMN … SET or DROP DEFAULT.
     SetDefault {
         /// The column.
         column: String,
-        /// The default as text that parses again.
+        /// The default expression as SQL text.
         default: Option<String>,
     },
     /// ALTER COLUMN … SET or DROP NOT NULL.
     SetNotNull {
         /// The column.
         column: String,
-        /// SET.
+        /// True for SET, false for DROP.
         not_null: bool,
     },
     /// ALTER COLUMN … TYPE.
     SetType {
         /// The column.
         column: String,
-        /// Its new type.
+        /// The new type.
         ty: SqlType,
-        /// What is to be its type, if that is none of PostgreSQL's.
+        /// The type's name, if it is user-defined.
         named: Option<NamedType>,
         /// COLLATE.
         collation: Option<Name>,
-        /// USING's expression as text that parses again.
+        /// The USING expression as SQL text.
         using: Option<String>,
     },
     /// ALTER COLUMN … DROP EXPRESSION.
@@ -113,50 +113,50 @@ pub enum AlterAction {
         /// IF EXISTS.
         if_exists: bool,
     },
-    /// ALTER CONSTRAINT: when it is checked.
+    /// ALTER CONSTRAINT, which changes deferrability.
     AlterConstraint {
-        /// Its name.
+        /// The constraint name.
         name: String,
-        /// DEFERRABLE, and what it is at first.
+        /// The initial mode, if DEFERRABLE.
         deferrable: Option<DeferrableInitial>,
     },
     /// ATTACH PARTITION.
     Attach {
-        /// The table that becomes one.
+        /// The table to attach.
         partition: Name,
-        /// What it holds.
+        /// The partition bound.
         bound: PartitionBound,
     },
     /// DETACH PARTITION.
     Detach(Name),
-    /// ATTACH PARTITION, of an index: another index becomes a part of it.
+    /// ALTER INDEX … ATTACH PARTITION.
     AttachIndex(Name),
     /// INHERIT and NO INHERIT.
     Inherit {
         /// The table that is inherited from.
         parent: Name,
-        /// INHERIT.
+        /// True for INHERIT, false for NO INHERIT.
         is: bool,
     },
     /// SET SCHEMA.
     SetSchema(String),
     /// ENABLE and DISABLE TRIGGER.
     EnableTriggers {
-        /// Which.
+        /// The affected triggers.
         triggers: Triggers,
-        /// How, as `tgenabled` has it.
+        /// The firing mode, as in `tgenabled`.
         enabled: char,
     },
     /// OWNER TO.
     Owner(RoleSpec),
-    /// SET (…) and RESET (…), which mean something only of a view.
+    /// SET (…) and RESET (…), which take effect only on views.
     Options {
         /// Names and values.
         said: Vec<(String, String)>,
         /// RESET.
         is_reset: bool,
     },
-    /// What means nothing here: SET TABLESPACE.
+    /// An action that is accepted and ignored, such as SET TABLESPACE.
     Nothing,
     /// ALTER COLUMN … ADD GENERATED … AS IDENTITY.
     AddIdentity {
@@ -164,14 +164,14 @@ pub enum AlterAction {
         column: String,
         /// ALWAYS instead of BY DEFAULT.
         always: bool,
-        /// What is said of its sequence.
+        /// The sequence options.
         options: Vec<SequenceOption>,
     },
     /// ALTER COLUMN … SET GENERATED, SET with an option of its sequence, RESTART.
     AlterIdentity {
         /// The column.
         column: String,
-        /// What is changed.
+        /// The changes to apply.
         changes: Vec<IdentityChange>,
     },
     /// ALTER COLUMN … DROP IDENTITY.
@@ -183,7 +183,7 @@ pub enum AlterAction {
     },
 }
 
-/// An action that is read here; none if it is for sqlparser.
+/// Parses an action. Returns `None` if it is left to sqlparser.
 pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     let start = cursor.index;
     if let Some(action) = of_identity(cursor)? {
@@ -299,12 +299,12 @@ fn adopt_index(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     Ok(Some(AlterAction::AdoptIndex { name, index, primary }))
 }
 
-/// 0A000 for what exists in PostgreSQL and not here.
+/// Returns the error for an unsupported PostgreSQL action (0A000).
 pub(super) fn unsupported(what: &str) -> SqlError {
     SqlError::unsupported(format!("ALTER TABLE ... {what}"))
 }
 
-/// An action of ALTER TABLE about a column's identity; none if it is another.
+/// Parses an identity column action, if one is next.
 fn of_identity(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     if !cursor.eat("alter") {
         return Ok(None);
@@ -328,18 +328,18 @@ fn of_identity(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     Ok(Some(action))
 }
 
-/// What ALTER TABLE says of a table's place among others; none if it is something else.
+/// Parses a partition or inheritance action, if one is next.
 fn of_partition(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     let action = if cursor.eat("attach partition") {
         let partition = cursor.name()?;
         match cursor.at_end() {
-            // Of an index.
+            // ALTER INDEX takes no partition bound.
             true => AlterAction::AttachIndex(partition),
             false => AlterAction::Attach { partition, bound: bound(cursor)? },
         }
     } else if cursor.eat("detach partition") {
         let partition = cursor.name()?;
-        // Nobody reads by a plan of before, so there is nothing to wait for.
+        // No query uses an outdated plan, so CONCURRENTLY has nothing to wait for.
         if !cursor.eat("concurrently") {
             cursor.eat("finalize");
         }

@@ -12,9 +12,9 @@ use crate::cursor::Cursor;
 pub struct CreateAggregate {
     /// OR REPLACE.
     pub replace: bool,
-    /// Its name.
+    /// The aggregate name.
     pub name: Name,
-    /// What it takes; nothing for `(*)`.
+    /// The parameters. Empty for `(*)`.
     pub parameters: Vec<ParameterSpec>,
     /// SFUNC.
     pub step: Name,
@@ -26,11 +26,11 @@ pub struct CreateAggregate {
     pub end: Option<Name>,
     /// FINALFUNC_EXTRA.
     pub end_takes_all: bool,
-    /// Options that nobody knows.
+    /// Unrecognized options.
     pub unknown: Vec<String>,
 }
 
-/// What is known and means nothing here: how PostgreSQL computes a part by itself, or takes rows back.
+/// Options that are accepted and ignored, mostly for partial and moving aggregation.
 const IGNORED: [&str; 17] = [
     "sspace",
     "sspace1",
@@ -51,7 +51,7 @@ const IGNORED: [&str; 17] = [
     "hypothetical",
 ];
 
-/// `name = value`, with the tokens of the value; it has none if it is only said.
+/// Parses `name = value` options. An option without a value gets no tokens.
 fn options<'a>(cursor: &mut Cursor<'a>) -> SqlResult<Vec<(String, &'a [TokenWithSpan])>> {
     cursor.expect_token(&Token::LParen)?;
     let options = cursor.list(|cursor| {
@@ -63,7 +63,7 @@ fn options<'a>(cursor: &mut Cursor<'a>) -> SqlResult<Vec<(String, &'a [TokenWith
     Ok(options)
 }
 
-/// The parameters in parentheses, of which nothing may be ordered.
+/// Parses the parameter list. Rejects ordered-set aggregates.
 fn taken(cursor: &mut Cursor<'_>) -> SqlResult<Vec<ParameterSpec>> {
     let start = cursor.index;
     cursor.index += 1;
@@ -95,7 +95,7 @@ impl CreateAggregate {
             return Ok(None);
         }
         let name = cursor.name()?;
-        // Before there were aggregates of several arguments, an option said the only one.
+        // PostgreSQL's old syntax gives the single argument type in the BASETYPE option.
         let is_old = matches!(cursor.rest().get(2).map(|t| &t.token), Some(Token::Eq));
         let mut parameters = if is_old { Vec::new() } else { taken(cursor)? };
         let (mut step, mut state, mut start, mut end) = (None, None, None, None);

@@ -19,9 +19,9 @@ pub struct AlterTable {
     pub name: Name,
     /// IF EXISTS.
     pub if_exists: bool,
-    /// ONLY: not to tables below it.
+    /// ONLY: excludes descendant tables.
     pub only: bool,
-    /// What is done, in order.
+    /// The actions, in order.
     pub actions: Vec<AlterAction>,
 }
 
@@ -65,7 +65,7 @@ impl AlterTable {
 }
 
 impl AlterTable {
-    /// ALTER VIEW and its like: what they have in common with ALTER TABLE.
+    /// Parses the actions that views, materialized views and indexes share with tables.
     fn renamed(cursor: &mut Cursor<'_>) -> SqlResult<Option<Self>> {
         let if_exists = cursor.eat("if exists");
         let name = cursor.name()?;
@@ -82,7 +82,7 @@ impl AlterTable {
             let action = match action::own(&mut part)? {
                 Some(action) => action,
                 None if cursor.is("alter") => {
-                    // A default, which is read as a table's.
+                    // Parse a view column's default as if it were in ALTER TABLE.
                     let word = |word| TokenWithSpan::new(Token::make_keyword(word), rest[0].span);
                     let statement = [&["ALTER", "TABLE", "t"].map(word), rest].concat();
                     let found = whole(cursor, &statement)?.ok_or_else(|| cursor.error())?;
@@ -97,7 +97,7 @@ impl AlterTable {
     }
 }
 
-/// Tokens before the actions of a statement, and those of each, if one of them is not for sqlparser.
+/// Splits a statement into its head and its actions. Returns `None` if sqlparser handles them all.
 fn actions_of<'a>(cursor: &Cursor<'a>) -> Option<(&'a [TokenWithSpan], Vec<&'a [TokenWithSpan]>)> {
     let mut head = Cursor { index: 2, ..*cursor };
     head.eat("if exists");
@@ -123,7 +123,7 @@ fn actions_of<'a>(cursor: &Cursor<'a>) -> Option<(&'a [TokenWithSpan], Vec<&'a [
     actions.iter().any(is_own).then_some((before, actions))
 }
 
-/// A statement of actions that sqlparser knows.
+/// Parses an ALTER TABLE with sqlparser.
 fn whole(cursor: &mut Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Option<AlterTable>> {
     let (tokens, collations) = super::collation::of_new_types(cursor, tokens)?;
     let (tree, mut said) = identity::tree(cursor, &tokens)?;

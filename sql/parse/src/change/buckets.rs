@@ -1,13 +1,14 @@
-//! What makes an index or a key hash-sharded: CockroachDB's `USING HASH` and `WITH (bucket_count = n)` behind its columns.
+//! Hash sharding clauses after index columns: CockroachDB's `USING HASH` and
+//! `WITH (bucket_count = n)`.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 use crate::cursor::Cursor;
 
-/// Of `USING HASH` that does not say how many.
+/// The bucket count of a plain `USING HASH`.
 const DEFAULT_BUCKETS: u8 = 16;
-/// A scan that is not for one key reads all of them; and each is one digit in keys.
+/// Limited because range scans read every bucket, and a bucket must fit in one key digit.
 const MAX_BUCKETS: u8 = 128;
 
 /// The storage clauses after the columns of an index or key.
@@ -59,7 +60,7 @@ pub(super) fn of_index(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, St
     Ok((kept, storage))
 }
 
-/// The next token; with all up to its partner, if it opens parentheses.
+/// Consumes the next token or parenthesized group.
 pub(super) fn group<'t>(cursor: &mut Cursor<'t>) -> &'t [TokenWithSpan] {
     let (start, mut depth) = (cursor.index, 0usize);
     while let Some(token) = cursor.peek() {

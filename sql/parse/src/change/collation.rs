@@ -1,4 +1,4 @@
-//! CREATE COLLATION, DROP COLLATION, ALTER COLLATION; and the collations in ALTER COLUMN … TYPE, which sqlparser does not know.
+//! CREATE, DROP and ALTER COLLATION, and COLLATE in ALTER COLUMN … TYPE, which sqlparser lacks.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
@@ -9,14 +9,14 @@ use super::role::RoleSpec;
 use crate::cursor::Cursor;
 use crate::statement::Name;
 
-/// 42704.
+/// Returns the error for an unknown collation (42704).
 pub fn no_collation(name: &Name) -> SqlError {
     let schema = name.schema.as_ref().map_or(String::new(), |schema| format!("{schema}."));
     let text = format!("collation \"{schema}{}\" for encoding \"UTF8\" does not exist", name.name);
     SqlError::new(SqlState::UNDEFINED_OBJECT, text).at_if(name.position)
 }
 
-/// 42804.
+/// Returns the error for a non-collatable type (42804).
 pub fn not_collatable(ty: SqlType) -> SqlError {
     let text = format!("collations are not supported by type {}", ty.name());
     SqlError::new(SqlState::DATATYPE_MISMATCH, text)
@@ -25,13 +25,13 @@ pub fn not_collatable(ty: SqlType) -> SqlError {
 /// CREATE COLLATION.
 #[derive(Clone, Debug)]
 pub struct CreateCollation {
-    /// Its name.
+    /// The collation name.
     pub name: Name,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// FROM: the one that it is a copy of.
+    /// FROM: the collation to copy.
     pub from: Option<Name>,
-    /// What is said of it otherwise, by names in lower case.
+    /// The options, with lowercase names.
     pub options: Vec<(String, String)>,
 }
 
@@ -82,9 +82,9 @@ impl DropCollation {
 /// ALTER COLLATION.
 #[derive(Clone, Debug)]
 pub struct AlterCollation {
-    /// Its name.
+    /// The collation name.
     pub name: Name,
-    /// OWNER TO; none is REFRESH VERSION.
+    /// OWNER TO, or `None` for REFRESH VERSION.
     pub owner: Option<RoleSpec>,
 }
 
@@ -105,7 +105,8 @@ impl AlterCollation {
     }
 }
 
-/// The tokens of an ALTER TABLE without the collations of columns' new types; and for each new type its collation, if it has one.
+/// Strips COLLATE from ALTER COLUMN … TYPE actions. Returns the remaining tokens and each such
+/// action's collation.
 pub(super) fn of_new_types(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],

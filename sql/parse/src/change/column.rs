@@ -1,4 +1,4 @@
-//! Columns and constraints, as CREATE TABLE and ALTER TABLE write them.
+//! Column and constraint definitions of CREATE TABLE and ALTER TABLE.
 
 use std::collections::VecDeque;
 
@@ -17,66 +17,66 @@ use crate::name::{fold, object};
 use crate::place::Places;
 use crate::types::{self, NamedType};
 
-/// A column to be made.
+/// A column definition.
 #[derive(Clone, Debug)]
 pub struct ColumnSpec {
-    /// Its name.
+    /// The column name.
     pub name: String,
-    /// Where it stands.
+    /// The position in the query text.
     pub position: Option<u32>,
-    /// Its type.
+    /// The column type.
     pub ty: SqlType,
-    /// What is to be its type, if that is none of PostgreSQL's: only the catalog knows it.
+    /// The type's name, if it is user-defined. The catalog resolves it.
     pub named: Option<NamedType>,
     /// COLLATE, until the catalog has made it a part of the type.
     pub collation: Option<Name>,
-    /// NOT NULL (also of a primary key written with it).
+    /// NOT NULL, explicit or implied by an inline PRIMARY KEY.
     pub not_null: bool,
-    /// NULL, which says nothing but beside NOT NULL.
+    /// An explicit NULL, which matters only if it conflicts with NOT NULL.
     pub null: bool,
-    /// DEFAULT's expression as text that parses again.
+    /// The DEFAULT expression as SQL text.
     pub default: Option<String>,
-    /// A sequence gives its values.
+    /// Serial and identity specifications.
     pub generated: Vec<Generated>,
-    /// GENERATED ALWAYS AS … STORED: its expression as text that parses again.
+    /// The expression of GENERATED ALWAYS AS … STORED, as SQL text.
     pub computed: Option<String>,
 }
 
-/// A constraint to be made.
+/// A constraint definition.
 #[derive(Clone, Debug)]
 pub struct ConstraintSpec {
-    /// Its name, if written.
+    /// The constraint name, if given.
     pub name: Option<String>,
-    /// What it demands.
+    /// The kind of constraint.
     pub kind: ConstraintKind,
-    /// DEFERRABLE, and what it is at first.
+    /// The initial mode, if DEFERRABLE.
     pub deferrable: Option<DeferrableInitial>,
-    /// NOT VALID: rows that are there do not count.
+    /// NOT VALID: existing rows are not checked.
     pub not_valid: bool,
-    /// NULLS NOT DISTINCT, of UNIQUE.
+    /// UNIQUE NULLS NOT DISTINCT.
     pub nulls_equal: bool,
-    /// Of a key that is hash-sharded; else zero.
+    /// The bucket count of a hash-sharded key, or zero.
     pub buckets: u8,
     /// The INCLUDE columns of a key.
     pub include: Vec<String>,
     /// The storage parameters of a key.
     pub options: Vec<(String, String)>,
-    /// NO INHERIT, of CHECK.
+    /// CHECK … NO INHERIT.
     pub no_inherit: bool,
 }
 
-/// What a constraint demands.
+/// The kind of a constraint.
 #[derive(Clone, Debug)]
 pub enum ConstraintKind {
     /// PRIMARY KEY over these columns.
     PrimaryKey(Vec<String>),
     /// UNIQUE over these columns.
     Unique(Vec<String>),
-    /// CHECK, with the column it is written with, and its condition as text that parses again.
+    /// CHECK.
     Check {
-        /// The column, for the constraint's name.
+        /// The column of an inline constraint, used to generate its name.
         column: Option<String>,
-        /// The condition.
+        /// The condition as SQL text.
         expr: String,
     },
     /// FOREIGN KEY.
@@ -84,7 +84,7 @@ pub enum ConstraintKind {
 }
 
 impl ConstraintKind {
-    /// The next of what was said of keys' buckets, if this is a key.
+    /// Pops the next storage clauses from `said`, if this constraint is a key.
     fn buckets_among(&self, said: &mut VecDeque<Storage>) -> Storage {
         match self {
             ConstraintKind::PrimaryKey(_) | ConstraintKind::Unique(_) => {
@@ -95,20 +95,20 @@ impl ConstraintKind {
     }
 }
 
-/// What rows refer to.
+/// A foreign key definition.
 #[derive(Clone, Debug)]
 pub struct ForeignKeySpec {
-    /// Columns of this table.
+    /// The referencing columns.
     pub columns: Vec<String>,
-    /// The other table.
+    /// The referenced table.
     pub target: Name,
-    /// Columns there; empty means its primary key.
+    /// The referenced columns. Empty means the primary key.
     pub target_columns: Vec<String>,
     /// MATCH FULL.
     pub match_full: bool,
     /// ON DELETE.
     pub on_delete: ReferentialAction,
-    /// The columns that ON DELETE SET is about; none is all.
+    /// The columns of ON DELETE SET NULL or SET DEFAULT. Empty means all.
     pub set_columns: Vec<String>,
     /// ON UPDATE.
     pub on_update: ReferentialAction,
@@ -121,7 +121,7 @@ fn at(error: SqlError, position: Option<u32>) -> SqlError {
     }
 }
 
-/// What is said of when a constraint is checked.
+/// Returns a constraint's initial mode, or `None` if it is not deferrable.
 fn deferrable(said: Option<&ConstraintCharacteristics>) -> SqlResult<Option<DeferrableInitial>> {
     let Some(said) = said else { return Ok(None) };
     if said.enforced.is_some() {
@@ -159,7 +159,7 @@ fn foreign_key(
     }))
 }
 
-/// A column, whose constraints go to the others.
+/// Converts a column definition and appends its inline constraints to `constraints`.
 pub(super) fn column_spec(
     column: &ast::ColumnDef,
     places: &Places,
@@ -199,7 +199,7 @@ pub(super) fn column_spec(
                 continue;
             }
             ColumnOption::Default(expr) => {
-                // A collation behind it is the column's.
+                // A trailing COLLATE belongs to the column, not to the default.
                 let default = match expr {
                     ast::Expr::Collate { expr, collation } => {
                         spec.collation = Some(object(collation, places)?);
@@ -288,7 +288,7 @@ fn constraint_columns(columns: &[IndexColumn]) -> SqlResult<Vec<String>> {
     Ok(key_columns(columns)?.into_iter().map(|(name, _)| name).collect())
 }
 
-/// A constraint of a table.
+/// Converts a table constraint.
 pub(super) fn constraint_spec(
     constraint: &TableConstraint,
     places: &Places,

@@ -7,10 +7,10 @@ use super::routine::{self, RoutineKind, RoutineName};
 use crate::Name;
 use crate::cursor::Cursor;
 
-/// What a comment is about.
+/// The target of COMMENT ON.
 #[derive(Clone, Debug)]
 pub enum Commented {
-    /// A relation, with the word for its kind in lower case.
+    /// A relation, with its kind as a lowercase keyword.
     Relation(&'static str, Name),
     /// A column of a relation.
     Column(Name, String),
@@ -20,7 +20,7 @@ pub enum Commented {
     DomainConstraint(String, Name),
     /// A trigger of a table.
     Trigger(String, Name),
-    /// A type that a user made.
+    /// A user-defined type.
     Type(Name),
     /// A domain.
     Domain(Name),
@@ -30,16 +30,16 @@ pub enum Commented {
     Database(String),
     /// A function or a procedure.
     Routine(RoutineKind, RoutineName),
-    /// An extension: what it would give is here, or is not.
+    /// An extension. Supported extensions are built in, so the name is not kept.
     Extension,
 }
 
 /// COMMENT ON.
 #[derive(Clone, Debug)]
 pub struct Comment {
-    /// What it is about.
+    /// The target object.
     pub on: Commented,
-    /// What it says; none takes it away.
+    /// The comment text. `None` removes the comment.
     pub text: Option<String>,
 }
 

@@ -15,7 +15,7 @@ use crate::relation::plainly;
 /// CREATE INDEX.
 #[derive(Clone, Debug)]
 pub struct CreateIndex {
-    /// Its name; none lets the catalog choose.
+    /// The index name. `None` lets the catalog choose.
     pub name: Option<String>,
     /// The table.
     pub table: Name,
@@ -23,23 +23,23 @@ pub struct CreateIndex {
     pub unique: bool,
     /// NULLS NOT DISTINCT.
     pub nulls_equal: bool,
-    /// Of one that is hash-sharded; else zero.
+    /// The bucket count of a hash-sharded index, or zero.
     pub buckets: u8,
     /// USING hash.
     pub is_hash: bool,
     /// Storage parameters.
     pub options: Vec<(String, String)>,
-    /// ON ONLY: not of its partitions.
+    /// ON ONLY: partitions are not indexed.
     pub only: bool,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
     /// CONCURRENTLY.
     pub concurrently: bool,
-    /// What it orders by.
+    /// The key columns and expressions.
     pub parts: Vec<IndexPart>,
-    /// INCLUDE: columns that are only kept with it.
+    /// INCLUDE: non-key columns.
     pub include: Vec<String>,
-    /// WHERE: the condition as text that parses again.
+    /// The WHERE condition as SQL text.
     pub predicate: Option<String>,
 }
 
@@ -48,13 +48,13 @@ pub struct CreateIndex {
 pub struct IndexPart {
     /// A column, or none for an expression.
     pub column: Option<String>,
-    /// The expression as text that parses again.
+    /// The expression as SQL text.
     pub expr: String,
-    /// What PostgreSQL would call it: a column's name, a function's, or `expr`.
+    /// The label that PostgreSQL would use: a column name, a function name or `expr`.
     pub name: String,
     /// DESC.
     pub descending: bool,
-    /// NULLS FIRST of one that ascends, NULLS LAST of one that descends.
+    /// Non-default NULL order: ASC NULLS FIRST or DESC NULLS LAST.
     pub other_nulls: bool,
     /// The operator class, if one is named.
     pub class: Option<String>,
@@ -140,7 +140,7 @@ impl CreateIndex {
 
 fn of(create: &ast::CreateIndex, places: &Places) -> SqlResult<CreateIndex> {
     match &create.using {
-        // What a hashed index finds, an ordered one does too.
+        // An ordered index serves every lookup that a hash index does.
         None | Some(ast::IndexType::BTree | ast::IndexType::Hash) => {}
         Some(other) => return Err(SqlError::unsupported(format!("access method {other}"))),
     }

@@ -16,21 +16,21 @@ use crate::place::Places;
 /// CREATE TABLE.
 #[derive(Clone, Debug)]
 pub struct CreateTable {
-    /// Its name.
+    /// The table name.
     pub name: Name,
-    /// How long it is to last.
+    /// The table's persistence.
     pub lasting: Lasting,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// Its columns.
+    /// The column definitions.
     pub columns: Vec<ColumnSpec>,
-    /// Relations whose columns it has too.
+    /// The LIKE clauses.
     pub likes: Vec<Like>,
-    /// Its constraints, those written with a column too, in order.
+    /// Column and table constraints, in order.
     pub constraints: Vec<ConstraintSpec>,
     /// PARTITION BY.
     pub partition_by: Option<PartitionBy>,
-    /// PARTITION OF: then its columns' types mean nothing.
+    /// PARTITION OF. If set, the types in `columns` are placeholders.
     pub partition_of: Option<PartitionOf>,
     /// INHERITS.
     pub inherits: Vec<Name>,

@@ -6,14 +6,14 @@ use sqlparser::tokenizer::Token;
 use super::role::RoleSpec;
 use crate::cursor::Cursor;
 
-/// Something that is said of a database.
+/// An option of CREATE DATABASE or ALTER DATABASE.
 #[derive(Clone, Debug)]
 pub struct DatabaseOption {
-    /// What, in lower case: `encoding`, `connection_limit`.
+    /// The lowercase name, such as `encoding` or `connection_limit`.
     pub name: String,
-    /// Its value, whether that is written as a word, a string or a number; none is DEFAULT.
+    /// The word, string or number given. `None` means DEFAULT.
     pub value: Option<String>,
-    /// Where it stands.
+    /// The position in the query text.
     pub position: Option<u32>,
 }
 
@@ -47,9 +47,9 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<DatabaseOption>> {
 /// CREATE DATABASE.
 #[derive(Clone, Debug)]
 pub struct CreateDatabase {
-    /// Its name.
+    /// The database name.
     pub name: String,
-    /// What is said of it.
+    /// The options.
     pub options: Vec<DatabaseOption>,
 }
 
@@ -65,11 +65,11 @@ impl CreateDatabase {
 /// DROP DATABASE.
 #[derive(Clone, Debug)]
 pub struct DropDatabase {
-    /// Its name.
+    /// The database name.
     pub name: String,
     /// IF EXISTS.
     pub if_exists: bool,
-    /// WITH (FORCE): its sessions are ended.
+    /// WITH (FORCE): terminates the database's sessions.
     pub force: bool,
 }
 
@@ -90,23 +90,23 @@ impl DropDatabase {
     }
 }
 
-/// What ALTER DATABASE does.
+/// An action of ALTER DATABASE.
 #[derive(Clone, Debug)]
 pub enum AlterDatabaseAction {
     /// RENAME TO.
     Rename(String),
     /// OWNER TO.
     Owner(RoleSpec),
-    /// Says something else of it.
+    /// Changes options.
     Options(Vec<DatabaseOption>),
 }
 
 /// ALTER DATABASE.
 #[derive(Clone, Debug)]
 pub struct AlterDatabase {
-    /// Its name.
+    /// The database name.
     pub name: String,
-    /// What is done.
+    /// The change to apply.
     pub action: AlterDatabaseAction,
 }
 

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP DOMAIN. What is said of a domain is what a column's definition says, so it is read as one.
+//! CREATE, ALTER and DROP DOMAIN. A domain definition is parsed as a column definition.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::ast;
@@ -11,41 +11,41 @@ use super::role::RoleSpec;
 use crate::Name;
 use crate::cursor::Cursor;
 
-/// What conditions of a domain call its values.
+/// The name of the checked value in domain constraints.
 pub const VALUE: &str = "value";
 
 /// CREATE DOMAIN.
 #[derive(Clone, Debug)]
 pub struct CreateDomain {
-    /// Its name.
+    /// The domain name.
     pub name: Name,
-    /// Its type, default and NOT NULL, as those of a column.
+    /// The base type, default and NOT NULL, as a column definition.
     pub value: ColumnSpec,
-    /// Its conditions: the name, if written, and the text.
+    /// CHECK constraints: the optional name and the condition text.
     pub checks: Vec<(Option<String>, String)>,
 }
 
 /// ALTER DOMAIN.
 #[derive(Clone, Debug)]
 pub struct AlterDomain {
-    /// Which.
+    /// The domain name.
     pub name: Name,
-    /// What is changed.
+    /// The change to apply.
     pub action: AlterDomainAction,
 }
 
-/// What ALTER DOMAIN changes.
+/// An action of ALTER DOMAIN.
 #[derive(Clone, Debug)]
 pub enum AlterDomainAction {
     /// SET or DROP DEFAULT.
     Default(Option<String>),
     /// SET (true) or DROP NOT NULL.
     NotNull(bool),
-    /// ADD a condition: its name, if written, its text, and whether values of before must satisfy it.
+    /// ADD CHECK: the optional name, the condition text, and whether to validate existing values.
     Add(Option<String>, String, bool),
     /// DROP CONSTRAINT.
     Drop {
-        /// Which.
+        /// The constraint name.
         name: String,
         /// IF EXISTS.
         if_exists: bool,
@@ -66,7 +66,7 @@ pub enum AlterDomainAction {
 #[derive(Clone, Debug)]
 pub struct DropDomain(pub Drop);
 
-/// Definitions of columns, as the tokens of a table would have them.
+/// Parses column definitions by wrapping them in a CREATE TABLE.
 pub(super) fn columns(
     cursor: &Cursor<'_>,
     definitions: &[TokenWithSpan],
@@ -98,7 +98,7 @@ pub(super) fn columns(
 /// Checks, with their names if they have any.
 type Checks = Vec<(Option<String>, String)>;
 
-/// What is said of values, as a column that is called [`VALUE`].
+/// Parses a domain definition as a column named [`VALUE`].
 fn value(cursor: &mut Cursor<'_>, definition: &[TokenWithSpan]) -> SqlResult<(ColumnSpec, Checks)> {
     let Some(first) = definition.first() else { return Err(cursor.error()) };
     let mut tokens = vec![TokenWithSpan::new(Token::make_word(VALUE, Some('"')), first.span)];
@@ -151,7 +151,7 @@ impl AlterDomain {
             return Ok(None);
         }
         let name = cursor.name()?;
-        // A definition wants a type; which, matters to nobody here.
+        // A column definition needs a type, so supply a placeholder.
         let with_type = |rest: &[TokenWithSpan]| {
             let span =
                 rest.first().map_or_else(|| TokenWithSpan::new_eof().span, |first| first.span);

@@ -5,16 +5,16 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use crate::Name;
 use crate::cursor::Cursor;
 
-/// What every DROP says.
+/// The clauses common to DROP statements.
 #[derive(Clone, Debug)]
 pub struct Drop {
-    /// Which.
+    /// The objects to drop.
     pub names: Vec<Name>,
     /// IF EXISTS.
     pub if_exists: bool,
     /// CASCADE.
     pub cascade: bool,
-    /// CONCURRENTLY, of an index: it may be no part of a transaction.
+    /// DROP INDEX CONCURRENTLY, which cannot run in a transaction block.
     pub concurrently: bool,
 }
 
@@ -47,7 +47,7 @@ impl DropIndex {
             true if drop.cascade => "CASCADE",
             _ => return Ok(Some(DropIndex(drop))),
         };
-        // What is no statement at all is a syntax error before.
+        // Syntax errors take precedence.
         cursor.finish()?;
         let text = format!("DROP INDEX CONCURRENTLY does not support {refused}");
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text))
@@ -65,9 +65,9 @@ pub(super) fn dropped(cursor: &mut Cursor<'_>, concurrently: bool) -> SqlResult<
 /// TRUNCATE.
 #[derive(Clone, Debug)]
 pub struct Truncate {
-    /// The tables, and whether without those that inherit from them (ONLY).
+    /// The tables, each with its ONLY flag.
     pub tables: Vec<(Name, bool)>,
-    /// And those that refer to them.
+    /// CASCADE: also truncates referencing tables.
     pub cascade: bool,
     /// RESTART IDENTITY.
     pub restart_identity: bool,

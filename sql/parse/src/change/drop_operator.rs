@@ -1,4 +1,4 @@
-//! DROP OPERATOR: nobody makes any, so that all it does is to say what is wrong.
+//! DROP OPERATOR. There are no user-defined operators, so it is parsed only for diagnostics.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::Token;
@@ -9,9 +9,9 @@ use crate::cursor::Cursor;
 /// DROP OPERATOR.
 #[derive(Clone, Debug)]
 pub struct DropOperator {
-    /// Its sign.
+    /// The operator symbol.
     pub name: String,
-    /// The types on both sides; none is NONE.
+    /// The left and right operand types. `None` stands for NONE.
     pub sides: [Option<TypeSpec>; 2],
     /// IF EXISTS.
     pub if_exists: bool,

@@ -1,4 +1,4 @@
-//! CREATE, ALTER and DROP TYPE, of enums and of rows.
+//! CREATE, ALTER and DROP TYPE.
 
 use sql_values::error::{SqlError, SqlResult};
 use sqlparser::tokenizer::Token;
@@ -14,18 +14,18 @@ use crate::cursor::Cursor;
 /// CREATE TYPE.
 #[derive(Clone, Debug)]
 pub struct CreateType {
-    /// Its name.
+    /// The type name.
     pub name: Name,
-    /// What it is to be.
+    /// The type definition.
     pub new: NewType,
 }
 
-/// What CREATE TYPE makes.
+/// The definition in CREATE TYPE.
 #[derive(Clone, Debug)]
 pub enum NewType {
-    /// AS ENUM: of these labels, in order.
+    /// AS ENUM, with the labels in order.
     Enum(Vec<String>),
-    /// AS (…): of these fields.
+    /// AS (…), with the fields of a composite type.
     Composite(Vec<ColumnSpec>),
     /// AS RANGE.
     Range(Box<NewRange>),
@@ -34,13 +34,13 @@ pub enum NewType {
 /// ALTER TYPE.
 #[derive(Clone, Debug)]
 pub struct AlterType {
-    /// Which.
+    /// The type name.
     pub name: Name,
-    /// What is changed.
+    /// The change to apply.
     pub action: AlterTypeAction,
 }
 
-/// What ALTER TYPE changes.
+/// An action of ALTER TYPE.
 #[derive(Clone, Debug)]
 pub enum AlterTypeAction {
     /// ADD VALUE.
@@ -49,14 +49,14 @@ pub enum AlterTypeAction {
         label: String,
         /// IF NOT EXISTS.
         if_not_exists: bool,
-        /// Where: behind (true) or before another; otherwise at the end.
+        /// AFTER (true) or BEFORE another label. `None` appends.
         beside: Option<(bool, String)>,
     },
     /// RENAME VALUE.
     RenameValue {
         /// The label.
         from: String,
-        /// Its new text.
+        /// The new label.
         to: String,
     },
     /// RENAME TO.
@@ -71,7 +71,7 @@ pub enum AlterTypeAction {
     RenameField {
         /// The field.
         from: String,
-        /// Its new name.
+        /// The new name.
         to: String,
     },
     /// DROP ATTRIBUTE.
@@ -93,7 +93,7 @@ fn label(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     cursor.string().ok_or_else(|| cursor.error())
 }
 
-/// The fields of a type of rows.
+/// Parses the fields of a composite type.
 fn composite(cursor: &mut Cursor<'_>, name: Name) -> SqlResult<CreateType> {
     let fields = match cursor.rest() {
         [_, fields @ .., last] if last.token == Token::RParen => fields,

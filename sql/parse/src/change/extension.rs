@@ -7,14 +7,14 @@ use crate::cursor::Cursor;
 /// CREATE EXTENSION.
 #[derive(Clone, Debug)]
 pub struct CreateExtension {
-    /// Its name.
+    /// The extension name.
     pub name: String,
 }
 
 /// DROP EXTENSION.
 #[derive(Clone, Debug)]
 pub struct DropExtension {
-    /// Which.
+    /// The extensions to drop.
     pub names: Vec<String>,
     /// IF EXISTS.
     pub if_exists: bool,
@@ -28,7 +28,7 @@ impl CreateExtension {
         cursor.eat("if not exists");
         let name = cursor.ident()?;
         cursor.eat("with");
-        // Schema and version are what they are.
+        // SCHEMA and VERSION are ignored.
         while cursor.eat("schema") || cursor.eat("version") {
             if cursor.string().is_none() {
                 cursor.ident()?;

@@ -8,14 +8,14 @@ use super::routine::{self, RoutineKind, RoutineName};
 use crate::Name;
 use crate::cursor::Cursor;
 
-/// Privileges, or roles, that are given or taken back.
+/// The clauses common to GRANT and REVOKE.
 #[derive(Clone, Debug)]
 pub struct Granting {
-    /// What.
+    /// The privileges or role memberships.
     pub what: Granted,
-    /// Who gets it, or loses it.
+    /// The grantees.
     pub roles: Vec<RoleSpec>,
-    /// WITH GRANT OPTION, WITH ADMIN OPTION; of REVOKE: that alone is taken back.
+    /// WITH GRANT OPTION or WITH ADMIN OPTION. In REVOKE, only the option is revoked.
     pub option: bool,
     /// GRANTED BY.
     pub by: Option<RoleSpec>,
@@ -23,30 +23,30 @@ pub struct Granting {
     pub cascade: bool,
 }
 
-/// What is given.
+/// The subject of a GRANT or REVOKE.
 #[derive(Clone, Debug)]
 pub enum Granted {
     /// Membership in these roles.
     Roles(Vec<String>),
-    /// Privileges on something.
+    /// Privileges on objects.
     Privileges(Vec<PrivilegeSpec>, GrantedOn),
 }
 
-/// A privilege by its word, in upper case; ALL is all that there are.
+/// A privilege, optionally limited to columns.
 #[derive(Clone, Debug)]
 pub struct PrivilegeSpec {
-    /// The word.
+    /// The uppercase privilege keyword, or ALL.
     pub word: String,
     /// Only on these columns.
     pub columns: Vec<String>,
 }
 
-/// What privileges are on.
+/// The objects that privileges apply to.
 #[derive(Clone, Debug)]
 pub enum GrantedOn {
-    /// Tables and views, or sequences if these were said.
+    /// Relations. The flag is true for ON SEQUENCE.
     Relations(Vec<Name>, bool),
-    /// ALL … IN SCHEMA: `TABLES`, `SEQUENCES`, or functions by another word.
+    /// ALL … IN SCHEMA: the uppercase object kind, such as `TABLES`, and the schemas.
     AllIn(String, Vec<String>),
     /// Functions and procedures.
     Routines(RoutineKind, Vec<RoutineName>),
@@ -67,17 +67,17 @@ pub struct Revoke(pub Granting);
 /// ALTER DEFAULT PRIVILEGES.
 #[derive(Clone, Debug)]
 pub struct DefaultPrivileges {
-    /// Of what these make; none is whoever says it.
+    /// FOR ROLE: the roles whose new objects are affected. Empty means the current role.
     pub makers: Vec<RoleSpec>,
     /// Only in these schemas.
     pub schemas: Vec<String>,
     /// REVOKE.
     pub revokes: bool,
-    /// Which.
+    /// The privileges.
     pub privileges: Vec<PrivilegeSpec>,
-    /// On what: `TABLES`, `SEQUENCES`, `FUNCTIONS`, `SCHEMAS`, `TYPES`.
+    /// The object kind: `TABLES`, `SEQUENCES`, `FUNCTIONS`, `SCHEMAS` or `TYPES`.
     pub on: String,
-    /// Who gets them, or loses them.
+    /// The grantees.
     pub roles: Vec<RoleSpec>,
     /// WITH GRANT OPTION, GRANT OPTION FOR.
     pub option: bool,

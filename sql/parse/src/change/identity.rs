@@ -1,5 +1,4 @@
-//! Columns whose values a sequence gives, in the forms that sqlparser does not read; and what else it does not read of a
-//! column.
+//! Identity columns, and other column clauses that sqlparser cannot parse.
 
 use std::collections::VecDeque;
 
@@ -15,41 +14,41 @@ use crate::cursor::Cursor;
 /// How a sequence gives a column its values.
 #[derive(Clone, Debug)]
 pub enum Generated {
-    /// A serial type: the default is the next value of a sequence that goes with the column.
+    /// A serial type, whose default is the next value of an owned sequence.
     Serial,
     /// GENERATED … AS IDENTITY.
     Identity {
         /// ALWAYS instead of BY DEFAULT.
         always: bool,
-        /// What is said of its sequence.
+        /// The sequence options.
         options: Vec<SequenceOption>,
     },
 }
 
-/// What a change of an identity column says.
+/// A change to an identity column.
 #[derive(Clone, Debug)]
 pub enum IdentityChange {
     /// SET GENERATED: ALWAYS (true) or BY DEFAULT.
     Always(bool),
-    /// Of its sequence: SET, or RESTART.
+    /// SET with a sequence option, or RESTART.
     Option(SequenceOption),
 }
 
-/// What the tree of a statement does not say of its columns, in their order.
+/// Clauses stripped before sqlparser runs, in source order.
 #[derive(Debug, Default)]
 pub(super) struct Said {
-    /// Of the sequence of each identity column.
+    /// The sequence options of each identity column.
     pub(super) identities: VecDeque<Vec<SequenceOption>>,
-    /// Of each column with UNIQUE: NULLS NOT DISTINCT.
+    /// Whether each inline UNIQUE has NULLS NOT DISTINCT.
     pub(super) nulls_equal: VecDeque<bool>,
-    /// Of each PRIMARY KEY and UNIQUE of a column: its storage clauses.
+    /// The storage clauses of each inline PRIMARY KEY and UNIQUE.
     pub(super) column_buckets: VecDeque<buckets::Storage>,
-    /// The same of those of the table.
+    /// The storage clauses of each table-level PRIMARY KEY and UNIQUE.
     pub(super) table_buckets: VecDeque<buckets::Storage>,
 }
 
-/// The tokens as a syntax tree, without what stands in parentheses behind AS IDENTITY, which sqlparser knows in one order
-/// alone, without what a column's UNIQUE says of NULLs, and without what keys say of buckets.
+/// Parses the tokens after extracting identity options (which sqlparser accepts in only one order),
+/// the NULLS clause of inline UNIQUE, and the storage clauses of keys.
 pub(super) fn tree(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
@@ -75,7 +74,7 @@ pub(super) fn tree(
             let start = part.index;
             let nulls_equal = part.eat("nulls not distinct");
             part.eat("nulls distinct");
-            // A table's key has its columns behind it, or an index.
+            // A table-level key is followed by a column list or USING INDEX.
             if part.peek() == Some(&Token::LParen) {
                 buckets::group(&mut part);
                 if part.eat("include") {
@@ -127,7 +126,7 @@ pub(super) fn changes(cursor: &mut Cursor<'_>) -> SqlResult<Vec<IdentityChange>>
             match option(cursor)? {
                 Some(option) => changes.push(IdentityChange::Option(option)),
                 None => {
-                    // SET DEFAULT and SET NOT NULL are others'.
+                    // SET DEFAULT and SET NOT NULL are parsed elsewhere.
                     cursor.index = start;
                     return Ok(changes);
                 }

@@ -4,7 +4,7 @@ use sql_values::error::SqlResult;
 
 use crate::cursor::Cursor;
 
-/// `JOB id`; none if it is something else.
+/// Parses `JOB id`, if it is next.
 pub(crate) fn job(cursor: &mut Cursor<'_>) -> SqlResult<Option<u64>> {
     if !cursor.eat("job") {
         return Ok(None);

@@ -1,28 +1,28 @@
-//! How long a relation is to last: TEMPORARY, UNLOGGED, ON COMMIT.
+//! Relation persistence: TEMPORARY, UNLOGGED and ON COMMIT.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::cursor::Cursor;
 
-/// The schema of the session's temporary relations, as statements name it.
+/// The alias for the session's temporary schema.
 pub const TEMPORARY_SCHEMA: &str = "pg_temp";
 
-/// How long a relation is to last.
+/// A relation's persistence.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Lasting {
-    /// Until it is dropped.
+    /// Exists until it is dropped.
     #[default]
     Permanent,
     /// UNLOGGED.
     Unlogged,
-    /// TEMPORARY, with what a commit does to it.
+    /// TEMPORARY, with its ON COMMIT action.
     Temporary(CommitAction),
 }
 
-/// What ON COMMIT says.
+/// An ON COMMIT action.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CommitAction {
-    /// PRESERVE ROWS, or nothing.
+    /// PRESERVE ROWS, the default.
     #[default]
     PreserveRows,
     /// DELETE ROWS.
@@ -32,10 +32,10 @@ pub enum CommitAction {
 }
 
 impl Lasting {
-    /// TEMPORARY or UNLOGGED, if next.
+    /// Parses an optional TEMPORARY or UNLOGGED.
     pub(super) fn parse(cursor: &mut Cursor<'_>) -> Lasting {
         let start = cursor.index;
-        // They say nothing.
+        // GLOBAL and LOCAL have no effect.
         let is_said = cursor.eat("global") || cursor.eat("local");
         if cursor.eat("temporary") || cursor.eat("temp") {
             return Lasting::Temporary(CommitAction::PreserveRows);
@@ -46,7 +46,7 @@ impl Lasting {
         if cursor.eat("unlogged") { Lasting::Unlogged } else { Lasting::Permanent }
     }
 
-    /// With ON COMMIT, if that is next.
+    /// Parses and applies an optional ON COMMIT clause.
     pub(super) fn on_commit(self, cursor: &mut Cursor<'_>) -> SqlResult<Lasting> {
         if !cursor.eat("on commit") {
             return Ok(self);
@@ -62,7 +62,7 @@ impl Lasting {
         self.with(action)
     }
 
-    /// With what a commit does; 42P16 for what is not temporary.
+    /// Sets the ON COMMIT action. Fails with 42P16 unless the relation is temporary.
     pub(super) fn with(self, action: CommitAction) -> SqlResult<Lasting> {
         match self {
             Lasting::Temporary(_) => Ok(Lasting::Temporary(action)),
@@ -73,7 +73,7 @@ impl Lasting {
         }
     }
 
-    /// It is to go with the session.
+    /// True if the relation is dropped when the session ends.
     pub fn is_temporary(self) -> bool {
         matches!(self, Lasting::Temporary(_))
     }

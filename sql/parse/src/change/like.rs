@@ -1,4 +1,4 @@
-//! LIKE among the columns of CREATE TABLE, which sqlparser knows only by itself.
+//! LIKE in the column list of CREATE TABLE. sqlparser cannot combine it with other items.
 
 use std::collections::BTreeSet;
 
@@ -8,18 +8,18 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 use crate::Name;
 use crate::cursor::Cursor;
 
-/// A relation whose columns a new table has too.
+/// A LIKE clause, which copies another relation's columns.
 #[derive(Clone, Debug)]
 pub struct Like {
-    /// How many of the columns that are written out stand before them.
+    /// The number of explicit columns before this clause.
     pub at: usize,
     /// The relation.
     pub source: Name,
-    /// What else is like there.
+    /// The additional properties to copy.
     pub including: BTreeSet<LikePart>,
 }
 
-/// What a table may have of another besides its columns.
+/// A property that LIKE … INCLUDING can copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "each is the word behind INCLUDING")]
 pub enum LikePart {
@@ -46,11 +46,11 @@ const PARTS: [(&str, LikePart); 9] = [
     ("storage", LikePart::Storage),
 ];
 
-/// What begins a constraint among the columns.
+/// Keywords that start a table constraint.
 pub(super) const CONSTRAINTS: [&str; 6] =
     ["constraint", "primary", "unique", "check", "foreign", "exclude"];
 
-/// Takes the LIKEs out of a statement's columns, the first list in parentheses.
+/// Extracts LIKE clauses from the column list, which is the first parenthesized list.
 pub(super) fn taken(
     cursor: &Cursor<'_>,
     tokens: &[TokenWithSpan],
@@ -93,7 +93,7 @@ pub(super) fn taken(
     Ok((kept, likes))
 }
 
-/// The rest of a LIKE.
+/// Parses a LIKE clause after its keyword.
 fn like(cursor: &mut Cursor<'_>, at: usize) -> SqlResult<Like> {
     let source = cursor.name()?;
     let mut including = BTreeSet::new();

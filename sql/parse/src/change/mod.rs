@@ -1,5 +1,5 @@
-//! Changes of the schema, and of whole tables. Each is a struct with its `parse`, in a file, and one line in the list
-//! below; what it does is a file of `sql`'s, which goes by the same list.
+//! DDL and other whole-table statements. Each has a struct with a `parse` method and an entry in
+//! the list below. The `sql` crate dispatches execution from the same list.
 
 mod action;
 mod aggregate;
@@ -85,8 +85,8 @@ pub use zone::{ConfigureZone, RangesOf, ZONE_PROVIDER, ZoneValue};
 
 use super::cursor::Cursor;
 
-/// Hands the list of changes of the schema to a macro: each with its first word. Of those that begin alike, the first that
-/// takes the text has it.
+/// Passes the list of DDL statements and their first keywords to a macro. Statements with the same
+/// keyword are tried in list order.
 #[macro_export]
 macro_rules! changes {
     ($with:ident) => {
@@ -152,12 +152,12 @@ macro_rules! changes {
 
 macro_rules! declare {
     ($($statement:ident: $word:literal;)*) => {
-        /// Changes of the schema, and of whole tables.
+        /// A DDL or whole-table statement.
         #[derive(Clone, Debug)]
         #[allow(missing_docs, reason = "each is the statement of the same name")]
         pub enum Change { $($statement($statement)),* }
 
-        /// Parses one of these, after its first word; none if it is another.
+        /// Parses a statement after its first keyword. Returns `None` if it is not in the list.
         pub(crate) fn parse(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Option<Change>> {
             let start = cursor.index;
             $(
@@ -177,7 +177,7 @@ macro_rules! declare {
 changes!(declare);
 
 impl Change {
-    /// It makes something that goes with the session.
+    /// True if the statement creates a temporary object.
     pub fn makes_temporary(&self) -> bool {
         let (lasting, name) = match self {
             Change::CreateTable(create) => (create.lasting, &create.name),
@@ -194,7 +194,7 @@ impl Change {
     }
 }
 
-/// The statement as a syntax tree, of tokens that may be others than its own.
+/// Parses possibly rewritten tokens with sqlparser and moves the cursor to the end.
 fn tree(cursor: &mut Cursor<'_>, tokens: Vec<TokenWithSpan>) -> SqlResult<Tree<ast::Statement>> {
     let tree = cursor.source.statement(tokens, cursor.end)?;
     cursor.index = cursor.tokens.len();

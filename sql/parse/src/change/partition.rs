@@ -1,5 +1,5 @@
-//! Partitions and inheritance, which are taken out of CREATE TABLE before sqlparser reads it; and what ALTER TABLE says of
-//! them.
+//! Partitioning and inheritance clauses, extracted from CREATE TABLE before sqlparser runs. ALTER
+//! TABLE shares the parser for bounds.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::CollationDef;
@@ -15,7 +15,7 @@ use crate::relation::plainly;
 /// PARTITION BY.
 #[derive(Clone, Debug)]
 pub struct PartitionBy {
-    /// `range`, `list` or `hash`; or another word.
+    /// `range`, `list` or `hash`. Not validated here.
     pub strategy: String,
     /// The parts of the key.
     pub parts: Vec<PartitionKeyPart>,
@@ -26,22 +26,22 @@ pub struct PartitionBy {
 pub struct PartitionKeyPart {
     /// A column, or none for an expression.
     pub column: Option<String>,
-    /// The expression as text that parses again.
+    /// The expression as SQL text.
     pub expr: String,
-    /// Where it stands.
+    /// The position in the query text.
     pub position: Option<u32>,
 }
 
 /// PARTITION OF.
 #[derive(Clone, Debug)]
 pub struct PartitionOf {
-    /// The table that it is a partition of.
+    /// The partitioned table.
     pub parent: Name,
-    /// What it holds.
+    /// The partition bound.
     pub bound: PartitionBound,
 }
 
-/// FOR VALUES, or DEFAULT. Values are texts that parse again.
+/// FOR VALUES or DEFAULT. Values are kept as SQL text.
 #[derive(Clone, Debug)]
 pub enum PartitionBound {
     /// DEFAULT.
@@ -59,18 +59,18 @@ pub enum PartitionBound {
     },
 }
 
-/// A part of a range's end.
+/// One column of a range partition bound.
 #[derive(Clone, Debug)]
 pub enum PartitionEdge {
     /// MINVALUE.
     Least,
-    /// A value, as text that parses again.
+    /// A value as SQL text.
     Value(String),
     /// MAXVALUE.
     Greatest,
 }
 
-/// What CREATE TABLE says of other tables.
+/// The partitioning and inheritance clauses of CREATE TABLE.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Taken {
     pub(super) by: Option<PartitionBy>,
@@ -78,7 +78,7 @@ pub(super) struct Taken {
     pub(super) inherits: Vec<Name>,
 }
 
-/// Expressions between parentheses, with the tokens of each.
+/// Splits a parenthesized list into the tokens of each expression.
 fn expressions<'a>(cursor: &mut Cursor<'a>) -> SqlResult<Vec<&'a [TokenWithSpan]>> {
     cursor.expect_token(&Token::LParen)?;
     let (mut found, mut depth, mut start) = (Vec::new(), 0, cursor.index);
@@ -120,7 +120,7 @@ fn is_class(before: &Token, last: &Token) -> bool {
 
 fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<PartitionKeyPart> {
     let position = tokens.first().and_then(|token| cursor.source.places.of_span(token.span));
-    // An operator class behind it is the one that there is.
+    // Ignore a trailing operator class: each type has only one.
     let tokens = match tokens {
         [key @ .., before, last] if is_class(&before.token, &last.token) => {
             &tokens[..key.len() + 1]
@@ -136,7 +136,7 @@ fn key_part(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<Partitio
                 .and_then(|name| CollationDef::named(name))
                 .is_none_or(|def| def.is_icu)
         {
-            // It is a part of the key's type.
+            // Keep this collation, because it is part of the key's type.
             break;
         }
         bare = inner;
@@ -217,13 +217,12 @@ fn edges(cursor: &mut Cursor<'_>) -> SqlResult<Vec<PartitionEdge>> {
     Ok(edges)
 }
 
-/// Columns of a partition are those of its parent: they are written without their types. Gives them one, which means
-/// nothing.
+/// Inserts placeholder types into a partition's column list. The real types come from the parent.
 fn typed(cursor: &Cursor<'_>, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let Some(open) = tokens.iter().position(|token| token.token == Token::LParen) else {
         return tokens;
     };
-    // Of WITH (fillfactor = 70).
+    // These parentheses hold storage parameters, as in WITH (fillfactor = 70).
     if open > 0 && (Cursor { tokens: &tokens, index: open - 1, ..*cursor }).is("with") {
         return tokens;
     }
@@ -257,7 +256,7 @@ fn typed(cursor: &Cursor<'_>, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> 
     typed
 }
 
-/// Takes out of CREATE TABLE what it says of other tables.
+/// Extracts PARTITION BY, PARTITION OF and INHERITS from CREATE TABLE.
 pub(super) fn taken(cursor: &Cursor<'_>) -> SqlResult<(Vec<TokenWithSpan>, Taken)> {
     let mut rest = Cursor { ..*cursor };
     let (mut kept, mut taken) = (Vec::with_capacity(cursor.tokens.len()), Taken::default());

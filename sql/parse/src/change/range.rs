@@ -8,19 +8,19 @@ use super::routine::{TypeSpec, item, type_of};
 use crate::Name;
 use crate::cursor::Cursor;
 
-/// What CREATE TYPE says of a type of ranges.
+/// A range type definition.
 #[derive(Clone, Debug)]
 pub struct NewRange {
-    /// What they are of.
+    /// The element type.
     pub subtype: TypeSpec,
-    /// The name of the type of multiranges, if it is said.
+    /// The name of the multirange type, if given.
     pub multirange: Option<Name>,
-    /// The function that says how far two values are from each other.
+    /// The SUBTYPE_DIFF function.
     pub difference: Option<Name>,
 }
 
 impl NewRange {
-    /// What stands in parentheses.
+    /// Parses the parenthesized options.
     pub(super) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Self> {
         cursor.expect_token(&Token::LParen)?;
         let (mut subtype, mut multirange, mut difference) = (None, None, None);
@@ -39,7 +39,7 @@ impl NewRange {
                         "a range type in another order than that of bytes",
                     ));
                 }
-                // There is one order of each type.
+                // Ignored, because each type has only one ordering.
                 "collation" | "subtype_opclass" => false,
                 "canonical" => {
                     return Err(SqlError::unsupported("the canonical form of a range type"));

@@ -1,19 +1,19 @@
-//! Roles: CREATE ROLE, ALTER ROLE, DROP ROLE, and the same with USER and GROUP; who owns what.
+//! CREATE, ALTER and DROP of roles, users and groups, and REASSIGN OWNED and DROP OWNED.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 
 use crate::cursor::Cursor;
 
-/// A role as statements name it.
+/// A reference to a role.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RoleSpec {
-    /// By its name.
+    /// A role name.
     Named(String),
     /// CURRENT_USER, CURRENT_ROLE.
     Current,
     /// SESSION_USER.
     Session,
-    /// PUBLIC: everybody.
+    /// PUBLIC: all roles.
     Public,
 }
 
@@ -28,41 +28,41 @@ impl RoleSpec {
     }
 }
 
-/// What is said of a role: each part at most once.
+/// The options of CREATE ROLE and ALTER ROLE.
 #[derive(Clone, Debug, Default)]
 pub struct RoleSaid {
-    /// SUPERUSER, INHERIT, CREATEROLE, CREATEDB, LOGIN, REPLICATION, BYPASSRLS, by these words; or not.
+    /// Role attributes such as `superuser` and `login`, each at most once. False for the NO form.
     pub options: Vec<(&'static str, bool)>,
-    /// IN ROLE: whose member it becomes.
+    /// IN ROLE: the roles to join.
     pub within: Vec<RoleSpec>,
-    /// ROLE: its members, and ADMIN: those that may make others its members.
+    /// ROLE and ADMIN: the members to add. True for ADMIN.
     pub members: Vec<(RoleSpec, bool)>,
 }
 
 /// CREATE ROLE.
 #[derive(Clone, Debug)]
 pub struct CreateRole {
-    /// Its name.
+    /// The role name.
     pub name: String,
-    /// CREATE USER: it may log in unless that is denied.
+    /// CREATE USER, which defaults to LOGIN.
     pub is_user: bool,
-    /// What is said of it.
+    /// The options.
     pub said: RoleSaid,
 }
 
 /// ALTER ROLE.
 #[derive(Clone, Debug)]
 pub struct AlterRole {
-    /// Which.
+    /// The role to alter.
     pub role: RoleSpec,
-    /// What is done.
+    /// The change to apply.
     pub action: AlterRoleAction,
 }
 
-/// What ALTER ROLE does.
+/// An action of ALTER ROLE.
 #[derive(Clone, Debug)]
 pub enum AlterRoleAction {
-    /// It is allowed other things.
+    /// Changes role attributes.
     Options(Vec<(&'static str, bool)>),
     /// RENAME TO.
     Rename(String),
@@ -73,7 +73,7 @@ pub enum AlterRoleAction {
 /// DROP ROLE.
 #[derive(Clone, Debug)]
 pub struct DropRole {
-    /// Which.
+    /// The roles to drop.
     pub roles: Vec<RoleSpec>,
     /// IF EXISTS.
     pub if_exists: bool,
@@ -82,18 +82,18 @@ pub struct DropRole {
 /// REASSIGN OWNED.
 #[derive(Clone, Debug)]
 pub struct ReassignOwned {
-    /// Whose things.
+    /// The current owners.
     pub from: Vec<RoleSpec>,
-    /// Whose they become.
+    /// The new owner.
     pub to: RoleSpec,
 }
 
 /// DROP OWNED.
 #[derive(Clone, Debug)]
 pub struct DropOwned {
-    /// Whose things.
+    /// The owners whose objects are dropped.
     pub roles: Vec<RoleSpec>,
-    /// With what depends on them.
+    /// CASCADE.
     pub cascade: bool,
 }
 
@@ -135,7 +135,7 @@ fn said(cursor: &mut Cursor<'_>) -> SqlResult<RoleSaid> {
         } else if cursor.eat("admin") {
             said.members.extend(roles(cursor)?.into_iter().map(|role| (role, true)));
         } else if cursor.eat("password null") || cursor.eat("encrypted password null") {
-            // There is none anyway.
+            // Roles have no passwords, so there is nothing to clear.
         } else if cursor.is("password") || cursor.is("encrypted") {
             return Err(SqlError::unsupported("a role's PASSWORD"));
         } else if cursor.eat("valid until") {
@@ -168,7 +168,7 @@ impl CreateRole {
     }
 }
 
-/// 42939.
+/// Returns the error for a reserved role name (42939).
 fn reserved(name: &str) -> SqlError {
     SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved"))
 }

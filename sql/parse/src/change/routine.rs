@@ -10,7 +10,7 @@ use crate::relation::plainly;
 use crate::types::{NamedType, resolve_or_name};
 use crate::{Name, Reset, Set, VARIADIC};
 
-/// Which kinds of them a statement is about.
+/// The kind of routine that a statement names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoutineKind {
     /// FUNCTION.
@@ -19,7 +19,7 @@ pub enum RoutineKind {
     Procedure,
     /// AGGREGATE.
     Aggregate,
-    /// ROUTINE: any of them.
+    /// ROUTINE: any kind.
     Any,
 }
 
@@ -30,45 +30,45 @@ pub struct CreateRoutine {
     pub replace: bool,
     /// A procedure.
     pub is_procedure: bool,
-    /// Its name.
+    /// The routine name.
     pub name: Name,
-    /// What it takes, and what it gives by names.
+    /// Input and output parameters.
     pub parameters: Vec<ParameterSpec>,
-    /// RETURNS, and whether any number of them; none if the parameters say it.
+    /// The RETURNS type and its SETOF flag. `None` if output parameters define the result.
     pub returns: Option<(TypeSpec, bool)>,
     /// LANGUAGE, in lower case.
     pub language: Option<String>,
-    /// How it runs.
+    /// The routine's attributes.
     pub options: RoutineOptions,
-    /// Its statements.
+    /// The routine's body.
     pub body: Option<RoutineBody>,
 }
 
-/// A type as it is written.
+/// A type reference.
 #[derive(Clone, Debug)]
 pub struct TypeSpec {
-    /// The type, if it is PostgreSQL's.
+    /// The type, if it is built in.
     pub ty: SqlType,
-    /// Or its name.
+    /// The type's name, if it is user-defined.
     pub named: Option<NamedType>,
-    /// Or `table.column%TYPE`: the table and the column.
+    /// The table and column of `table.column%TYPE`.
     pub of_column: Option<Box<(Name, String)>>,
 }
 
 /// A parameter.
 #[derive(Clone, Debug)]
 pub struct ParameterSpec {
-    /// Its name, or nothing.
+    /// The parameter name. Empty if unnamed.
     pub name: String,
-    /// Which way its values go.
+    /// The parameter mode.
     pub way: Way,
-    /// Its type.
+    /// The parameter type.
     pub ty: TypeSpec,
-    /// DEFAULT, as text that parses again.
+    /// The DEFAULT expression as SQL text.
     pub default: Option<String>,
 }
 
-/// Which way the values of a parameter go.
+/// A parameter mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the word of the same name")]
 pub enum Way {
@@ -79,14 +79,15 @@ pub enum Way {
     Table,
 }
 
-/// What is said of how a function runs. What is not said is none.
+/// Routine attributes. Unspecified ones are `None` or absent.
 #[derive(Clone, Debug, Default)]
 pub struct RoutineOptions {
     /// IMMUTABLE, STABLE or VOLATILE, in capitals.
     pub volatility: Option<&'static str>,
     /// STRICT, or CALLED ON NULL INPUT.
     pub strict: Option<bool>,
-    /// SECURITY, LEAKPROOF, PARALLEL, COST and ROWS, with what a definition has of each: nothing if it is as it is anyway.
+    /// SECURITY, LEAKPROOF, PARALLEL, COST and ROWS: each keyword with its clause text, or `None`
+    /// for the default.
     pub others: Vec<(String, Option<String>)>,
     /// The SET and RESET clauses, in order.
     pub settings: Vec<SettingClause>,
@@ -103,7 +104,7 @@ pub enum SettingClause {
     Reset(Reset),
 }
 
-/// How the statements of a function are written.
+/// The body of a routine.
 #[derive(Clone, Debug)]
 pub enum RoutineBody {
     /// AS.
@@ -114,30 +115,30 @@ pub enum RoutineBody {
     Return(String),
 }
 
-/// A function as statements name it that exists.
+/// A reference to an existing routine.
 #[derive(Clone, Debug)]
 pub struct RoutineName {
-    /// Its name.
+    /// The routine name.
     pub name: Name,
-    /// Its parameters, if they are said.
+    /// The parameter list, if given.
     pub parameters: Option<Vec<ParameterSpec>>,
 }
 
-/// ALTER FUNCTION and its like.
+/// ALTER FUNCTION, PROCEDURE, AGGREGATE or ROUTINE.
 #[derive(Clone, Debug)]
 pub struct AlterRoutine {
-    /// Which kinds.
+    /// The kind of routine.
     pub kind: RoutineKind,
-    /// Which.
+    /// The routine to alter.
     pub name: RoutineName,
-    /// What is changed.
+    /// The change to apply.
     pub action: AlterRoutineAction,
 }
 
-/// What ALTER FUNCTION changes.
+/// An action of ALTER FUNCTION.
 #[derive(Clone, Debug)]
 pub enum AlterRoutineAction {
-    /// How it runs.
+    /// Changes attributes.
     Options(RoutineOptions),
     /// RENAME TO.
     Rename(String),
@@ -147,12 +148,12 @@ pub enum AlterRoutineAction {
     Owner(RoleSpec),
 }
 
-/// DROP FUNCTION and its like.
+/// DROP FUNCTION, PROCEDURE, AGGREGATE or ROUTINE.
 #[derive(Clone, Debug)]
 pub struct DropRoutine {
-    /// Which kinds.
+    /// The kind of routine.
     pub kind: RoutineKind,
-    /// Which.
+    /// The routines to drop.
     pub names: Vec<RoutineName>,
     /// IF EXISTS.
     pub if_exists: bool,
@@ -174,7 +175,7 @@ fn redundant() -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")
 }
 
-/// A type that takes all the tokens.
+/// Parses all of `tokens` as a type.
 pub(super) fn type_of(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResult<TypeSpec> {
     if tokens.iter().any(|token| token.token == Token::Mod) {
         let mut own = Cursor { tokens, index: 0, ..*cursor };
@@ -191,7 +192,7 @@ pub(super) fn type_of(cursor: &Cursor<'_>, tokens: &[TokenWithSpan]) -> SqlResul
     Ok(TypeSpec { ty, named, of_column: None })
 }
 
-/// The tokens up to a comma or the end of what is in parentheses.
+/// Consumes tokens up to the next top-level comma or closing parenthesis.
 pub(super) fn item<'a>(cursor: &mut Cursor<'a>) -> &'a [TokenWithSpan] {
     let (start, mut depth) = (cursor.index, 0);
     while let Some(token) = cursor.peek() {
@@ -216,10 +217,10 @@ fn way(cursor: &mut Cursor<'_>) -> Option<Way> {
     }
 }
 
-/// Takes VARIADIC as it is where an argument of a call begins ([`VARIADIC`]), and so here.
+/// Consumes the [`VARIADIC`] marker. The token rewrite for calls also affects parameter lists.
 fn eat_patched(cursor: &mut Cursor<'_>) -> bool {
     let is_patched = matches!(cursor.peek(), Some(Token::Word(word)) if word.quote_style.is_none() && word.value == VARIADIC);
-    // An arrow stands behind it.
+    // The marker is followed by `=>`.
     cursor.index += if is_patched { 2 } else { 0 };
     is_patched
 }
@@ -243,7 +244,7 @@ fn parameter(cursor: &mut Cursor<'_>) -> SqlResult<ParameterSpec> {
     let (name, said, ty) = match type_of(&own, own.rest()) {
         Ok(ty) => (String::new(), said, ty),
         Err(error) if own.rest().len() < 2 => return Err(error),
-        // Its name comes first.
+        // Not a bare type, so the first token is the parameter name.
         Err(_) => {
             let name = own.ident()?;
             let said = said.or_else(|| way(&mut own));
@@ -262,7 +263,7 @@ fn parameter(cursor: &mut Cursor<'_>) -> SqlResult<ParameterSpec> {
 
 pub(super) fn parameters(cursor: &mut Cursor<'_>) -> SqlResult<Vec<ParameterSpec>> {
     cursor.expect_token(&Token::LParen)?;
-    // Of an aggregate without arguments a star stands there.
+    // An aggregate without arguments uses `(*)`.
     cursor.eat_token(&Token::Mul);
     if cursor.eat_token(&Token::RParen) {
         return Ok(Vec::new());
@@ -279,7 +280,7 @@ pub(super) fn name(cursor: &mut Cursor<'_>) -> SqlResult<RoutineName> {
     Ok(RoutineName { name, parameters })
 }
 
-/// Words that an option begins with, and so end a type before them.
+/// Keywords that start an option and therefore end the return type.
 const OPTIONS: [&str; 20] = [
     "language",
     "transform",
@@ -353,7 +354,7 @@ fn set_clause(cursor: &mut Cursor<'_>) -> SqlResult<SettingClause> {
     Set::parse(cursor, "set")?.filter(|set| !set.local).map(SettingClause::Set).ok_or(error)
 }
 
-/// One option of how a function runs; false if something else is next.
+/// Parses one routine attribute. Returns false if none is next.
 fn option(cursor: &mut Cursor<'_>, options: &mut RoutineOptions) -> SqlResult<bool> {
     let volatilities = [("immutable", "IMMUTABLE"), ("stable", "STABLE"), ("volatile", "VOLATILE")];
     if let Some((_, word)) = volatilities.into_iter().find(|(word, _)| cursor.eat(word)) {
@@ -418,7 +419,7 @@ fn option(cursor: &mut Cursor<'_>, options: &mut RoutineOptions) -> SqlResult<bo
     Ok(true)
 }
 
-/// The text from the next token to the one before the last `without`.
+/// Consumes the remaining tokens and returns their text, omitting the last `without` tokens.
 fn rest_of(cursor: &mut Cursor<'_>, without: usize) -> SqlResult<String> {
     let rest = cursor.rest();
     let text = match &rest[..rest.len().saturating_sub(without)] {
@@ -526,7 +527,7 @@ impl DropRoutine {
     }
 }
 
-/// A function, after its word, for other statements that name one.
+/// Parses a routine kind and reference, for statements such as GRANT and COMMENT.
 pub(super) fn named(cursor: &mut Cursor<'_>) -> SqlResult<Option<(RoutineKind, RoutineName)>> {
     match kind(cursor) {
         Some(kind) => Ok(Some((kind, name(cursor)?))),

@@ -11,13 +11,13 @@ use crate::cursor::Cursor;
 /// CREATE SCHEMA.
 #[derive(Clone, Debug)]
 pub struct CreateSchema {
-    /// Its name; none is the user's.
+    /// The schema name. `None` means the user's name.
     pub name: Option<String>,
     /// AUTHORIZATION.
     pub owner: Option<RoleSpec>,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// What is created in it at once.
+    /// The nested CREATE statements.
     pub elements: Vec<Change>,
 }
 
@@ -53,7 +53,7 @@ impl CreateSchema {
     }
 }
 
-/// One of the statements that CREATE SCHEMA ends with: to the next CREATE outside of parentheses.
+/// Parses one schema element, up to the next top-level CREATE.
 fn element(cursor: &mut Cursor<'_>) -> SqlResult<Change> {
     let (from, mut depth) = (cursor.index, 0usize);
     if !cursor.is("create") {
@@ -98,7 +98,7 @@ impl DropSchema {
     }
 }
 
-/// What ALTER SCHEMA does.
+/// An action of ALTER SCHEMA.
 #[derive(Clone, Debug)]
 pub enum AlterSchemaAction {
     /// RENAME TO.
@@ -110,9 +110,9 @@ pub enum AlterSchemaAction {
 /// ALTER SCHEMA.
 #[derive(Clone, Debug)]
 pub struct AlterSchema {
-    /// Its name.
+    /// The schema name.
     pub name: String,
-    /// What is done.
+    /// The change to apply.
     pub action: AlterSchemaAction,
 }
 

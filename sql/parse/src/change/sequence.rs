@@ -10,20 +10,20 @@ use super::role::RoleSpec;
 use crate::Name;
 use crate::cursor::Cursor;
 
-/// Something that is said of a sequence.
+/// A sequence option.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SequenceOption {
     /// AS.
     As(SqlType),
     /// INCREMENT BY.
     Increment(i64),
-    /// MINVALUE; NO MINVALUE is the least that its type and direction allow.
+    /// MINVALUE. `None` is NO MINVALUE, the default for the type and direction.
     Min(Option<i64>),
-    /// MAXVALUE, likewise.
+    /// MAXVALUE. `None` is NO MAXVALUE.
     Max(Option<i64>),
     /// START WITH.
     Start(i64),
-    /// RESTART; without a value, at the start.
+    /// RESTART. `None` restarts at the start value.
     Restart(Option<i64>),
     /// CACHE.
     Cache(i64),
@@ -31,11 +31,11 @@ pub enum SequenceOption {
     Cycle(bool),
     /// OWNED BY.
     Owned(OwnedBy),
-    /// SEQUENCE NAME, of an identity column's.
+    /// SEQUENCE NAME, for an identity column.
     Named(Name),
 }
 
-/// What OWNED BY says.
+/// The target of OWNED BY.
 #[derive(Clone, Debug, PartialEq)]
 pub enum OwnedBy {
     /// NONE.
@@ -44,43 +44,43 @@ pub enum OwnedBy {
     Column {
         /// The table.
         table: Name,
-        /// Its column.
+        /// The column name.
         column: String,
     },
-    /// A name alone, which is none of a column.
+    /// An unqualified name, which cannot identify a column.
     Unclear,
 }
 
 /// CREATE SEQUENCE.
 #[derive(Clone, Debug)]
 pub struct CreateSequence {
-    /// Its name.
+    /// The sequence name.
     pub name: Name,
-    /// How long it is to last.
+    /// The sequence's persistence.
     pub lasting: Lasting,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// What is said of it.
+    /// The options.
     pub options: Vec<SequenceOption>,
 }
 
 /// ALTER SEQUENCE.
 #[derive(Clone, Debug)]
 pub struct AlterSequence {
-    /// Which.
+    /// The sequence name.
     pub name: Name,
     /// IF EXISTS.
     pub if_exists: bool,
-    /// What is changed.
+    /// The change to apply.
     pub action: AlterSequenceAction,
 }
 
-/// What ALTER SEQUENCE changes.
+/// An action of ALTER SEQUENCE.
 #[derive(Clone, Debug)]
 pub enum AlterSequenceAction {
     /// SET LOGGED, or SET UNLOGGED.
     SetLogged(bool),
-    /// What it is, or where it stands.
+    /// Changes options or restarts the sequence.
     Options(Vec<SequenceOption>),
     /// RENAME TO.
     Rename(String),
@@ -143,7 +143,7 @@ impl DropSequence {
     }
 }
 
-/// Options up to something else. 42601 if one is there twice.
+/// Parses consecutive options. Fails with 42601 on a duplicate.
 pub(super) fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<SequenceOption>> {
     let mut found: Vec<SequenceOption> = Vec::new();
     loop {
@@ -158,7 +158,7 @@ pub(super) fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<SequenceOption>>
     }
 }
 
-/// The option that comes next, if one does.
+/// Parses the next option, if any.
 pub(super) fn option(cursor: &mut Cursor<'_>) -> SqlResult<Option<SequenceOption>> {
     Ok(Some(if cursor.eat("as") {
         SequenceOption::As(type_name(cursor)?)
@@ -210,14 +210,14 @@ fn owned_by(cursor: &mut Cursor<'_>) -> SqlResult<OwnedBy> {
     Ok(OwnedBy::Column { table: Name { database: parts.pop(), schema, name, position }, column })
 }
 
-/// The name of a type: one word, which those that a sequence may have are.
+/// Parses a one-word type name, which covers all valid sequence types.
 fn type_name(cursor: &mut Cursor<'_>) -> SqlResult<SqlType> {
     let position = cursor.position();
     let name = cursor.ident()?;
     crate::parse_type(&name).map_err(|error| SqlError { position, ..error })
 }
 
-/// A number that fits in a bigint: 22P02 and 22003 as when such a text is read.
+/// Parses a bigint. Fails with 22P02 or 22003, like bigint text input.
 fn integer(cursor: &mut Cursor<'_>) -> SqlResult<i64> {
     let Some(text) = cursor.number() else { return Err(cursor.error()) };
     text.parse().map_err(|_| {

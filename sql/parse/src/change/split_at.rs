@@ -14,7 +14,7 @@ use crate::{Expression, Name};
 pub struct SplitAt {
     /// The table, or the index.
     pub name: Name,
-    /// It is an index.
+    /// True for ALTER INDEX.
     pub of_index: bool,
     /// Values of the first key columns, for each new boundary.
     pub rows: Vec<Vec<Expression>>,

@@ -9,11 +9,11 @@ use crate::cursor::Cursor;
 /// `ALTER ROLE { role | ALL } [IN DATABASE name]` with SET or RESET.
 #[derive(Clone, Debug)]
 pub struct AlterRoleSettings {
-    /// None is ALL.
+    /// The role, or `None` for ALL.
     pub role: Option<RoleSpec>,
     /// IN DATABASE.
     pub database: Option<String>,
-    /// What is set or reset.
+    /// The SET or RESET clause.
     pub clause: SettingClause,
 }
 
@@ -37,7 +37,7 @@ impl AlterRoleSettings {
 pub struct AlterDatabaseSettings {
     /// The database.
     pub name: String,
-    /// What is set or reset.
+    /// The SET or RESET clause.
     pub clause: SettingClause,
 }
 

@@ -15,7 +15,7 @@ pub struct CreateTrigger {
     pub replace: bool,
     /// CONSTRAINT.
     pub is_constraint: bool,
-    /// Its name.
+    /// The trigger name.
     pub name: String,
     /// BEFORE, AFTER or INSTEAD OF, in capitals.
     pub timing: &'static str,
@@ -27,26 +27,26 @@ pub struct CreateTrigger {
     pub table: Name,
     /// FROM.
     pub about: Option<Name>,
-    /// DEFERRABLE, and what it is at first.
+    /// The initial mode, if DEFERRABLE.
     pub deferrable: Option<DeferrableInitial>,
     /// REFERENCING: whether NEW, whether TABLE, and the name.
     pub referencing: Vec<(bool, bool, String)>,
     /// FOR EACH ROW.
     pub is_row: bool,
-    /// WHEN, as text that parses again.
+    /// The WHEN condition as SQL text.
     pub condition: Option<String>,
-    /// What is called.
+    /// The trigger function.
     pub function: Name,
-    /// What that is given.
+    /// The function's arguments.
     pub arguments: Vec<String>,
 }
 
 /// DROP TRIGGER.
 #[derive(Clone, Debug)]
 pub struct DropTrigger {
-    /// Its name.
+    /// The trigger name.
     pub name: String,
-    /// Its table.
+    /// The trigger's table.
     pub table: Name,
     /// IF EXISTS.
     pub if_exists: bool,
@@ -57,18 +57,18 @@ pub struct DropTrigger {
 /// ALTER TRIGGER … RENAME TO.
 #[derive(Clone, Debug)]
 pub struct AlterTrigger {
-    /// Its name.
+    /// The trigger name.
     pub name: String,
-    /// Its table.
+    /// The trigger's table.
     pub table: Name,
     /// The new name.
     pub to: String,
 }
 
-/// Which triggers ALTER TABLE is about.
+/// The target of ENABLE TRIGGER or DISABLE TRIGGER.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Triggers {
-    /// One.
+    /// One trigger, by name.
     Named(String),
     /// USER: all triggers.
     User,

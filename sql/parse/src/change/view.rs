@@ -1,4 +1,4 @@
-//! Views, and tables that are made of a query: CREATE VIEW, DROP VIEW, CREATE TABLE AS, SELECT INTO, REFRESH.
+//! CREATE VIEW, DROP VIEW, CREATE TABLE AS, SELECT INTO and REFRESH MATERIALIZED VIEW.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -12,21 +12,21 @@ use crate::{Name, Parsed, Statement};
 /// CREATE VIEW, CREATE MATERIALIZED VIEW.
 #[derive(Clone, Debug)]
 pub struct CreateView {
-    /// Its name.
+    /// The view name.
     pub name: Name,
-    /// How long it is to last.
+    /// The view's persistence.
     pub lasting: Lasting,
     /// OR REPLACE.
     pub or_replace: bool,
-    /// IF NOT EXISTS, of a materialized one.
+    /// IF NOT EXISTS, for materialized views only.
     pub if_not_exists: bool,
-    /// It keeps its rows.
+    /// MATERIALIZED.
     pub materialized: bool,
-    /// Its rows are made at once: not WITH NO DATA.
+    /// False for WITH NO DATA.
     pub with_data: bool,
-    /// Names of its first columns.
+    /// Names for the leading columns.
     pub columns: Vec<String>,
-    /// Its query.
+    /// The defining query.
     pub query: Box<Parsed>,
     /// WITH CHECK OPTION.
     pub check: Option<ViewCheck>,
@@ -34,15 +34,15 @@ pub struct CreateView {
     pub options: Switches,
 }
 
-/// Options of a view that are on or off, by their names.
+/// Boolean view options, by name.
 pub type Switches = Vec<(String, bool)>;
 
-/// What WITH CHECK OPTION says.
+/// The level of WITH CHECK OPTION.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ViewCheck {
     /// LOCAL.
     Local,
-    /// CASCADED, or nothing.
+    /// CASCADED, the default.
     Cascaded,
 }
 
@@ -98,15 +98,15 @@ impl CreateView {
 /// CREATE TABLE AS, and SELECT INTO.
 #[derive(Clone, Debug)]
 pub struct CreateTableAs {
-    /// Its name.
+    /// The table name.
     pub name: Name,
-    /// How long it is to last.
+    /// The table's persistence.
     pub lasting: Lasting,
     /// IF NOT EXISTS.
     pub if_not_exists: bool,
-    /// It has the query's rows: not WITH NO DATA.
+    /// False for WITH NO DATA.
     pub with_data: bool,
-    /// Names of its first columns.
+    /// Names for the leading columns.
     pub columns: Vec<String>,
     /// The query, or EXECUTE.
     pub query: Box<Parsed>,
@@ -135,7 +135,7 @@ impl CreateTableAs {
         Ok(Some(CreateTableAs { name, lasting, if_not_exists, with_data, columns, query }))
     }
 
-    /// SELECT … INTO; none if the query goes nowhere.
+    /// Parses SELECT … INTO. Returns `None` if the query has no INTO clause.
     pub(crate) fn select_into(cursor: &Cursor<'_>) -> SqlResult<Option<Self>> {
         let mut depth = 0;
         let into = cursor.tokens.iter().enumerate().position(|(at, token)| {
@@ -173,7 +173,7 @@ impl CreateTableAs {
     }
 }
 
-/// EXECUTE, with what may stand behind it.
+/// Parses EXECUTE and an optional WITH DATA or WITH NO DATA.
 fn execute_with_tail(cursor: &mut Cursor<'_>) -> SqlResult<(Box<Parsed>, Option<&'static str>)> {
     let (tokens, tail) = without_tail(cursor, &DATA);
     let statement = query::execute(&mut Cursor { tokens, ..*cursor })?;
@@ -185,9 +185,9 @@ fn execute_with_tail(cursor: &mut Cursor<'_>) -> SqlResult<(Box<Parsed>, Option<
 /// DROP VIEW, DROP MATERIALIZED VIEW.
 #[derive(Clone, Debug)]
 pub struct DropView {
-    /// Which.
+    /// The views to drop.
     pub drop: Drop,
-    /// Those that keep their rows.
+    /// MATERIALIZED.
     pub materialized: bool,
 }
 
@@ -204,9 +204,9 @@ impl DropView {
 /// REFRESH MATERIALIZED VIEW.
 #[derive(Clone, Debug)]
 pub struct Refresh {
-    /// Which.
+    /// The view name.
     pub name: Name,
-    /// Its rows are made anew: not WITH NO DATA.
+    /// False for WITH NO DATA.
     pub with_data: bool,
 }
 
@@ -221,7 +221,7 @@ impl Refresh {
     }
 }
 
-/// `(a, b)`, if next.
+/// Parses an optional column list.
 fn columns(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
     if !cursor.eat_token(&Token::LParen) {
         return Ok(Vec::new());
@@ -231,8 +231,8 @@ fn columns(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
     Ok(columns)
 }
 
-/// `USING method`, `WITH (…)`, `TABLESPACE name`: only of a view there is something that matters. Gives the options with
-/// their values.
+/// Parses `USING method`, `WITH (…)` and `TABLESPACE name`. Returns the WITH options, which only
+/// views use.
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
     let mut said = Vec::new();
     if cursor.eat("using") {
@@ -247,7 +247,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
     Ok(said)
 }
 
-/// `(name = value, name)`: a name alone is true.
+/// Parses `(name = value, name)`. A name without a value means true.
 pub(super) fn option_list(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, String)>> {
     cursor.expect_token(&Token::LParen)?;
     let said = cursor.list(|cursor| {
@@ -268,7 +268,7 @@ pub(super) fn option_list(cursor: &mut Cursor<'_>) -> SqlResult<Vec<(String, Str
     Ok(said)
 }
 
-/// What options say of a view: its check, and its switches. 22023 for one that views have not.
+/// Returns a view's check option and boolean options. Fails with 22023 on an unknown option.
 pub fn view_options(said: &[(String, String)]) -> SqlResult<(Option<ViewCheck>, Switches)> {
     Ok((check_option(said)?, switches(said)?))
 }
@@ -289,7 +289,7 @@ fn check_option(said: &[(String, String)]) -> SqlResult<Option<ViewCheck>> {
     }
 }
 
-/// A view's options that are switches; 22023 for what is none of its options.
+/// Returns a view's boolean options. Fails with 22023 on an unknown option.
 fn switches(said: &[(String, String)]) -> SqlResult<Switches> {
     let mut switches = Vec::new();
     for (name, value) in said.iter().filter(|(name, _)| name != "check_option") {
@@ -310,7 +310,7 @@ fn switches(said: &[(String, String)]) -> SqlResult<Switches> {
     Ok(switches)
 }
 
-/// The query that a recursive view stands for.
+/// Rewrites a recursive view's query as WITH RECURSIVE.
 fn recursive(name: &str, columns: &[String], query: &str) -> SqlResult<Box<Parsed>> {
     let quote = |name: &String| format!("\"{}\"", name.replace('"', "\"\""));
     let (name, columns) =
@@ -321,7 +321,7 @@ fn recursive(name: &str, columns: &[String], query: &str) -> SqlResult<Box<Parse
     Ok(Box::new(Parsed { text, statement: Statement::Query(query), as_of: None, _held: None }))
 }
 
-/// The rest is a query, with words behind it that are not its own.
+/// Parses the remaining tokens as a query, followed by an optional DATA or CHECK OPTION clause.
 fn query_with_tail(
     cursor: &mut Cursor<'_>,
     has_data: bool,
@@ -336,10 +336,10 @@ fn query_with_tail(
     Ok((query, tail))
 }
 
-/// What stands behind a query whose rows are to be kept.
+/// Trailing clauses of CREATE TABLE AS and CREATE MATERIALIZED VIEW.
 const DATA: [&str; 2] = ["with no data", "with data"];
 
-/// The tokens, without the tail that they have.
+/// Splits one of the trailing clauses in `tails` off the tokens.
 fn without_tail<'t>(
     cursor: &Cursor<'t>,
     tails: &[&'static str],

@@ -1,4 +1,4 @@
-//! ALTER ... CONFIGURE ZONE: what is asked of the ranges of some keys.
+//! ALTER ... CONFIGURE ZONE, which sets zone configurations.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::memory::Pool;
@@ -11,21 +11,22 @@ use crate::source::Text;
 /// The provider of the security labels that carry zone configurations through a dump.
 pub const ZONE_PROVIDER: &str = "meridian_zone";
 
-/// Whose ranges are meant. What is inside goes by what is around it, as far as it says nothing itself.
+/// The object whose ranges a statement targets. An object inherits unset zone parameters from its
+/// parent.
 #[derive(Clone, Debug)]
 pub enum RangesOf {
-    /// All that there are.
+    /// All ranges (`RANGE default`).
     All,
-    /// A database's.
+    /// A database.
     Database(String),
-    /// A table's, with its indexes.
+    /// A table, including its indexes.
     Table(Name),
-    /// An index's.
+    /// An index.
     Index(Name),
 }
 
 impl RangesOf {
-    /// `RANGE default`, `DATABASE d`, `TABLE t` or `INDEX i`; none if it is something else.
+    /// Parses `RANGE default`, `DATABASE d`, `TABLE t` or `INDEX i`, if one is next.
     pub(crate) fn parse(cursor: &mut Cursor<'_>) -> SqlResult<Option<Self>> {
         let of = if cursor.eat("range default") {
             RangesOf::All
@@ -42,21 +43,21 @@ impl RangesOf {
     }
 }
 
-/// What a parameter is to be.
+/// The new value of a zone parameter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ZoneValue {
-    /// This, as it is written: a number, or the text of a string.
+    /// The text of a number or string literal.
     Is(String),
-    /// What is said around it.
+    /// COPY FROM PARENT.
     OfParent,
 }
 
 /// ALTER ... CONFIGURE ZONE.
 #[derive(Clone, Debug)]
 pub struct ConfigureZone {
-    /// Whose.
+    /// The target object.
     pub of: RangesOf,
-    /// Parameters by their names, in lower case; none is DISCARD: nothing is said any more.
+    /// The parameters, by lowercase name. `None` is DISCARD, which removes the configuration.
     pub parameters: Option<Vec<(String, ZoneValue)>>,
     /// True if the parameters replace the whole configuration.
     pub replaces: bool,

@@ -18,7 +18,7 @@ impl ShowCluster {
 /// SHOW JOBS, SHOW JOB.
 #[derive(Clone, Copy, Debug)]
 pub struct ShowJobs {
-    /// The id of the one that is asked for.
+    /// The job ID given to SHOW JOB.
     pub only: Option<u64>,
 }
 

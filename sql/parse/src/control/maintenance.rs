@@ -46,9 +46,9 @@ impl Analyze {
 /// REINDEX.
 #[derive(Clone, Debug)]
 pub struct Reindex {
-    /// An index or a table; otherwise all of a schema or of the database.
+    /// The index or table. `None` for a whole schema or database.
     pub name: Option<Name>,
-    /// It is an index.
+    /// True for REINDEX INDEX.
     pub index: bool,
 }
 
@@ -67,7 +67,7 @@ impl Reindex {
 /// CLUSTER.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// The table; none means all.
+    /// The table. Empty means all tables.
     pub tables: Vec<Name>,
 }
 
@@ -101,7 +101,7 @@ impl Checkpoint {
 /// LOCK TABLE.
 #[derive(Clone, Debug)]
 pub struct LockTable {
-    /// The tables, each with whether ONLY stands before it.
+    /// The tables, each with its ONLY flag.
     pub tables: Vec<(Name, bool)>,
     /// The mode.
     pub mode: TableLockMode,
@@ -155,7 +155,7 @@ impl LockTable {
     }
 }
 
-/// `( option [value], … )`, if next: the names of those that are on.
+/// Parses an optional `( option [value], … )` and returns the names of the enabled options.
 fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
     if !cursor.eat_token(&Token::LParen) {
         return Ok(Vec::new());
@@ -172,7 +172,7 @@ fn options(cursor: &mut Cursor<'_>) -> SqlResult<Vec<String>> {
     Ok(options.into_iter().filter(|(_, on)| *on).map(|(name, _)| name).collect())
 }
 
-/// Tables, possibly with columns, which mean nothing here.
+/// Parses a table list, ignoring any column lists.
 fn maintained(cursor: &mut Cursor<'_>) -> SqlResult<Vec<Name>> {
     if cursor.at_end() {
         return Ok(Vec::new());

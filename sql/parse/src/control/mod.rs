@@ -1,5 +1,5 @@
-//! Statements that only concern the session. Each is a struct with its `parse`, in the file of its family, and one line in
-//! the list below; what it does is a file of the session's, which goes by the same list.
+//! Session control statements. Each has a struct with a `parse` method and an entry in the list
+//! below. The session dispatches execution from the same list.
 
 mod cluster;
 mod maintenance;
@@ -24,8 +24,8 @@ pub use zone::*;
 
 use super::cursor::Cursor;
 
-/// Hands the list of statements that only concern the session to a macro: each with the first words that it may have. Of
-/// those that begin alike, the first that takes the text has it.
+/// Passes the list of control statements and their first keywords to a macro. Statements with the
+/// same keyword are tried in list order.
 #[macro_export]
 macro_rules! controls {
     ($with:ident) => {
@@ -67,12 +67,12 @@ macro_rules! controls {
 
 macro_rules! declare {
     ($($statement:ident: $($word:literal)|+;)*) => {
-        /// Statements that only concern the session: transactions, settings, prepared statements, maintenance.
+        /// A session control statement: transactions, settings, prepared statements or maintenance.
         #[derive(Clone, Debug)]
         #[allow(missing_docs, reason = "each is the statement of the same name")]
         pub enum Control { $($statement($statement)),* }
 
-        /// Parses one of these, after its first word; none if it is another.
+        /// Parses a statement after its first keyword. Returns `None` if it is not in the list.
         pub(crate) fn parse(cursor: &mut Cursor<'_>, word: &str) -> SqlResult<Option<Control>> {
             let start = cursor.index;
             $(

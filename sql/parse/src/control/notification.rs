@@ -15,7 +15,7 @@ impl Listen {
     }
 }
 
-/// UNLISTEN; none is all.
+/// UNLISTEN. `None` means all channels.
 #[derive(Clone, Debug)]
 pub struct Unlisten(pub Option<String>);
 

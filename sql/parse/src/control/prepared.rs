@@ -11,13 +11,13 @@ use crate::{Parsed, query};
 /// PREPARE.
 #[derive(Clone, Debug)]
 pub struct Prepare {
-    /// Its name.
+    /// The statement name.
     pub name: String,
-    /// Declared parameter types; those that users made by their names.
+    /// The declared parameter types, with names for user-defined types.
     pub types: Vec<(SqlType, Option<NamedType>)>,
     /// The statement.
     pub statement: Box<Parsed>,
-    /// This one, as it is written.
+    /// The source text of the whole PREPARE statement.
     pub text: String,
 }
 
@@ -40,7 +40,7 @@ impl Prepare {
     }
 }
 
-/// DEALLOCATE; none is all.
+/// DEALLOCATE. `None` means ALL.
 #[derive(Clone, Debug)]
 pub struct Deallocate(pub Option<String>);
 
@@ -51,7 +51,7 @@ impl Deallocate {
     }
 }
 
-/// CLOSE; none is all.
+/// CLOSE. `None` means ALL.
 #[derive(Clone, Debug)]
 pub struct Close(pub Option<String>);
 
@@ -61,7 +61,7 @@ impl Close {
     }
 }
 
-/// DISCARD, with what it forgets.
+/// DISCARD.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discard {
     /// ALL.
@@ -94,7 +94,7 @@ fn all_or_one(cursor: &mut Cursor<'_>) -> SqlResult<Option<String>> {
     if cursor.eat("all") { Ok(None) } else { cursor.ident().map(Some) }
 }
 
-/// A type name: up to the next comma or parenthesis that is not its own.
+/// Parses a type name, up to the next top-level comma or closing parenthesis.
 fn data_type(cursor: &mut Cursor<'_>) -> SqlResult<(SqlType, Option<NamedType>)> {
     let from = cursor.index;
     let mut depth = 0usize;

@@ -8,7 +8,7 @@ use crate::cursor::Cursor;
 /// SHOW RANGES.
 #[derive(Clone, Debug)]
 pub struct ShowRanges {
-    /// Whose; none: the database's.
+    /// The target object. `None` means the current database.
     pub of: Option<RangesOf>,
 }
 

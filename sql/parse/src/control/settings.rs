@@ -7,12 +7,12 @@ use sqlparser::tokenizer::Token;
 
 use crate::cursor::Cursor;
 
-/// What SET sets to.
+/// The value in a SET statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SetValue {
     /// DEFAULT.
     Default,
-    /// Values as text; a list is what was separated by commas.
+    /// The comma-separated values, as text.
     Values(Vec<String>),
 }
 
@@ -21,9 +21,9 @@ pub enum SetValue {
 pub struct Set {
     /// The setting, in lower case (`timezone`, `app.user`).
     pub name: String,
-    /// To what.
+    /// The new value.
     pub value: SetValue,
-    /// Until the transaction's end.
+    /// SET LOCAL: lasts until the transaction ends.
     pub local: bool,
 }
 
@@ -75,7 +75,7 @@ impl Show {
     }
 }
 
-/// RESET; none is RESET ALL.
+/// RESET. `None` means ALL.
 #[derive(Clone, Debug)]
 pub struct Reset(pub Option<String>);
 
@@ -86,7 +86,7 @@ impl Reset {
     }
 }
 
-/// A setting's name: `timezone`, `app.user`, or one of the names of several words.
+/// Parses a setting name, such as `timezone`, `app.user` or TIME ZONE.
 fn setting_name(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     if cursor.eat("time zone") {
         return Ok("timezone".into());
@@ -105,7 +105,7 @@ fn setting_name(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     Ok(name)
 }
 
-/// A value, as SET and options have them.
+/// Parses the value of a setting or option.
 pub(crate) fn set_value(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     // SET TIME ZONE INTERVAL '+00:00' HOUR TO MINUTE
     let interval = cursor.is("interval")
@@ -127,7 +127,7 @@ pub(crate) fn set_value(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     cursor.ident()
 }
 
-/// The time zone that an interval from UTC means.
+/// Converts an interval offset from UTC to a time zone name.
 fn zone_of_interval(cursor: &mut Cursor<'_>, text: &str) -> SqlResult<String> {
     let fields = if cursor.eat("hour to minute") {
         IntervalFields::HOUR | IntervalFields::MINUTE

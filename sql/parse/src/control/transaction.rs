@@ -1,4 +1,4 @@
-//! Transactions' beginnings, ends and savepoints.
+//! Transaction control and savepoints.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 use crate::cursor::Cursor;
 use crate::{AsOf, Name};
 
-/// Modes of a transaction; none is the session's default.
+/// Transaction modes. `None` selects the session's default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionModes {
     /// ISOLATION LEVEL.
@@ -35,11 +35,11 @@ pub enum IsolationLevel {
 /// BEGIN, START TRANSACTION.
 #[derive(Clone, Debug)]
 pub struct Begin {
-    /// How it runs.
+    /// The transaction modes.
     pub modes: TransactionModes,
     /// AS OF SYSTEM TIME.
     pub as_of: Option<Arc<AsOf>>,
-    /// It is spelled START TRANSACTION.
+    /// True for START TRANSACTION.
     pub is_start: bool,
 }
 
@@ -57,9 +57,9 @@ impl Begin {
 /// SET TRANSACTION, or with `session` SET SESSION CHARACTERISTICS AS TRANSACTION.
 #[derive(Clone, Debug)]
 pub struct SetTransaction {
-    /// For all transactions to come.
+    /// True to set the defaults for later transactions.
     pub session: bool,
-    /// What is set.
+    /// The modes to set.
     pub modes: TransactionModes,
     /// AS OF SYSTEM TIME.
     pub as_of: Option<Arc<AsOf>>,
@@ -95,7 +95,7 @@ impl SetSnapshot {
 /// SET CONSTRAINTS.
 #[derive(Clone, Debug)]
 pub struct SetConstraints {
-    /// Which; none is ALL.
+    /// The constraints. `None` means ALL.
     pub names: Option<Vec<Name>>,
     /// DEFERRED instead of IMMEDIATE.
     pub deferred: bool,
@@ -132,7 +132,7 @@ impl Commit {
     }
 }
 
-/// PREPARE TRANSACTION, with the name that the transaction is to have.
+/// PREPARE TRANSACTION, with the global transaction identifier.
 #[derive(Clone, Debug)]
 pub struct PrepareTransaction(pub String);
 
@@ -213,12 +213,12 @@ impl Release {
     }
 }
 
-/// What a transaction is called that outlives its session.
+/// Parses the global identifier of a prepared transaction.
 fn gid(cursor: &mut Cursor<'_>) -> SqlResult<String> {
     cursor.string().ok_or_else(|| cursor.error())
 }
 
-/// A word that means nothing.
+/// Skips an optional WORK or TRANSACTION.
 fn noise(cursor: &mut Cursor<'_>) {
     let _ = cursor.eat("work") || cursor.eat("transaction");
 }

@@ -8,7 +8,7 @@ use crate::cursor::Cursor;
 /// SHOW ZONE CONFIGURATION.
 #[derive(Clone, Debug)]
 pub struct ShowZone {
-    /// Whose; none: all that there are.
+    /// The target object. `None` shows all configurations.
     pub of: Option<RangesOf>,
 }
 

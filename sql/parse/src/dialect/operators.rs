@@ -1,16 +1,17 @@
-//! How operators group: PostgreSQL's precedence, read as its grammar means it.
+//! PostgreSQL's operator precedence and associativity.
 //!
-//! sqlparser asks [`precedence`] how tightly the next token binds, and calls [`prefix`] and [`infix`] to read it. Here
-//! every operand is read by [`operand`], because sqlparser's own loop differs in three points: a COLLATE belongs to
-//! what is before it before any prefix is looked at, nothing is without associativity, and BETWEEN's first bound may be
-//! any expression.
+//! sqlparser gets the next token's binding power from [`precedence`] and parses it through
+//! [`prefix`] and [`infix`]. All operands go through [`operand`], because sqlparser's loop differs
+//! from PostgreSQL in three ways: it binds COLLATE before considering prefix operators, it has no
+//! non-associative operators, and it allows any expression as BETWEEN's lower bound.
 //!
-//! Levels, from loose to tight: OR; AND; NOT; IS, ISNULL, NOTNULL; comparisons; BETWEEN, IN, LIKE, ILIKE, SIMILAR; all
-//! other operators, in front of an operand too; `+ -`; `* / %`; `^`; AT TIME ZONE; COLLATE; `-` and `+` in front of an
-//! operand; subscripts; `::`; dots. Those from IS to LIKE do not associate: `a < b < c` is an error at the second `<`.
-//! What ends with a parenthesis or a word (`IN (…)`, `= ANY (…)`, `IS NULL`) is complete, and may be followed by its like.
+//! Levels, from lowest to highest: OR; AND; NOT; IS, ISNULL, NOTNULL; comparisons; BETWEEN, IN,
+//! LIKE, ILIKE, SIMILAR; all other infix and prefix operators; `+ -`; `* / %`; `^`; AT TIME ZONE;
+//! COLLATE; unary `-` and `+`; subscripts; `::`; dots. The levels from IS to LIKE are
+//! non-associative: `a < b < c` fails at the second `<`. Forms that end in a parenthesis or keyword
+//! (`IN (…)`, `= ANY (…)`, `IS NULL`) may be followed by an operator of the same level.
 //!
-//! All pairs are recorded in `testdata/precedence.tsv`, and compared by the tests.
+//! The tests check all pairs against `testdata/precedence.tsv`.
 
 use sql_values::stack::grow_stack;
 use sqlparser::ast::{
@@ -42,20 +43,21 @@ const SIGN: u8 = 125;
 const CAST: u8 = 140;
 const PERIOD: u8 = 200;
 
-/// Which expressions may stand somewhere.
+/// The expressions allowed at a position in the grammar.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Any.
+    /// Any expression.
     Any,
-    /// Those without AND, OR, NOT, LIKE and so on, IN, BETWEEN, IS NULL, AT TIME ZONE and COLLATE outside of
-    /// parentheses: BETWEEN's first bound.
+    /// A restricted expression, as in BETWEEN's lower bound. AND, OR, NOT, pattern matching, IN,
+    /// BETWEEN, IS NULL, AT TIME ZONE and COLLATE need parentheses.
     Plain,
 }
 
-/// sqlparser's BETWEEN has no room for this word, so it stands in front of the first bound, as an operator would. None has such a name.
+/// sqlparser's BETWEEN has no SYMMETRIC flag, so it is stored as a prefix operator on the lower
+/// bound. No real operator has this name.
 const SYMMETRIC: &str = "SYMMETRIC";
 
-/// The first bound of a BETWEEN, if that is SYMMETRIC.
+/// Returns the unwrapped lower bound, if the BETWEEN is SYMMETRIC.
 pub fn symmetric(low: &Expr) -> Option<&Expr> {
     match low {
         Expr::Prefixed { prefix, value } if prefix.value == SYMMETRIC => Some(value),
@@ -63,7 +65,7 @@ pub fn symmetric(low: &Expr) -> Option<&Expr> {
     }
 }
 
-/// The levels that sqlparser asks for by name.
+/// Maps sqlparser's named precedences to levels.
 pub(crate) fn level(level: Precedence) -> u8 {
     match level {
         Precedence::Period => PERIOD,
@@ -73,7 +75,7 @@ pub(crate) fn level(level: Precedence) -> u8 {
         Precedence::PlusMinus => ADD,
         Precedence::Xor | Precedence::Ampersand | Precedence::Pipe | Precedence::PgOther => OTHER,
         Precedence::Caret => POWER,
-        // A subscript's bound ends at its colon, which is no operator.
+        // A colon ends a slice bound and is not an operator.
         Precedence::Colon => NONE,
         Precedence::Between | Precedence::Like => LIKE,
         Precedence::Eq => COMPARISON,
@@ -89,7 +91,7 @@ fn is_isnull(token: &Token) -> bool {
         if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("isnull"))
 }
 
-/// How tightly the next token binds what is before it; zero ends the expression.
+/// Returns the next token's binding power. Zero ends the expression.
 pub(crate) fn precedence(parser: &Parser<'_>, kind: Kind) -> u8 {
     let token = &parser.peek_token_ref().token;
     let next = |ahead: usize, keyword| is_word(&parser.peek_nth_token_ref(ahead).token, keyword);
@@ -142,7 +144,7 @@ pub(crate) fn precedence(parser: &Parser<'_>, kind: Kind) -> u8 {
     }
 }
 
-/// An operand: everything that binds tighter than `above`.
+/// Parses an operand, consuming operators that bind more tightly than `above`.
 fn operand(
     dialect: &Postgres,
     parser: &mut Parser<'_>,
@@ -184,7 +186,7 @@ pub(crate) fn rest(
     Ok(expr)
 }
 
-/// Reads an operator in front of its operand; none if there is no such operator here.
+/// Parses a prefix operator or special form. Returns `None` to defer to sqlparser.
 pub(crate) fn prefix(
     dialect: &Postgres,
     parser: &mut Parser<'_>,
@@ -283,7 +285,7 @@ fn not(dialect: &Postgres, parser: &mut Parser<'_>) -> Result<Expr, ParserError>
     })
 }
 
-/// Reads what follows a left operand: an operator with its right operand, or a test, a cast, a collation.
+/// Parses one infix or postfix operator, including IS tests, casts and COLLATE.
 fn infix(
     dialect: &Postgres,
     parser: &mut Parser<'_>,
@@ -367,7 +369,7 @@ fn position(dialect: &Postgres, parser: &mut Parser<'_>) -> Result<Expr, ParserE
     Ok(Expr::Position { expr, r#in })
 }
 
-/// What begins with a word that is no plain operator.
+/// Parses a keyword operator with special syntax, such as IS, IN or BETWEEN.
 fn form(
     dialect: &Postgres,
     parser: &mut Parser<'_>,
@@ -503,7 +505,7 @@ fn like(
     })
 }
 
-/// ANY, SOME or ALL with a parenthesis.
+/// Returns ANY, SOME or ALL if it is next and followed by a parenthesis.
 fn quantifier(parser: &Parser<'_>) -> Option<Keyword> {
     let token = &parser.peek_token_ref().token;
     [Keyword::ANY, Keyword::SOME, Keyword::ALL]
@@ -512,7 +514,7 @@ fn quantifier(parser: &Parser<'_>) -> Option<Keyword> {
         .filter(|_| parser.peek_nth_token_ref(1).token == Token::LParen)
 }
 
-/// `op ANY (…)`: the parenthesis ends it.
+/// Parses `op ANY (…)` or `op ALL (…)`, up to the closing parenthesis.
 fn quantified(
     parser: &mut Parser<'_>,
     left: Expr,
@@ -537,7 +539,7 @@ fn quantified(
     })
 }
 
-/// The parts of `OPERATOR(schema.name)`, after the word.
+/// Parses the name in `OPERATOR(schema.name)`, after the keyword.
 fn operator_name(parser: &mut Parser<'_>) -> Result<Vec<String>, ParserError> {
     parser.expect_token(&Token::LParen)?;
     let mut parts = Vec::new();
@@ -558,7 +560,7 @@ fn operator_name(parser: &mut Parser<'_>) -> Result<Vec<String>, ParserError> {
     }
 }
 
-/// True iff a token is an operator, by its characters.
+/// True for symbolic operator tokens.
 pub(crate) fn is_operator(token: &Token) -> bool {
     matches!(
         token,
@@ -578,7 +580,7 @@ pub(crate) fn is_operator(token: &Token) -> bool {
     )
 }
 
-/// After a right operand: what does not associate may not be followed by its like.
+/// Fails if a non-associative operator is followed by another of the same level.
 fn not_associative(parser: &mut Parser<'_>, level: u8, kind: Kind) -> Result<(), ParserError> {
     if (IS..=LIKE).contains(&level) && precedence(parser, kind) == level {
         return unexpected(parser);

@@ -1,14 +1,14 @@
-//! Whether a parenthesis holds a query or expressions. sqlparser looks at one token, which is not enough where a query, or the first
-//! of its parts, has parentheses of its own: `((SELECT 1) UNION (SELECT 2))`, but `((SELECT 1), 2)`.
+//! Distinguishes parenthesized queries from expressions. sqlparser's one-token lookahead cannot
+//! tell `((SELECT 1) UNION (SELECT 2))` from `((SELECT 1), 2)`.
 
 use sqlparser::ast::{Expr, Query};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
-/// What begins a query.
+/// Keywords that start a query.
 const BEGINS: [Keyword; 4] = [Keyword::SELECT, Keyword::VALUES, Keyword::WITH, Keyword::TABLE];
-/// What goes on with a query behind a parenthesis.
+/// Keywords that continue a query after a closing parenthesis.
 const GOES_ON: [Keyword; 8] = [
     Keyword::UNION,
     Keyword::INTERSECT,
@@ -25,14 +25,14 @@ pub(crate) fn is_word(token: &Token, keyword: Keyword) -> bool {
     matches!(token, Token::Word(word) if word.quote_style.is_none() && word.keyword == keyword)
 }
 
-/// True iff a query begins so many tokens ahead and reaches to the end of the parenthesis that is open there.
+/// True if a query starts `ahead` tokens from here and fills the enclosing parentheses.
 ///
-/// It looks as far as the parentheses that begin there, if a query is in them. How much that is in all has a bound in
-/// [`crate::bounds`].
+/// The lookahead extends to the end of the query's leading parentheses. [`crate::bounds`] limits
+/// its total cost.
 pub(super) fn follows(parser: &Parser<'_>, ahead: usize) -> bool {
     let is_one_of =
         |token: &Token, words: &[Keyword]| words.iter().any(|word| is_word(token, *word));
-    // There is nothing between tokens here.
+    // Whitespace tokens have been removed, so direct indexing works.
     let mut at = parser.get_current_index() + 1 + ahead;
     let mut own = 0;
     while parser.token_at(at).token == Token::LParen {
@@ -70,7 +70,7 @@ pub(super) fn read(parser: &mut Parser<'_>) -> Result<Box<Query>, ParserError> {
     Ok(query)
 }
 
-/// Reads a query as an operand, with its parentheses and whatever subscripts follow.
+/// Parses a parenthesized scalar subquery and any subscripts.
 pub(super) fn scalar(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
     parser.advance_token();
     let query = read(parser).map(Expr::Subquery)?;

@@ -49,7 +49,7 @@ impl Reader<'_> {
         Ok(Some(label))
     }
 
-    /// From DECLARE or BEGIN to END and its label.
+    /// Parses a block, from DECLARE or BEGIN through its end label.
     pub(super) fn block(&mut self, label: Option<String>) -> SqlResult<Block> {
         let mut declared = Vec::new();
         while self.eat("declare") {
@@ -75,7 +75,7 @@ impl Reader<'_> {
         Ok(Block { label, declared, steps, handlers, conflict: None })
     }
 
-    /// A condition by its name, or by SQLSTATE.
+    /// Parses a condition name or SQLSTATE.
     pub(super) fn condition(&mut self) -> SqlResult<String> {
         if self.eat("sqlstate") {
             return self.string().ok_or_else(|| self.error());

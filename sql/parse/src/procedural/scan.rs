@@ -1,4 +1,4 @@
-//! A function's text as words and signs, with the places of each.
+//! The PL/pgSQL lexer and token reader.
 
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sqlparser::dialect::PostgreSqlDialect;
@@ -6,10 +6,10 @@ use sqlparser::tokenizer::{Token, Tokenizer};
 
 use super::PathItem;
 
-/// What a piece is.
+/// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// A word, or a sign.
+    /// A word or symbol.
     Plain,
     /// A name in quotes.
     Quoted,
@@ -18,7 +18,7 @@ enum Kind {
     Number,
 }
 
-/// A word, a literal or a sign: from one byte to another.
+/// A token and its byte range.
 #[derive(Clone, Copy, Debug)]
 struct Piece {
     kind: Kind,
@@ -27,10 +27,10 @@ struct Piece {
     line: u32,
 }
 
-/// How deep statements may be within each other.
+/// Maximum statement nesting depth.
 const MAX_DEPTH: usize = 100;
 
-/// Where we are in a text.
+/// A cursor over the tokens of a function body.
 pub(super) struct Reader<'t> {
     text: &'t str,
     pieces: Vec<Piece>,
@@ -40,10 +40,10 @@ pub(super) struct Reader<'t> {
     pub(super) is_strict: bool,
 }
 
-/// Signs of two letters that are one piece.
+/// Two-character symbols that form one token.
 const PAIRS: [&str; 8] = [":=", "..", "<<", ">>", "::", "<=", ">=", "<>"];
 
-/// The end of what begins at a byte.
+/// Returns the kind and end offset of the token at byte `from`.
 fn end_of(text: &str, from: usize) -> (Kind, usize) {
     let rest = &text[from..];
     let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '$' || !c.is_ascii();
@@ -64,7 +64,7 @@ fn end_of(text: &str, from: usize) -> (Kind, usize) {
         '"' => (Kind::Quoted, until('"', false, from + 1)),
         'e' | 'E' if rest[1..].starts_with('\'') => (Kind::Text, until('\'', true, from + 2)),
         '$' => {
-            // `$1`, or the mark of a string.
+            // A parameter such as `$1`, or a dollar quote.
             let end = rest[1..].find(|c: char| !(c.is_alphanumeric() || c == '_'));
             let end = end.map_or(rest.len(), |end| end + 1);
             if !rest[end..].starts_with('$') {
@@ -102,7 +102,7 @@ fn string_value(literal: &str) -> Option<String> {
     }
 }
 
-/// The end of blanks and comments that begin at a byte.
+/// Skips whitespace and comments and returns the next byte offset.
 fn behind_blanks(text: &str, from: usize) -> usize {
     let mut at = from;
     loop {
@@ -156,12 +156,12 @@ impl<'t> Reader<'t> {
         self.pieces.get(self.at)
     }
 
-    /// The line of what is next.
+    /// Returns the next token's line number.
     pub(super) fn line(&self) -> u32 {
         self.peek().or(self.pieces.last()).map_or(1, |piece| piece.line)
     }
 
-    /// True iff the piece `ahead` of the next one is this word or sign.
+    /// True if the token `ahead` positions from here is this word or symbol.
     pub(super) fn is_at(&self, ahead: usize, word: &str) -> bool {
         self.pieces.get(self.at + ahead).is_some_and(|piece| {
             piece.kind == Kind::Plain && self.text[piece.from..piece.to].eq_ignore_ascii_case(word)
@@ -180,14 +180,14 @@ impl<'t> Reader<'t> {
     }
 
     pub(super) fn expect(&mut self, words: &str) -> SqlResult<()> {
-        // Word by word: the first that is not there is where it stands.
+        // Consume word by word, so that the error points at the first mismatch.
         match words.split(' ').all(|word| self.eat(word)) {
             true => Ok(()),
             false => Err(self.error()),
         }
     }
 
-    /// 42601 at what is next.
+    /// Returns a syntax error at the next token.
     pub(super) fn error(&self) -> SqlError {
         let text = match self.peek() {
             Some(piece) => {
@@ -233,7 +233,8 @@ impl<'t> Reader<'t> {
         Some(value + &self.deeper(|reader| Ok(reader.string())).ok()?.unwrap_or_default())
     }
 
-    /// The text up to one of these words outside of parentheses and CASE, or up to the semicolon; that is not taken.
+    /// Consumes and returns the text before the next semicolon or stop word outside parentheses and
+    /// CASE.
     pub(super) fn until(&mut self, stops: &[&str]) -> String {
         let (first, mut depth, mut cases) = (self.at, 0usize, 0usize);
         while let Some(piece) = self.peek() {
@@ -254,7 +255,7 @@ impl<'t> Reader<'t> {
         self.slice(first, self.at)
     }
 
-    /// The text of some pieces.
+    /// Returns the source text of a token range.
     fn slice(&self, first: usize, end: usize) -> String {
         match self.pieces.get(first..end) {
             Some([first, .., last]) => self.text[first.from..last.to].to_owned(),
@@ -263,7 +264,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// Expressions with commas between them, up to one of these words.
+    /// Reads comma-separated expressions up to a stop word.
     pub(super) fn list(&mut self, stops: &[&str]) -> Vec<String> {
         let mut stops = stops.to_vec();
         stops.push(",");
@@ -274,7 +275,7 @@ impl<'t> Reader<'t> {
         items
     }
 
-    /// The text up to the semicolon without `INTO targets`, and where its rows go.
+    /// Reads a SQL statement and splits off its INTO clause.
     pub(super) fn with_into(
         &mut self,
         stops: &[&str],
@@ -305,7 +306,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// A variable, or a part of one.
+    /// Reads an assignment target as text.
     pub(super) fn target(&mut self) -> SqlResult<String> {
         let first = self.at;
         self.path()?;
@@ -331,7 +332,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    /// `target :=`, if that is next: a name, its fields and places before the sign.
+    /// Consumes `target :=`, if it is next, and returns the target.
     pub(super) fn assigned(&mut self) -> Option<String> {
         let start = self.at;
         let found = self.target().ok();
@@ -342,7 +343,7 @@ impl<'t> Reader<'t> {
         None
     }
 
-    /// One level deeper, within bounds.
+    /// Runs `read` one nesting level deeper, enforcing `MAX_DEPTH`.
     pub(super) fn deeper<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> SqlResult<T>,

@@ -1,4 +1,4 @@
-//! Statements.
+//! Parses PL/pgSQL statements.
 
 use sql_values::error::SqlResult;
 
@@ -124,7 +124,7 @@ impl Reader<'_> {
         Ok(targets)
     }
 
-    /// Up to END LOOP and its label.
+    /// Parses a loop body through END LOOP and its label.
     fn body(&mut self, label: Option<String>) -> SqlResult<Vec<Step>> {
         let steps = self.steps()?;
         self.expect("end loop")?;
@@ -205,7 +205,7 @@ impl Reader<'_> {
         (label, when)
     }
 
-    /// A query, or EXECUTE with its text, up to one of these words.
+    /// Parses a query or EXECUTE, up to a stop word.
     fn rows(&mut self, stops: &[&str]) -> SqlResult<Rows> {
         if !self.eat("execute") {
             return Ok(Rows::Query(self.until(stops)));
@@ -232,7 +232,7 @@ impl Reader<'_> {
         }
     }
 
-    /// What stands in parentheses, if they are next.
+    /// Parses an optional parenthesized argument list.
     pub(super) fn arguments(&mut self) -> SqlResult<Vec<Argument>> {
         let mut args = Vec::new();
         if !self.eat("(") || self.eat(")") {

@@ -6,16 +6,16 @@ use super::{Node, types_of};
 use crate::show::Show;
 use crate::{AggregateCall, Expr, SortKey};
 
-/// Groups and their aggregates. Yields the group keys, then the aggregates; of several grouping sets also the number of the
-/// group's, from one.
+/// Yields the group keys, then the aggregates. With grouping sets, also yields the set's 1-based
+/// number.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Aggregate {
     /// Where rows come from.
     pub input: Box<Node>,
-    /// The keys; none makes one group of everything, even of nothing.
+    /// The group keys. Without keys there is one group, even for empty input.
     pub keys: Vec<Expr>,
-    /// Grouping sets: every row is in a group of each of them. The keys that a set has, by their places, in order; the others
-    /// are NULL. Without any, there is one of all keys.
+    /// Grouping sets, as sorted positions in `keys`. Each row joins one group per set, with the
+    /// other keys NULL. Empty means one set of all keys.
     pub sets: Vec<Vec<usize>>,
     /// The aggregates.
     pub aggregates: Vec<AggregateCall>,

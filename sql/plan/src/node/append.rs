@@ -1,4 +1,4 @@
-//! One input after the other.
+//! Concatenation of inputs.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use crate::IndexSpan;
 use crate::show::Show;
 use crate::span::span_exprs;
 
-/// The rows of all inputs, one after the other (UNION ALL; with Distinct above it, UNION; the partitions of a table).
+/// Concatenates its inputs. Used for UNION ALL, UNION (under a Distinct) and partitions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Append {
     /// The inputs; same types.
     pub inputs: Vec<Node>,
-    /// Which of them can have rows at all.
+    /// Run-time partition pruning.
     pub choice: Option<Choice>,
 }
 
-/// The inputs are partitions of a table: those that cannot have what is asked for are not read.
+/// Pruning data for an Append over partitions. Partitions that cannot match are skipped.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Choice {
     /// The table.
     pub table: Arc<TableDescriptor>,
     /// The place of each input among the table's partitions.
     pub places: Vec<usize>,
-    /// What is asked of the partition key, like the key of an index: one of these. Empty means anything.
+    /// Alternative constraints on the partition key, as index spans. Empty means unconstrained.
     pub spans: Vec<IndexSpan>,
 }
 
@@ -50,12 +50,12 @@ impl Choice {
 }
 
 impl Append {
-    /// All of its inputs.
+    /// Creates an Append without pruning.
     pub fn of(inputs: Vec<Node>) -> Append {
         Append { inputs, choice: None }
     }
 
-    /// A row at most comes of one of its inputs: the whole partition key is given.
+    /// Returns whether the whole partition key is fixed, so that at most one input is read.
     pub fn is_single(&self) -> bool {
         let Some(Choice { table, spans, .. }) = &self.choice else { return false };
         let parts = table.family.partitioning.as_ref().map_or(0, |by| by.key.len());

@@ -1,4 +1,4 @@
-//! A plan for each row.
+//! Correlated nested-loop join.
 
 use sql_values::types::SqlType;
 
@@ -6,17 +6,17 @@ use super::{Node, joined};
 use crate::show::Show;
 use crate::{Expr, JoinKind};
 
-/// For each row of the input, the rows of a plan that refers to it by [`Expr::Outer`]: the generic form of
-/// LATERAL and of every correlated subquery. Inner, Left, Semi and Anti only.
+/// Runs `inner` for each input row, which it reads through [`Expr::Outer`]. The general form of
+/// LATERAL and correlated subqueries. Inner, Left, Semi and Anti only.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Apply {
-    /// What happens to outer rows without inner ones.
+    /// The join type.
     pub kind: JoinKind,
     /// The outer rows.
     pub input: Box<Node>,
     /// The inner plan.
     pub inner: Box<Node>,
-    /// What must hold of a pair.
+    /// The join condition.
     pub condition: Option<Expr>,
 }
 

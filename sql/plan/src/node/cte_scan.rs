@@ -7,11 +7,11 @@ use crate::show::Show;
 /// The rows of `Plan::ctes[index]`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CteScan {
-    /// Which one.
+    /// The position in `Plan::ctes`.
     pub index: usize,
     /// The types of the slots.
     pub types: Vec<SqlType>,
-    /// MATERIALIZED or NOT MATERIALIZED, if the client said either.
+    /// MATERIALIZED or NOT MATERIALIZED, if specified.
     pub materialized: Option<bool>,
 }
 

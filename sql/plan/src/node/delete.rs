@@ -9,18 +9,18 @@ use super::{Node, returned};
 use crate::show::Show;
 use crate::{Expr, Leaves, Rules};
 
-/// Deletes the rows of the input: all columns of the table in its order (read under lock), then others.
+/// Deletes the input's rows, which start with all table columns in order, read under lock.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Delete {
     /// The table.
     pub table: Arc<TableDescriptor>,
     /// The rows.
     pub input: Box<Node>,
-    /// What happens when they go.
+    /// The triggers to fire.
     pub rules: Rules,
-    /// Other tables have the rows.
+    /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
-    /// What to yield, over the input's slots.
+    /// RETURNING expressions, over the input's slots.
     pub returning: Option<Vec<Expr>>,
 }
 

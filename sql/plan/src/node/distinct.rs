@@ -1,4 +1,4 @@
-//! Rows without repetitions.
+//! DISTINCT.
 
 use sql_values::types::SqlType;
 
@@ -6,7 +6,7 @@ use super::Node;
 use crate::Expr;
 use crate::show::Show;
 
-/// Rows without repetitions: of the first per equal key if keys are given (DISTINCT ON).
+/// Removes duplicates. With keys (DISTINCT ON), keeps the first row for each key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Distinct {
     /// Where rows come from.

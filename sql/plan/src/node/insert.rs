@@ -17,13 +17,13 @@ pub struct Insert {
     pub table: Arc<TableDescriptor>,
     /// One slot for every column of the table, in its order, defaults filled in.
     pub input: Box<Node>,
-    /// What the new rows are made to be.
+    /// Generated columns, constraints and triggers.
     pub rules: Rules,
-    /// Other tables have the rows.
+    /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
-    /// What to do about a conflict.
+    /// The ON CONFLICT clause.
     pub on_conflict: Option<OnConflict>,
-    /// What to yield.
+    /// RETURNING expressions.
     pub returning: Option<Vec<Expr>>,
 }
 

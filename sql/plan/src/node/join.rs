@@ -11,15 +11,15 @@ use crate::{Expr, JoinKind};
 /// A join of independent inputs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Join {
-    /// What happens to rows without a match.
+    /// The join type.
     pub kind: JoinKind,
     /// Left input.
     pub left: Box<Node>,
     /// Right input.
     pub right: Box<Node>,
-    /// Pairs of expressions that must be equal (left over the left's slots, right over the right's); hashable.
+    /// Hashable equijoin keys, each over its own side's slots.
     pub equal: Vec<(Expr, Expr)>,
-    /// What else must hold, over both.
+    /// The residual condition, over both sides.
     pub condition: Option<Expr>,
 }
 

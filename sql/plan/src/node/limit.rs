@@ -1,4 +1,4 @@
-//! The first rows.
+//! LIMIT and OFFSET.
 
 use std::fmt::Write;
 
@@ -8,16 +8,16 @@ use super::Node;
 use crate::show::Show;
 use crate::{Expr, SortKey};
 
-/// Some of the rows. The expressions are `bigint` without slots; NULL means no bound.
+/// Applies LIMIT and OFFSET. Both are `bigint` and read no slots; NULL means no bound.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Limit {
     /// Where rows come from.
     pub input: Box<Node>,
-    /// At most so many.
+    /// The maximum number of rows.
     pub limit: Option<Expr>,
-    /// After so many.
+    /// The number of rows to skip.
     pub offset: Option<Expr>,
-    /// WITH TIES: and the rows after them that this order does not tell from the last one.
+    /// WITH TIES: also yields the last row's peers under these keys.
     pub ties: Vec<SortKey>,
 }
 

@@ -1,4 +1,4 @@
-//! Rows that are locked when it is known which ones are wanted.
+//! Late row locking, after the rows have been selected.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use super::{Node, column_types};
 use crate::show::{Show, names};
 use crate::{Expr, RowLock};
 
-/// Rows of a stored table that were found without a lock: locked in their order, as far as they are wanted, and read
-/// again. Yields the given columns as they are under the lock.
+/// Locks and rereads rows found by an unlocked read, in input order and up to the limit. Yields
+/// `columns` as read under the lock.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LockRows {
     /// Finds the rows.
@@ -22,15 +22,15 @@ pub struct LockRows {
     pub key: Vec<Expr>,
     /// Columns to yield, as slots.
     pub columns: Vec<ColumnId>,
-    /// What the rows must still satisfy, over the yielded slots.
+    /// The condition to recheck, over the yielded slots.
     pub filter: Option<Expr>,
-    /// How they are locked. Rows that are left out do not count as wanted.
+    /// The lock mode. Skipped rows do not count toward the limit.
     pub lock: RowLock,
-    /// Wanted are so many rows at most, a `bigint` without slots; NULL means no bound.
+    /// The row limit, a `bigint` that reads no slots. NULL means no bound.
     pub limit: Option<Expr>,
-    /// And so many before them.
+    /// The OFFSET, added to the limit.
     pub offset: Option<Expr>,
-    /// The input gives the first so many, if there are more: when all of them are taken by others it is worth asking again.
+    /// The input stops after this many rows. If none can be locked, it is read again.
     pub first: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! Rows that are asked for again and again.
+//! Caching of repeatedly executed subplans.
 
 use sql_values::types::SqlType;
 
@@ -6,13 +6,13 @@ use super::Node;
 use crate::Expr;
 use crate::show::Show;
 
-/// The rows of its input, which is run once for each combination of the values that it takes from outside, as far as there is room to
-/// keep them. PostgreSQL's Materialize, and with values its Memoize.
+/// Caches its input's rows for each combination of outer values, as memory allows. Corresponds to
+/// PostgreSQL's Materialize and Memoize.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Materialize {
-    /// Gives the same rows in the same order whenever the values are the same, and does nothing else.
+    /// Must have no side effects and return the same rows in the same order for equal keys.
     pub input: Box<Node>,
-    /// All that it takes from outer rows, each an [`Expr::Outer`].
+    /// The cache key: every [`Expr::Outer`] that the input reads.
     pub by: Vec<Expr>,
 }
 

@@ -10,7 +10,7 @@ use super::Node;
 use crate::show::Show;
 use crate::{Expr, Leaves, Rules};
 
-/// Does with each row of the input what the first clause says that fits it.
+/// Applies the first matching WHEN clause to each input row.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Merge {
     /// The table.
@@ -19,31 +19,31 @@ pub struct Merge {
     pub input: Box<Node>,
     /// The clauses.
     pub clauses: Vec<MergeClause>,
-    /// What the table's new rows are made to be.
+    /// Generated columns, constraints and triggers.
     pub rules: Rules,
-    /// Other tables have the rows.
+    /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
 }
 
 /// WHEN [NOT] MATCHED.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergeClause {
-    /// For rows that the table has.
+    /// True for WHEN MATCHED.
     pub matched: bool,
-    /// What else must hold, over the input's slots.
+    /// The AND condition, over the input's slots.
     pub condition: Option<Expr>,
-    /// What is done.
+    /// The THEN action.
     pub action: MergeAction,
 }
 
-/// What a clause of MERGE does. Expressions are over the input's slots.
+/// The action of a MERGE clause. Expressions are over the input's slots.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MergeAction {
     /// New values by column position.
     Update(Vec<(usize, Expr)>),
     /// A value for every column.
     Insert(Vec<Expr>),
-    /// The row goes.
+    /// Deletes the row.
     Delete,
     /// DO NOTHING.
     Nothing,

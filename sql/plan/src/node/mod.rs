@@ -1,9 +1,8 @@
-//! What plans are made of. A node is one file: its fields, its inputs and expressions, what it yields, how EXPLAIN shows
-//! it; and one line in the list below. Its operator is a file of `sql-exec`.
+//! Plan nodes. Each has one file, with its fields, children, output types and EXPLAIN line, and one
+//! entry in the list below. Its operator is in `sql-exec`.
 
-/// What a node consists of, by shared and by unique reference: what is borrowed follows from what is walked through.
-/// `inputs` shows each input with the number of rows that it lies further in: an Apply's inner plan lies one further.
-/// `exprs` shows the expressions that are not its inputs'.
+/// Generates a node's shared and mutable visitors. `inputs` visits each input with its added
+/// correlation depth (1 for an Apply's inner plan). `exprs` visits the node's own expressions.
 macro_rules! shape {
     (
         $node:ident { $($field:ident),* }
@@ -78,7 +77,7 @@ pub use lock_sources::LockSource;
 pub use merge::{MergeAction, MergeClause};
 pub use table_function::SetCall;
 
-/// Makes the nodes of their list.
+/// Generates `Node` and its dispatch methods from a list of nodes.
 macro_rules! nodes {
     ($($file:ident::$node:ident)*) => {
         $(pub use $file::$node;)*
@@ -89,8 +88,7 @@ macro_rules! nodes {
         pub enum Node { $($node($node)),* }
 
         impl Node {
-            /// Calls `visit` with its inputs, and the number of rows that they lie further in: an Apply's inner plan
-            /// lies one further.
+            /// Visits each input with its added correlation depth (1 for an Apply's inner plan).
             pub fn inputs<'n>(&'n self, visit: &mut dyn FnMut(&'n Node, usize)) {
                 match self { $(Node::$node(node) => node.inputs(visit)),* }
             }
@@ -113,7 +111,7 @@ macro_rules! nodes {
                 match self { $(Node::$node(node) => node.types()),* }
             }
 
-            /// A line about it.
+            /// Returns the node's EXPLAIN line.
             pub(crate) fn head(&self, show: &Show) -> String {
                 match self { $(Node::$node(node) => node.head(show)),* }
             }
@@ -158,14 +156,14 @@ nodes! {
 }
 
 impl Node {
-    /// Its expressions, to change them (not those of its inputs).
+    /// Returns mutable references to the node's own expressions.
     pub fn exprs_mut(&mut self) -> Vec<&mut Expr> {
         let mut exprs = Vec::new();
         self.each_expr_mut(&mut |expr| exprs.push(expr));
         exprs
     }
 
-    /// Its inputs, to change them, with the number of rows that they lie further in.
+    /// Returns mutable references to the inputs, with their added correlation depths.
     pub fn inputs_mut(&mut self) -> Vec<(&mut Node, usize)> {
         let mut inputs = Vec::new();
         self.each_input_mut(&mut |input, further| inputs.push((input, further)));

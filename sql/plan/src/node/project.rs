@@ -1,4 +1,4 @@
-//! New slots from old.
+//! Projection.
 
 use sql_values::types::SqlType;
 
@@ -6,12 +6,12 @@ use super::{Node, types_of};
 use crate::Expr;
 use crate::show::Show;
 
-/// New slots from old.
+/// Computes output slots from input slots.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Project {
     /// Where rows come from.
     pub input: Box<Node>,
-    /// One expression a slot.
+    /// One expression per output slot.
     pub exprs: Vec<Expr>,
 }
 

@@ -5,16 +5,17 @@ use sql_values::types::SqlType;
 use super::Node;
 use crate::show::Show;
 
-/// The rows of a query, then those that come of them, then those that come of these, until a round brings nothing new.
+/// Yields `base`, then repeats `step` until an iteration adds no rows.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecursiveUnion {
-    /// Where the first rows come from.
+    /// The non-recursive term.
     pub base: Box<Node>,
-    /// What comes of the rows of the round before, which [`super::WorkTableScan`] reads. Same types.
+    /// The recursive term, with the same types. Reads the previous iteration through
+    /// [`super::WorkTableScan`].
     pub step: Box<Node>,
-    /// The number by which that knows them.
+    /// Identifies the work table.
     pub number: usize,
-    /// UNION: a row that was there before is not new.
+    /// True for UNION, which discards rows already seen.
     pub distinct: bool,
 }
 

@@ -8,14 +8,14 @@ use super::Node;
 use crate::Expr;
 use crate::show::Show;
 
-/// Each row with the same probability. The expressions are `double precision` without slots.
+/// Bernoulli sampling. The expressions are `double precision` and read no slots.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// Where rows come from: the same ones in the same order as long as a table does not change.
+    /// Yields the same rows in the same order while the table is unchanged.
     pub input: Box<Node>,
-    /// How many of a hundred.
+    /// The sampling percentage.
     pub percent: Expr,
-    /// REPEATABLE: with the same number the same rows.
+    /// The REPEATABLE seed.
     pub seed: Option<Expr>,
 }
 

@@ -16,19 +16,19 @@ use crate::{Expr, IndexSpan, RowLock};
 pub struct Scan {
     /// The table as bound.
     pub table: Arc<TableDescriptor>,
-    /// The index to read by. Another than the primary fetches the rows.
+    /// The index to scan. A secondary index scan fetches rows from the primary index.
     pub index: IndexId,
     /// The union of these is read, in index order. Empty means the whole index.
     pub spans: Vec<IndexSpan>,
     /// Columns to yield, as slots.
     pub columns: Vec<ColumnId>,
-    /// What the rows must satisfy, over the yielded slots.
+    /// The row filter, over the yielded slots.
     pub filter: Option<Expr>,
     /// Lock the rows (FOR UPDATE, and the rows that are about to be written).
     pub lock: Option<RowLock>,
-    /// A node above takes this lock on the rows that it keeps ([`super::LockRows`],
-    /// [`super::LockSources`]). With SKIP LOCKED, the commit does not depend on what the scan finds,
-    /// and rows that cannot be locked now are left out.
+    /// The lock that a parent node takes on the rows it keeps ([`super::LockRows`],
+    /// [`super::LockSources`]). With SKIP LOCKED, the commit does not depend on this read, and rows
+    /// that cannot be locked now are skipped.
     pub looks: Option<RowLock>,
     /// At most this many rows are wanted, if known.
     pub limit: Option<u64>,

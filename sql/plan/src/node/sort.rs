@@ -1,4 +1,4 @@
-//! Rows in order.
+//! Sorting.
 
 use std::fmt::Write;
 
@@ -8,14 +8,14 @@ use super::Node;
 use crate::show::Show;
 use crate::{Expr, SortKey};
 
-/// Rows in order. Stable.
+/// A stable sort.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sort {
     /// Where rows come from.
     pub input: Box<Node>,
     /// The order.
     pub keys: Vec<SortKey>,
-    /// Only the first so many are wanted, if known.
+    /// The row limit for a top-N sort, if known.
     pub limit: Option<Expr>,
 }
 

@@ -1,4 +1,4 @@
-//! Functions that give rows.
+//! Set-returning functions.
 
 use sql_catalog::function::Function;
 use sql_values::types::SqlType;
@@ -6,7 +6,7 @@ use sql_values::types::SqlType;
 use crate::Expr;
 use crate::show::Show;
 
-/// Rows of set-returning functions, side by side: the first row of each, the second, until all have ended.
+/// Zips the rows of set-returning functions until all are exhausted.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableFunction {
     /// The functions.
@@ -17,7 +17,7 @@ pub struct TableFunction {
     pub ordinality: bool,
 }
 
-/// A call of a function that gives rows. One that gives a single value gives one row.
+/// A call used as a row source. A scalar function yields one row.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SetCall {
     /// The function.

@@ -14,15 +14,15 @@ use crate::{Expr, Leaves, Rules};
 pub struct Update {
     /// The table.
     pub table: Arc<TableDescriptor>,
-    /// All columns of the table in its order (read under lock), then whatever the assignments need.
+    /// All table columns in order, read under lock, then other inputs of the assignments.
     pub input: Box<Node>,
     /// New values over the input's slots, by column position.
     pub assignments: Vec<(usize, Expr)>,
-    /// What the new rows are made to be.
+    /// Generated columns, constraints and triggers.
     pub rules: Rules,
-    /// Other tables have the rows.
+    /// The partitions or inheritance children, if any.
     pub leaves: Option<Arc<Leaves>>,
-    /// What to yield, over the new row followed by the input's further slots.
+    /// RETURNING expressions, over the new row followed by the remaining input slots.
     pub returning: Option<Vec<Expr>>,
 }
 

@@ -5,7 +5,7 @@ use sql_values::types::SqlType;
 use crate::Expr;
 use crate::show::Show;
 
-/// Rows of expressions (without input slots). One row without slots is FROM nothing.
+/// Rows of expressions that read no slots. One empty row represents a missing FROM clause.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Values {
     /// The rows.

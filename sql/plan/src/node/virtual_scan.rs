@@ -42,7 +42,7 @@ pub struct VirtualScan {
     pub table: Arc<TableDescriptor>,
     /// Columns to yield.
     pub columns: Vec<ColumnId>,
-    /// What the rows must satisfy, over the yielded slots.
+    /// The row filter, over the yielded slots.
     pub filter: Option<Expr>,
 }
 

@@ -6,16 +6,16 @@ use super::Node;
 use crate::show::Show;
 use crate::{AggregateCall, Expr, Frame, FrameBound, FrameOffset, SortKey};
 
-/// Beside each row, the values of calls over the rows around it. Yields the input's slots, then the calls'.
+/// Evaluates window functions. Yields the input's slots, then one per call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Window {
-    /// Where rows come from: those of a partition one after the other, in the window's order.
+    /// Rows grouped by partition and sorted in window order.
     pub input: Box<Node>,
-    /// What the rows of a partition have in common.
+    /// The PARTITION BY keys.
     pub partition: Vec<Expr>,
     /// The order within a partition.
     pub order: Vec<SortKey>,
-    /// Which rows a call looks at.
+    /// The window frame.
     pub frame: Frame,
     /// Aggregates and window functions, without DISTINCT and an order of their own.
     pub calls: Vec<AggregateCall>,

@@ -1,4 +1,4 @@
-//! What a recursive query has found last.
+//! The work table of a recursive query.
 
 use sql_values::types::SqlType;
 

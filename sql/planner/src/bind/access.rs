@@ -1,4 +1,4 @@
-//! Parts of values: elements and slices of arrays, fields of rows, and what lies in a `jsonb`; read, and assigned to.
+//! Reads of and assignments to array elements, slices, row fields and `jsonb` subscripts.
 
 use sql_catalog::function::{Body, CastContext, Function};
 use sql_parse::name;
@@ -13,7 +13,7 @@ use super::level::{SETS, WINDOWS};
 use super::scope::Field;
 
 impl Binder<'_> {
-    /// `value[place].field…`
+    /// Binds a chain such as `value[index].field`.
     pub(crate) fn access(&mut self, root: &ast::Expr, chain: &[AccessExpr]) -> SqlResult<Expr> {
         let position = self.pos(root);
         // `schema.table.column[index]`: the dots before the first subscript are a column's name.
@@ -70,13 +70,13 @@ impl Binder<'_> {
         })
     }
 
-    /// Places in an array, and whether they are those of a slice: then two for each dimension.
+    /// Binds array subscripts and returns whether they form a slice, which has two per dimension.
     fn array_places(&mut self, written: &[&Subscript]) -> SqlResult<(Vec<Expr>, bool)> {
         if written.len() > ARRAY_DIMENSIONS_MAX {
             return Err(too_many_dimensions(written.len()));
         }
         let is_slice = written.iter().any(|place| matches!(place, Subscript::Slice { .. }));
-        // What is left out is as far as there is anything.
+        // An omitted bound extends to that end of the array.
         let bound = |place| Expr::Const(Datum::Int4(place), SqlType::Int4);
         let mut places = Vec::with_capacity(written.len() * 2);
         for place in written {
@@ -100,7 +100,7 @@ impl Binder<'_> {
         Ok((places, is_slice))
     }
 
-    /// A place in an array.
+    /// Binds one array subscript.
     pub(crate) fn array_place(&mut self, index: &ast::Expr) -> SqlResult<Expr> {
         let (index, place) = self.placed(index)?;
         let from = index.ty();
@@ -111,7 +111,7 @@ impl Binder<'_> {
         })
     }
 
-    /// `jsonb['key'][0]`: a path, of names and places.
+    /// Binds `jsonb['key'][0]` as a path extraction.
     fn jsonb_access(
         &mut self,
         root: Expr,
@@ -123,7 +123,7 @@ impl Binder<'_> {
         self.invoke("jsonb_extract_path", args, position)
     }
 
-    /// Subscripts of a `jsonb` as texts, and whether the first is a place in an array.
+    /// Binds `jsonb` subscripts as text, and returns whether the first is an array index.
     fn jsonb_path(&mut self, written: &[&Subscript]) -> SqlResult<(Vec<Placed>, bool)> {
         let (mut path, mut begins_with_place) = (Vec::with_capacity(written.len()), false);
         for subscript in written {
@@ -151,7 +151,7 @@ impl Binder<'_> {
         Ok((path, begins_with_place))
     }
 
-    /// What a `jsonb` becomes when something in it is assigned to.
+    /// Builds the `jsonb` that results from a subscripted assignment.
     fn store_in_jsonb(
         &mut self,
         (name, before): (&str, Expr),
@@ -180,7 +180,7 @@ impl Binder<'_> {
             Expr::Row(parts, names) => {
                 Some(parts.iter().enumerate().map(|part| named(part, names)).collect())
             }
-            // The row of a table that an outer join may lack.
+            // A whole-row reference on the nullable side of an outer join.
             Expr::Case { otherwise: Some(row), ty: SqlType::Record, .. } => self.fields(row),
             Expr::Slot(slot, SqlType::Record) if (SETS..WINDOWS).contains(slot) => {
                 let set = self.levels.last()?.sets.get(slot - SETS)?;
@@ -203,7 +203,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The fields of a `record`, also of one that a subquery in FROM gives. That is no row which is written out, and is not compared as one.
+    /// Returns a `record`'s fields, including one from a subquery in FROM. Such a value is not
+    /// compared like a row constructor.
     pub(crate) fn record_fields(&self, row: &Expr) -> Option<Vec<Field>> {
         let of_column = |outward: usize, slot: usize| {
             let entries = &self.levels.iter().rev().nth(outward)?.scope.entries;
@@ -221,14 +222,14 @@ impl Binder<'_> {
         }
     }
 
-    /// A field of a row by its place.
+    /// Selects a field by position.
     pub(crate) fn field_at(&mut self, row: &Expr, at: usize, ty: SqlType) -> SqlResult<Expr> {
         match row {
             Expr::Row(parts, _) => match parts.get(at) {
                 Some(part) => self.copy(part),
                 None => Err(SqlError::internal("a row without one of its fields")),
             },
-            // Where there is no row, all that it would consist of is NULL.
+            // If the row is absent, all its fields are already NULL.
             Expr::Case { otherwise: Some(inner), ty: SqlType::Record, .. }
                 if matches!(**inner, Expr::Row(..)) =>
             {
@@ -275,7 +276,7 @@ impl Binder<'_> {
         }
     }
 
-    /// What a column, or a part of it, becomes when a part is assigned to.
+    /// Builds the new value of a column after assignment to the part that `chain` selects.
     pub(crate) fn store(
         &mut self,
         column: (&str, SqlType),
@@ -345,7 +346,7 @@ impl Binder<'_> {
     }
 }
 
-/// 42804 for a value that is not of the type of what it is assigned to.
+/// Returns error 42804 for a type mismatch in a subscripted assignment.
 fn wrong_part(name: &str, wanted: SqlType, from: SqlType, position: Option<u32>) -> SqlError {
     let text = format!(
         "subscripted assignment to \"{name}\" requires type {} but expression is of type {}",
@@ -357,11 +358,11 @@ fn wrong_part(name: &str, wanted: SqlType, from: SqlType, position: Option<u32>)
         .at_if(position)
 }
 
-/// The fields of what a function gives that a user wrote, if it says them.
+/// Returns a user-defined function's declared result fields, if any.
 fn fields_of(function: &Function) -> Option<Vec<Field>> {
     let Body::Written(written) = function.body else { return None };
     let fields = written.columns.iter().cloned().zip(function.columns.iter().copied());
-    // One alone is no field.
+    // A single OUT parameter is not a field.
     Some(fields.collect()).filter(|fields: &Vec<Field>| !fields.is_empty())
 }
 
@@ -374,7 +375,7 @@ fn subscripts(chain: &[AccessExpr]) -> Vec<&Subscript> {
     subscripts.collect()
 }
 
-/// What a type's values have in them by subscripts.
+/// Returns the element type, or an error if `ty` cannot be subscripted.
 fn element_of(ty: SqlType, position: Option<u32>) -> SqlResult<SqlType> {
     ty.element().ok_or_else(|| {
         let name = ty.name();

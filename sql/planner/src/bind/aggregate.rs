@@ -1,4 +1,5 @@
-//! Expressions over groups: what may be read of a group is its keys, its aggregates, and what its keys determine.
+//! Grouped expressions, which may read only group keys, aggregates and columns functionally
+//! dependent on the keys.
 
 use sql_plan::Expr;
 use sql_plan::walk::own_slot;
@@ -7,21 +8,22 @@ use sql_values::error::{SqlError, SqlResult, SqlState};
 use super::level::{AGGREGATES, SETS};
 use super::scope::Scope;
 
-/// Keys as they look from rows further in, where the left side of `x < ANY (SELECT …)` is compared: it belongs outside nevertheless.
+/// Group keys lifted to deeper correlation levels. The left side of `x < ANY (SELECT …)` is
+/// evaluated inside the subquery but belongs to the outer query.
 struct SeenFromInside {
-    /// By how much further in, if anything is compared there.
+    /// The lifted keys for each depth, or `None` if there is no such comparison.
     by_depth: Option<Vec<Vec<(usize, Expr)>>>,
 }
 
 impl SeenFromInside {
-    /// The place of the key that an expression is.
+    /// Returns the position of the key that equals `expr`.
     fn place(&mut self, keys: &[Expr], expr: &Expr, depth: usize) -> Option<usize> {
         if depth == 0 {
             return keys.iter().position(|key| key == expr);
         }
         let by_depth = self.by_depth.as_mut()?;
         while by_depth.len() < depth {
-            // Columns are found by their slots, and what reads none is the same everywhere.
+            // Columns match by slot, and keys that read no column need no lifting.
             let is_computed =
                 |key: &Expr| !matches!(key, Expr::Slot(..)) && !key.slots().is_empty();
             let seen = keys.iter().enumerate().filter(|(_, key)| is_computed(key));
@@ -33,9 +35,9 @@ impl SeenFromInside {
     }
 }
 
-/// Rewrites expressions over FROM's row into ones over the groups' row: keys, then aggregates. Gives the keys, with
-/// those added that a primary key among them determines: among those that all grouping sets have (`common`).
-/// `reaches_in` says that parts of them are compared within subqueries ([`SeenFromInside`]).
+/// Rewrites expressions from the FROM row to the grouped row (keys, then aggregates). Returns the
+/// keys, extended by columns that depend on a primary key in `common`, the keys of every grouping
+/// set. `reaches_in` is true if operands were moved into subqueries ([`SeenFromInside`]).
 pub(crate) fn over_groups(
     mut keys: Vec<Expr>,
     common: &[Expr],

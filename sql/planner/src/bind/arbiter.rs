@@ -1,4 +1,4 @@
-//! Which unique index the target of ON CONFLICT means.
+//! Arbiter index inference for ON CONFLICT.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use super::{Binder, Environment};
 type Arbiter = (Option<IndexId>, Vec<(IndexId, Expr)>);
 
 impl Binder<'_> {
-    /// The arbiter of a conflict; none if every unique index is asked. The item is what the statement calls its target.
+    /// Infers the arbiter; `None` means any unique index. `item` gives the target's name or alias.
     pub(crate) fn arbiter(
         &mut self,
         target: &Target,
@@ -79,7 +79,8 @@ impl Binder<'_> {
         one_of(target.indexes.iter().filter(fits))
     }
 
-    /// The unique index over exactly these columns and expressions, whose condition follows from the one that is given.
+    /// Finds the unique index on exactly these columns and expressions whose predicate the given
+    /// condition implies.
     fn over_parts(
         &mut self,
         target: &Target,
@@ -128,7 +129,7 @@ impl Binder<'_> {
         Ok(bound?.0)
     }
 
-    /// What a column of an index is over the columns of its table.
+    /// Binds an index column as an expression over the table's columns.
     fn indexed(&mut self, table: &Arc<TableDescriptor>, id: ColumnId) -> SqlResult<Expr> {
         let at = table.position(id).ok_or_else(|| SqlError::internal("a key column is gone"))?;
         let column = &table.columns[at];
@@ -142,7 +143,8 @@ impl Binder<'_> {
     }
 }
 
-/// What a column of an index is over the columns of its table, if that can be said; and whether it calls what a user has written.
+/// Binds an index column over the table's columns, if possible. Also returns whether it calls a
+/// user-defined function.
 pub(crate) fn indexed(
     table: &Arc<TableDescriptor>,
     id: ColumnId,
@@ -157,7 +159,7 @@ pub(crate) fn indexed(
     Some((expr, binder.tables.iter().any(is_routine)))
 }
 
-/// The condition of a partial index, by what its last column is.
+/// Extracts a partial index's predicate from its last column.
 fn condition_of(column: Expr) -> Option<Expr> {
     match column {
         Expr::Case { mut branches, .. } => branches.pop().map(|(condition, _)| condition),
@@ -165,7 +167,8 @@ fn condition_of(column: Expr) -> Option<Expr> {
     }
 }
 
-/// The first that is there at any time; 55000 if they all are checked later, 42P10 if there is none.
+/// Returns the first non-deferrable index. Fails with 55000 if all are deferrable, or 42P10 if
+/// there is none.
 fn one_of<'i>(fitting: impl Iterator<Item = &'i IndexDescriptor> + Clone) -> SqlResult<IndexId> {
     match fitting.clone().find(|index| index.unique) {
         Some(index) => Ok(index.id),
@@ -174,7 +177,7 @@ fn one_of<'i>(fitting: impl Iterator<Item = &'i IndexDescriptor> + Clone) -> Sql
     }
 }
 
-/// 55000: what may be there twice for a while tells nothing about conflicts.
+/// Returns error 55000: a deferrable index allows temporary duplicates, so it cannot be an arbiter.
 fn no_arbiter() -> SqlError {
     let text = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters";
     SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, text)

@@ -1,4 +1,4 @@
-//! Calls: functions, aggregates, and what looks like a function but is none.
+//! Binding of function calls, aggregates and function-like syntax.
 
 use sql_catalog::function::{Body, Function, ParamType, Registry};
 use sql_catalog::system;
@@ -20,7 +20,7 @@ use super::level::{AGGREGATES, SETS};
 use super::written::Callee;
 
 impl Binder<'_> {
-    /// Binds what is written like a call.
+    /// Binds a call or function-like expression.
     pub(crate) fn call(&mut self, call: &ast::Function) -> SqlResult<Expr> {
         let position = self.places.of_name(&call.name);
         let callee = function_name(&call.name, self.catalog.database())
@@ -64,7 +64,7 @@ impl Binder<'_> {
         if aggregate {
             let noted = self.aggregate(&callee, call, list, given, position)?;
             self.set_in_aggregate(is_within);
-            // Within another there may be one of a query further out.
+            // A nested aggregate is allowed if it belongs to an outer query.
             return match noted {
                 Expr::Slot(..) if is_within => Err(nested_aggregate(position)),
                 noted => Ok(noted),
@@ -119,7 +119,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds the arguments of a call of a function that is built in, in the order of the function's.
+    /// Binds a built-in function's arguments, in parameter order.
     pub(crate) fn arguments(
         &mut self,
         name: &str,
@@ -137,7 +137,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The same of any function. Names are left to be looked at where no function is built in that has some.
+    /// Binds any function's arguments. Names are left for overload resolution, unless a built-in
+    /// function declares them.
     pub(crate) fn arguments_of(
         &mut self,
         callee: &Callee,
@@ -157,14 +158,14 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
             }
             match arg {
-                // A form of Unicode is a word of the grammar.
+                // A Unicode normalization form is a keyword.
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Identifier(form)))
                     if name == "normalize" && args.len() == 1 && is_form(form) =>
                 {
                     args.push((Expr::Const(Datum::text(name::fold(form)), SqlType::Text), None));
                 }
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.placed(expr)?),
-                // Of an aggregate without arguments.
+                // `*` in a zero-argument aggregate.
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard)
                     if name == "count" || self.functions.functions(name).is_empty() => {}
                 FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) => {
@@ -261,7 +262,8 @@ impl Binder<'_> {
         }
     }
 
-    /// True iff a user has made a function of the rows of a type: `row.name` is `name(row)` where the row has no such column.
+    /// Returns whether a user-defined function `name` takes this row type. `row.name` then means
+    /// `name(row)` if no such column exists.
     pub(crate) fn is_computed(&mut self, rows: u32, name: &str) -> SqlResult<bool> {
         let callee = Callee { schema: None, name: name.to_owned() };
         let takes_row = |function: &&Function| match function.args {
@@ -271,7 +273,7 @@ impl Binder<'_> {
         Ok(self.written_functions(&callee)?.iter().any(takes_row))
     }
 
-    /// What such a function makes of a row.
+    /// Binds `row.name` as `name(row)`.
     pub(crate) fn computed(
         &mut self,
         row: Expr,
@@ -283,8 +285,8 @@ impl Binder<'_> {
         self.ordinary(&callee, given, position)
     }
 
-    /// A type's name is a function of one argument, which casts: `text(x)`, `int4('1')`. A literal is read as one of the type
-    /// even where a function has the name, unless that takes texts.
+    /// Returns the target of a function-style cast such as `text(x)` or `int4('1')`. With an
+    /// untyped literal, a built-in type takes precedence over a function of the same name.
     pub(crate) fn type_called(
         &mut self,
         callee: &Callee,
@@ -312,7 +314,7 @@ impl Binder<'_> {
         Ok(found.and_then(|found| found.user_type()).map(UserType::ty))
     }
 
-    /// Names without parentheses that PostgreSQL's grammar knows.
+    /// Binds a SQL value function without parentheses, such as `current_date`.
     pub(crate) fn special(&mut self, name: &str, position: Option<u32>) -> SqlResult<Expr> {
         let (function, ty) = match name {
             "current_timestamp" => ("now", None),
@@ -347,9 +349,9 @@ impl Binder<'_> {
         let (operands, derivation) = agreed(vec![(value, place), right])?;
         let (equals, sides, ty) = self.resolve_operator("=", operands, position)?;
         let equals = self.functions.function_of(&equals)?;
-        // What it returns is the side of the comparison: of `NULLIF(1, 2.5)` a numeric.
+        // The result is the coerced left operand: `NULLIF(1, 2.5)` is numeric.
         let value = match (sides.first(), modified) {
-            // With its length or precision, which the comparison does not know.
+            // Keep the type modifier, which the comparison drops.
             (Some(side), Some(modified)) if side.ty() == own.base() => modified,
             (Some(Expr::Cast { input, ty, explicit: false }), _) if input.ty().base() == *ty => {
                 self.copy(input)?
@@ -371,7 +373,7 @@ impl Binder<'_> {
         Ok(Expr::Case { branches: vec![(same, null)], otherwise: Some(Box::new(value)), ty })
     }
 
-    /// Of unknown type: like the other.
+    /// Gives an untyped expression the type of `other`.
     fn settle_like(&mut self, expr: Expr, other: &Expr, place: Option<u32>) -> SqlResult<Expr> {
         match (expr.ty(), other.ty()) {
             (SqlType::Unknown, SqlType::Unknown) => self.settle(expr, place),
@@ -392,7 +394,7 @@ impl Binder<'_> {
         Ok(Expr::Extreme { args, beats: self.functions.function_of(&operator)?, ty })
     }
 
-    /// The error of a call that lacks what must stand behind it.
+    /// Returns the error for a missing WITHIN GROUP or OVER clause.
     fn incomplete(&self, function: &Function, position: Option<u32>) -> SqlError {
         let name = function.name;
         let text = match function.body {
@@ -404,7 +406,7 @@ impl Binder<'_> {
         SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).at_if(position)
     }
 
-    /// What is bound next is within an aggregate. True if it was before.
+    /// Enters an aggregate's arguments. Returns true if already inside one.
     pub(crate) fn enter_aggregate(&mut self) -> SqlResult<bool> {
         let Some(level) = self.levels.last_mut() else {
             return Err(SqlError::internal("an expression outside of a query"));
@@ -412,7 +414,7 @@ impl Binder<'_> {
         Ok(std::mem::replace(&mut level.in_aggregate, true))
     }
 
-    /// An aggregate: noted with its query, and read as a slot.
+    /// Binds an aggregate, registers it with its query and returns its slot.
     fn aggregate(
         &mut self,
         callee: &Callee,
@@ -443,7 +445,7 @@ impl Binder<'_> {
         let (function, args, ty) = self.any_function(callee, given, position)?;
         let fold = self.fold_of(function, &args)?;
         for (key, place) in order.iter_mut().zip(places).filter(|_| distinct) {
-            // What is cast without being told to is what was written.
+            // Ignore implicit casts when matching.
             let Some(arg) = args.iter().find(|arg| as_written(arg) == as_written(&key.expr)) else {
                 return Err(SqlError::new(
                     SqlState::INVALID_COLUMN_REFERENCE,
@@ -454,7 +456,7 @@ impl Binder<'_> {
             key.expr = arg.clone();
         }
         if distinct && shows_order(function, &args) {
-            // Each comes once, in the order that finds them equal.
+            // Feed DISTINCT values in sorted order.
             for arg in args.iter().filter(|arg| !arg.is_volatile()) {
                 if !matches!(arg, Expr::Const(..)) && order.iter().all(|key| key.expr != *arg) {
                     let (descending, nulls_first) = (false, false);
@@ -467,8 +469,8 @@ impl Binder<'_> {
         self.note_aggregate(call, position)
     }
 
-    /// Notes an aggregate with its query: the slot that it is read as. One that reads nothing but outer columns belongs to
-    /// the nearest query that has one of them, and may stand wherever that query's may.
+    /// Registers an aggregate and returns its slot. If it reads only outer columns, it belongs to
+    /// the nearest query that supplies one, and that query's placement rules apply.
     pub(crate) fn note_aggregate(
         &mut self,
         mut call: AggregateCall,
@@ -489,7 +491,7 @@ impl Binder<'_> {
             let text = format!("aggregate functions are not allowed in {clause}");
             return Err(SqlError::new(SqlState::GROUPING_ERROR, text).at_if(position));
         }
-        // One that went to the same query before this was known to belong there.
+        // Detect a nested aggregate already registered with the same query.
         let mut inner = None;
         let parts = call.args.iter().chain(&call.filter);
         for part in parts.chain(call.order.iter().map(|key| &key.expr)) {
@@ -515,8 +517,7 @@ impl Binder<'_> {
         Ok(slot)
     }
 
-    /// A set-returning function in FROM, or a scalar one as a set of one row: its oid, its arguments, and the
-    /// names and types of its columns.
+    /// Binds a function in FROM. A scalar function is treated as a one-row set.
     pub(crate) fn table_function(
         &mut self,
         callee: &Callee,
@@ -558,7 +559,7 @@ impl Binder<'_> {
             };
             let fields = args.first().and_then(|row| self.fields(row));
             match fields.filter(|_| function.with_type) {
-                // Its row has fields already, with names of their own.
+                // The row argument already has named fields.
                 Some(fields) => check_row(&fields, &columns)?,
                 None => {
                     args.truncate(args.len() - if function.with_type { 2 } else { 0 });
@@ -570,7 +571,7 @@ impl Binder<'_> {
         match function.body {
             Body::Set(_, names) => {
                 let columns = match names {
-                    // A parameter that is named gives the column its name.
+                    // A named OUT parameter names the column.
                     [only] => vec![((*only).to_owned(), ty)],
                     names => {
                         let types = set_types(function, names.len(), &args);
@@ -593,7 +594,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A function of FROM that is built in, and gives rows with these columns.
+    /// Binds a built-in function in FROM that returns rows with these columns.
     fn function_of_rows(
         &mut self,
         function: &'static Function,
@@ -610,7 +611,8 @@ impl Binder<'_> {
     }
 }
 
-/// True iff a function reads rows of whatever type it is told from a document: what domains demand of their fields is still to be asked.
+/// Returns whether the function parses rows of a caller-specified type from a document. Their
+/// fields still need domain checks.
 pub(super) fn reads_rows(function: &Function) -> bool {
     let is_told = matches!(function.body, Body::Set(_, []))
         && function.result == ParamType::Exact(SqlType::Record);
@@ -623,7 +625,7 @@ fn is_form(word: &ast::Ident) -> bool {
     ["NFC", "NFD", "NFKC", "NFKD"].iter().any(is)
 }
 
-/// An expression without casts that nobody has written.
+/// Strips implicit casts.
 fn as_written(expr: &Expr) -> &Expr {
     match expr {
         Expr::Cast { input, explicit: false, .. } => as_written(input),
@@ -631,7 +633,7 @@ fn as_written(expr: &Expr) -> &Expr {
     }
 }
 
-/// What an aggregate gives depends on the order in which it is fed.
+/// Returns whether an aggregate's result depends on input order.
 fn shows_order(function: &Function, args: &[Expr]) -> bool {
     let is_inexact = |arg: &Expr| matches!(arg.ty(), SqlType::Float4 | SqlType::Float8);
     function.name.ends_with("_agg")
@@ -639,10 +641,10 @@ fn shows_order(function: &Function, args: &[Expr]) -> bool {
         || args.iter().any(is_inexact)
 }
 
-/// A function of FROM: its oid unless it is scalar, its arguments, its columns.
+/// A call in FROM: the function (unless scalar), its arguments and its columns.
 type TableFunction = (Option<&'static Function>, Vec<Expr>, Vec<(String, SqlType)>);
 
-/// What a name means that is called.
+/// Splits a function name into schema and name.
 pub(crate) fn function_name(name: &ast::ObjectName, database: &str) -> SqlResult<Callee> {
     let mut parts = name::parts(name)?;
     if let [other, schema, function] = parts.as_slice()
@@ -655,7 +657,7 @@ pub(crate) fn function_name(name: &ast::ObjectName, database: &str) -> SqlResult
     Ok(Callee { schema, name })
 }
 
-/// 42804 where the row that a function gives is another than a query asks for.
+/// Fails with 42804 if the function's row type differs from the column definition list.
 fn check_row(fields: &[(String, SqlType)], columns: &[(String, SqlType)]) -> SqlResult<()> {
     let different = |detail: String| {
         let text = "function return row and query-specified return row do not match";
@@ -681,7 +683,7 @@ fn check_row(fields: &[(String, SqlType)], columns: &[(String, SqlType)]) -> Sql
     }
 }
 
-/// The columns that a call asks for, as its function reads them: an array of names, and one of types by their numbers.
+/// Encodes a column definition list as two array arguments: names and type numbers.
 pub(crate) fn described(columns: &[(String, SqlType)]) -> [Expr; 2] {
     let names = columns.iter().map(|(name, _)| Datum::text(name.as_str()));
     let types = columns.iter().map(|(_, ty)| Datum::Int8(ty.number()));
@@ -691,8 +693,8 @@ pub(crate) fn described(columns: &[(String, SqlType)]) -> [Expr; 2] {
     ]
 }
 
-/// Types of the columns of a set of several. Where the function does not say them: text, but for the last, a number, in
-/// `_pg_expandarray`'s manner.
+/// Returns the column types of a multi-column set. If undeclared, they are text or, as for
+/// `_pg_expandarray`, the array argument's element type followed by an integer.
 pub(crate) fn set_types(function: &Function, count: usize, args: &[Expr]) -> Vec<SqlType> {
     if !function.columns.is_empty() {
         return function.columns.to_vec();
@@ -707,7 +709,7 @@ pub(crate) fn set_types(function: &Function, count: usize, args: &[Expr]) -> Vec
     types
 }
 
-/// Arguments in the order of the function's: those with names at their places, and defaults for what is missing.
+/// Puts named arguments in parameter order and fills in defaults.
 pub(crate) fn in_order(
     function: &str,
     args: Vec<(Expr, Option<u32>)>,
@@ -745,7 +747,7 @@ pub(crate) fn in_order(
     while matches!(places.last(), Some(None))
         && known.iter().any(|function| function.args.len() < places.len())
     {
-        // The function of this name that has fewer.
+        // Use the overload with fewer parameters.
         places.pop();
     }
     let required = names.len() - defaults.len().min(names.len());
@@ -758,8 +760,8 @@ pub(crate) fn in_order(
     filled.collect()
 }
 
-/// How far out the query is that an aggregate of these belongs to: one that reads nothing but outer columns is of the nearest
-/// query that has one of them.
+/// Returns how many levels out an aggregate over `args` belongs. If they read only outer columns,
+/// it is the nearest query that supplies one.
 pub(crate) fn query_of<'e>(args: impl Iterator<Item = &'e Expr>) -> usize {
     let (mut own, mut nearest) = (false, None);
     for part in args {

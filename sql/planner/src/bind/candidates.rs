@@ -1,5 +1,4 @@
-//! Which functions may be meant by a call, by the number of its arguments and by their names. What they are is looked at by
-//! [`super::resolve`].
+//! Selects candidate overloads by argument count and names. [`super::resolve`] then matches types.
 
 use sql_catalog::function::{Body, Function, ParamType};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -9,9 +8,9 @@ use super::compare::Placed;
 
 /// The arguments of a call as they are written.
 pub(crate) struct Given {
-    /// Those with names come last.
+    /// Positional arguments, then named ones.
     pub(crate) args: Vec<Placed>,
-    /// The names of those that have one.
+    /// The names of the named arguments.
     pub(crate) names: Vec<String>,
 }
 
@@ -22,12 +21,12 @@ impl From<Vec<Placed>> for Given {
 }
 
 impl Given {
-    /// Their types.
+    /// Returns the argument types.
     pub(crate) fn types(&self) -> Vec<SqlType> {
         self.args.iter().map(|(arg, _)| arg.ty()).collect()
     }
 
-    /// A call of `name` with them, as errors show it.
+    /// Formats the call for error messages.
     pub(crate) fn shown(&self, name: &str) -> String {
         let first = self.args.len() - self.names.len();
         let arg = |(at, ty): (usize, SqlType)| {
@@ -38,7 +37,7 @@ impl Given {
         format!("{name}({})", args.join(", "))
     }
 
-    /// 42601 where two have the same name.
+    /// Fails with 42601 on a duplicate argument name.
     pub(crate) fn check_names(&self) -> SqlResult<()> {
         for (at, name) in self.names.iter().enumerate() {
             if self.names[..at].contains(name) {
@@ -51,20 +50,21 @@ impl Given {
     }
 }
 
-/// A function that may be meant.
+/// A candidate overload.
 pub(crate) struct Candidate {
     pub(crate) function: &'static Function,
-    /// What each argument is to it.
+    /// The parameter type for each argument.
     pub(crate) params: Vec<ParamType>,
-    /// Their places among its own; of those that it takes as an array, that one's and those behind it.
+    /// The parameter position for each argument. Variadic arguments count up from the array's
+    /// position.
     pub(crate) places: Vec<usize>,
-    /// The last ones are elements of an array that it takes.
+    /// True if trailing arguments are packed into a variadic array.
     pub(crate) repeats: bool,
-    /// Another takes the same, and is neither better nor worse.
+    /// True if an equally ranked candidate has the same parameter types.
     pub(crate) is_doubled: bool,
 }
 
-/// What an array consists of that a function takes element by element, at the end of its arguments.
+/// Returns the element type of a variadic array parameter.
 pub(crate) fn repeated(function: &Function) -> Option<ParamType> {
     match function.args.last() {
         Some(ParamType::Exact(array)) if function.variadic => array.element().map(ParamType::Exact),
@@ -74,7 +74,8 @@ pub(crate) fn repeated(function: &Function) -> Option<ParamType> {
     }
 }
 
-/// The places of arguments among a function's, if it has these names and nothing is lacking.
+/// Maps arguments to parameter positions. Returns `None` if a name does not match or a required
+/// argument is missing.
 fn places(function: &Function, count: usize, names: &[String]) -> Option<Vec<usize>> {
     let (known, defaults) = match function.body {
         Body::Written(written) => (written.names.as_slice(), written.defaults.len()),
@@ -105,9 +106,9 @@ fn candidate(
         return None;
     }
     let own = function.args;
-    // An array of what is repeated, or what is repeated as it is.
+    // Variadic arguments are either packed into an array or passed individually.
     let more = match element {
-        // What is repeated has no names.
+        // Variadic expansion does not apply to named arguments.
         _ if !names.is_empty() => None,
         Some(element) if count >= own.len() => Some((&own[..own.len() - 1], element)),
         None if function.variadic && !is_variadic && count > own.len() => {
@@ -126,7 +127,7 @@ fn candidate(
     Some(Candidate { function, params, places, repeats, is_doubled })
 }
 
-/// Where a function comes from: those that are built in are from one place.
+/// Returns a function's descriptor ID, or `None` if it is built in.
 fn origin(function: &Function) -> Option<u32> {
     match function.body {
         Body::Written(written) => Some(written.group),
@@ -135,8 +136,8 @@ fn origin(function: &Function) -> Option<u32> {
     }
 }
 
-/// Those of `all`, which come in the order of their schemas, that may take so many arguments. Of two that take the same the one stays
-/// whose schema comes first; of one schema, that which does not take it by repetition.
+/// Filters `all`, in search path order, to overloads that accept `count` arguments. Among equal
+/// signatures the earlier schema wins, then the non-variadic function.
 pub(crate) fn candidates(
     all: &[&'static Function],
     count: usize,

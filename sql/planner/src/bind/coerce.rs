@@ -1,4 +1,4 @@
-//! Casts: which exist in which context, and how an expression becomes one of another type.
+//! Type coercion and casts.
 
 use sql_catalog::LooksUp;
 use sql_catalog::function::{CastContext, CastMethod, ParamType};
@@ -12,7 +12,7 @@ use super::Binder;
 use super::collate::{derivation_of, labelled, together, with_collation};
 
 impl Binder<'_> {
-    /// True iff a value of one type may become one of another in a context. Modifiers do not matter.
+    /// Returns whether a cast exists in `context`, ignoring type modifiers.
     pub(crate) fn can_coerce(&self, from: SqlType, to: SqlType, context: CastContext) -> bool {
         let (from, to) = (from.base(), to.base());
         if from == to || from == SqlType::Unknown {
@@ -32,15 +32,15 @@ impl Binder<'_> {
             let to = to.scalar();
             return from != SqlType::Unknown && self.can_coerce(from, to, context);
         }
-        // By output and input functions: to strings on assignment, from strings only where it is written.
+        // I/O casts are assignment casts to strings, and explicit casts from strings.
         if is_string(to) {
             return context >= CastContext::Assignment;
         }
         is_string(from) && context == CastContext::Explicit
     }
 
-    /// The expression as one of another type, or none if there is no such cast in this context. It keeps its collation, unless that type
-    /// has one.
+    /// Coerces `expr` to `to`, or returns `None` if `context` has no such cast. Keeps the collation
+    /// unless `to` has one.
     pub(crate) fn try_coerce(
         &mut self,
         expr: Expr,
@@ -65,7 +65,7 @@ impl Binder<'_> {
         value.map(labelled).transpose()
     }
 
-    /// The same, whatever becomes of its collation.
+    /// Like `try_coerce`, but ignores collations.
     fn coerce_value(
         &mut self,
         expr: Expr,
@@ -111,7 +111,7 @@ impl Binder<'_> {
         }
         let mut expr = expr;
         if from_base == to {
-            // The modifier is forgotten, the value is the same.
+            // Dropping the modifier leaves the value unchanged.
             return Ok(Some(relabelled(expr, to)));
         }
         if from_base != to_base {
@@ -126,7 +126,8 @@ impl Binder<'_> {
                     CastMethod::Function(oid)
                         if let Some(function) = self.functions.function(oid)
                             && function.args.len() == 1
-                            // What it makes is then another type's: PostgreSQL has no function of its own from smallint to oid.
+                            // PostgreSQL's smallint-to-oid cast reuses a function that returns
+                            // integer.
                             && (function.result != ParamType::Exact(SqlType::Int4)
                                 || to_base == SqlType::Int4) =>
                     {
@@ -141,7 +142,7 @@ impl Binder<'_> {
                 (expr, None) => Expr::Cast { input: Box::new(expr), ty: to_base, explicit },
             };
         }
-        // A modifier is applied where a value is stored or a cast is written, never in between.
+        // Only assignment and explicit casts apply a type modifier.
         if to != to_base && context >= CastContext::Assignment && (from != to) {
             expr = match expr {
                 Expr::Const(Datum::Null, _) => Expr::Const(Datum::Null, to),
@@ -152,7 +153,7 @@ impl Binder<'_> {
         self.checked(value, to).map(Some)
     }
 
-    /// A literal or parameter of unknown type as one of a type.
+    /// Resolves an untyped literal or parameter to type `to`.
     fn decide(
         &mut self,
         expr: Expr,
@@ -182,9 +183,9 @@ impl Binder<'_> {
         }
     }
 
-    /// A string literal as a value of a type. What depends on the session (its time zone, the present time, names of
-    /// tables) stays a cast of the text, because the plan outlives the session's settings. A sequence is found now: the plan
-    /// depends on it as on a table.
+    /// Converts a string literal to `ty`. A value that depends on the time zone, the clock or table
+    /// names stays a run-time cast, because the plan outlives those. Sequence names are resolved
+    /// now and become plan dependencies.
     pub(crate) fn literal(&mut self, text: &str, ty: SqlType, explicit: bool) -> SqlResult<Expr> {
         if ty == SqlType::Unknown {
             return Ok(Expr::Const(Datum::text(text), ty));
@@ -212,7 +213,7 @@ impl Binder<'_> {
         if ty.holds_names() && !number {
             return later();
         }
-        // What an interval's numbers count depends on its fields; a string's length is applied as the cast says.
+        // An interval's fields affect parsing. A string's length is applied afterwards.
         let read_as = if matches!(ty, SqlType::Interval(_)) { ty } else { ty.base() };
         let read = |format: TextFormat, order, intervals| {
             let style = TextStyle { order, intervals, ..TextStyle::DEFAULT };
@@ -223,7 +224,7 @@ impl Binder<'_> {
             Form::Text | Form::Bytea | Form::Packed | Form::Jsonb | Form::Uuid | Form::Enum
         );
         if is_same && !matches!(ty, SqlType::TimeTz(_)) {
-            // The same in every session, and maybe long.
+            // Parse only once: the value is session-independent and may be long.
             let value = read(TextFormat::UTC, DateOrder::Mdy, IntervalStyle::Postgres)?;
             return Ok(modified(value, read_as, ty, explicit));
         }
@@ -235,13 +236,13 @@ impl Binder<'_> {
             read(here(), DateOrder::Ymd, IntervalStyle::Postgres),
         ];
         match one {
-            // What nobody can read is refused at once.
+            // Invalid under every setting.
             Err(error) if others.iter().all(Result::is_err) => Err(error),
             Ok(one) if others.iter().all(|other| other.as_ref() == Ok(&one)) => {
                 Ok(modified(one, read_as, ty, explicit))
             }
             _ => {
-                // What this session cannot read is an error now: later nobody knows where it stands.
+                // Report input invalid in this session now, while its position is known.
                 let style =
                     TextStyle { intervals: IntervalStyle::Postgres, ..self.catalog.style() };
                 Datum::parse_text(read_as, text, &here().with_style(style))?;
@@ -250,7 +251,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The expression as a boolean, for WHERE and its like.
+    /// Coerces a condition, such as WHERE, to boolean.
     pub(crate) fn boolean(
         &mut self,
         expr: Expr,
@@ -268,7 +269,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A cast that is written.
+    /// Applies an explicit cast.
     pub(crate) fn explicit_cast(
         &mut self,
         expr: Expr,
@@ -288,7 +289,7 @@ impl Binder<'_> {
         }
     }
 
-    /// An expression that is stored into a column.
+    /// Applies the assignment cast for a column.
     pub(crate) fn assign(
         &mut self,
         expr: Expr,
@@ -312,8 +313,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The type that several expressions have in common (UNION, CASE, VALUES, …), by PostgreSQL's rule: the first known
-    /// type, unless a later one of its category takes it in and not the other way round. It has the collation that they have together.
+    /// Resolves the common type and collation for UNION, CASE, VALUES, etc. As in PostgreSQL, the
+    /// first known type wins unless it has a one-way implicit cast to a later type of its category.
     pub(crate) fn common_type(
         &self,
         types: &[(SqlType, Option<u32>)],
@@ -365,7 +366,7 @@ impl Binder<'_> {
         Ok(candidate)
     }
 
-    /// The expression as one of the common type.
+    /// Coerces an expression to the common type.
     pub(crate) fn common(
         &mut self,
         expr: Expr,
@@ -384,7 +385,7 @@ impl Binder<'_> {
         }
     }
 
-    /// All expressions as ones of their common type.
+    /// Coerces all expressions to their common type.
     pub(crate) fn unify(
         &mut self,
         exprs: Vec<Expr>,
@@ -416,7 +417,8 @@ impl Binder<'_> {
     }
 }
 
-/// A literal with its type's modifier. One that does not fit is no error before it is stored: of the value, not of its text.
+/// Applies a type modifier to a literal. If the value does not fit, the error is deferred to
+/// execution.
 fn modified(value: Datum, read_as: SqlType, ty: SqlType, explicit: bool) -> Expr {
     match value.clone().apply_modifier(ty, explicit) {
         Ok(value) => Expr::Const(value, ty),
@@ -424,7 +426,7 @@ fn modified(value: Datum, read_as: SqlType, ty: SqlType, explicit: bool) -> Expr
     }
 }
 
-/// A value under a type that says less about it.
+/// Relabels a value with a less specific type.
 fn relabelled(expr: Expr, to: SqlType) -> Expr {
     match expr {
         Expr::Slot(slot, _) => Expr::Slot(slot, to),

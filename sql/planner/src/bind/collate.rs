@@ -1,8 +1,9 @@
-//! Collations: which one an operation has, by PostgreSQL's rules, and what follows from that.
+//! Collation derivation, following PostgreSQL's rules.
 //!
-//! An expression's collation is in its type. Before an operator or a function is resolved, all its operands that may have one are given the
-//! one that they have together; so has its result. Where that is one of ICU's, what orders texts is done to their sort keys, and so is equality if
-//! different texts may be equal. Where nothing has a collation, nothing here changes anything.
+//! An expression's type carries its collation. Before overload resolution, collatable operands
+//! receive their common collation, as does the result. Under an ICU collation, ordering operators
+//! compare sort keys, and so does equality if the collation is nondeterministic. Expressions
+//! without a collation are unchanged.
 
 use sql_catalog::function::{Body, Function};
 use sql_parse::name;
@@ -18,7 +19,7 @@ use super::compare::Placed;
 /// The function that gives a text's sort key.
 pub(crate) const KEY: &str = "collation_key";
 
-/// What looks for a text within another, by operators' and functions' names: that has no meaning where different texts may be equal.
+/// Pattern and substring operations, which nondeterministic collations do not support.
 const SEARCHES: [(&str, &[&str]); 4] = [
     ("LIKE", &["~~", "!~~", "like", "notlike"]),
     ("ILIKE", &["~~*", "!~~*"]),
@@ -38,7 +39,8 @@ const SEARCHES: [(&str, &[&str]); 4] = [
     ),
 ];
 
-/// How an expression has come by its collation. What a query further in says by COLLATE is only a column's out here.
+/// Returns an expression's collation derivation. An explicit COLLATE in a subquery is implicit
+/// outside it.
 pub(super) fn derivation_of(expr: &Expr) -> Option<Derivation> {
     let derivation = expr.ty().derivation()?;
     match expr {
@@ -47,7 +49,7 @@ pub(super) fn derivation_of(expr: &Expr) -> Option<Derivation> {
     }
 }
 
-/// The collation that several have together; 42P21 if two are given different ones.
+/// Combines collations. Fails with 42P21 if explicit ones conflict.
 pub(super) fn together(
     all: impl Iterator<Item = (Option<Derivation>, Option<u32>)>,
 ) -> SqlResult<Option<Derivation>> {
@@ -63,7 +65,7 @@ pub(super) fn together(
     Ok(found)
 }
 
-/// A value under a type that differs from its own by the collation alone.
+/// Relabels a value with a type that differs only in collation.
 pub(super) fn labelled(expr: Expr, ty: SqlType) -> Expr {
     match expr {
         Expr::Const(value, _) => Expr::Const(value, ty),
@@ -72,7 +74,7 @@ pub(super) fn labelled(expr: Expr, ty: SqlType) -> Expr {
     }
 }
 
-/// A value with a collation, if it may have one.
+/// Applies a collation if the type is collatable.
 pub(super) fn with_collation(expr: Expr, derivation: Option<Derivation>) -> SqlResult<Expr> {
     if derivation.is_none() || derivation_of(&expr) == derivation || !expr.ty().is_collatable() {
         return Ok(expr);
@@ -86,7 +88,7 @@ pub(super) fn with_collation(expr: Expr, derivation: Option<Derivation>) -> SqlR
     })
 }
 
-/// Operands, each with the collation that they have together; and that.
+/// Applies the operands' common collation to each, and also returns it.
 pub(super) fn agreed(operands: Vec<Placed>) -> SqlResult<(Vec<Placed>, Option<Derivation>)> {
     let derivation = together(operands.iter().map(|(expr, place)| (derivation_of(expr), *place)))?;
     if derivation.is_none() {
@@ -97,7 +99,7 @@ pub(super) fn agreed(operands: Vec<Placed>) -> SqlResult<(Vec<Placed>, Option<De
     Ok((all.collect::<SqlResult<_>>()?, derivation))
 }
 
-/// 42P22.
+/// Returns error 42P22 (indeterminate collation).
 fn indeterminate(what: &str) -> SqlError {
     SqlError::new(
         SqlState::INDETERMINATE_COLLATION,
@@ -106,7 +108,7 @@ fn indeterminate(what: &str) -> SqlError {
     .hint("Use the COLLATE clause to set the collation explicitly.")
 }
 
-/// 0A000 or 42P22 if the operator or function of a name cannot be done in a collation.
+/// Fails with 0A000 or 42P22 if the collation does not support the named operation.
 pub(super) fn check_searchable(name: &str, derivation: Option<Derivation>) -> SqlResult<()> {
     let Some(derivation) = derivation else { return Ok(()) };
     let is_named = |(what, names): &&(&str, &[&str])| {
@@ -128,7 +130,7 @@ pub(super) fn check_searchable(name: &str, derivation: Option<Derivation>) -> Sq
     }
 }
 
-/// The order whose sort keys an operator compares, if it does.
+/// Returns the ICU order if the operator must compare sort keys.
 fn order_for(operator: &str, derivation: Derivation) -> SqlResult<Option<&'static IcuOrder>> {
     let orders = matches!(operator, "<" | "<=" | ">" | ">=");
     if !orders && !matches!(operator, "=" | "<>") {
@@ -178,8 +180,8 @@ impl Binder<'_> {
         Ok(Expr::Const(name.map_or(Datum::Null, Datum::text), SqlType::Text))
     }
 
-    /// The operands of an operator with the collation that they have together, and that; or their sort keys, if it is to compare those. With
-    /// `is_quantified` the second is an array of what the first is compared with.
+    /// Returns the operands with their common collation, or their sort keys if the operator needs
+    /// those. With `is_quantified`, the second operand is an ANY/ALL array.
     pub(crate) fn collated_operands(
         &mut self,
         operator: &str,
@@ -200,7 +202,7 @@ impl Binder<'_> {
         let Some(order) = order_for(operator, known)?.filter(|_| are_texts) else {
             return Ok((operands, derivation));
         };
-        // A constant beside `character` is one too, and its blanks do not count either.
+        // A literal compared with `character` takes that type and ignores trailing blanks.
         let is_padded = |(ty, _): &(SqlType, _)| matches!(ty, SqlType::Char(_) | SqlType::Unknown);
         let steps: &[TypeId] = if types.iter().all(is_padded) {
             &[TypeId::Char, TypeId::Text]
@@ -225,7 +227,7 @@ impl Binder<'_> {
         Ok((keys, None))
     }
 
-    /// A function that is built in, or in its place the one that does the same in the collation that its arguments have.
+    /// Substitutes a built-in function's collation-aware variant if its argument needs one.
     pub(crate) fn in_collation(
         &self,
         function: &'static Function,

@@ -1,8 +1,8 @@
-//! Blanks at the end of `character(n)`, and collations, within arrays and rows.
+//! Comparison of `character(n)` and collated text inside arrays and rows.
 //!
-//! What compares arrays and rows sees values and no types. So the binder, which knows where such texts are, has the values made into
-//! ones that compare plainly. Where they are it says by a *pattern*: for a text an array of whether it is padded and of its order, for a row a
-//! row of patterns, NULL for all else. An array has the pattern of its elements.
+//! Array and row comparisons see no types, so the binder inserts a call that normalizes such text
+//! first. A *pattern* locates it: for text, an array of the padding flag and sort order; for a row,
+//! a row of patterns; for an array, its element's pattern; otherwise NULL.
 
 use sql_catalog::function::{Function, ParamType};
 use sql_plan::Expr;
@@ -13,7 +13,7 @@ use super::Binder;
 
 /// Functions of arrays that only compare their first two arguments.
 const SEARCHES: [&str; 2] = ["array_position", "array_positions"];
-/// Those that also give what they compare: they are told the pattern.
+/// Array functions that also return the compared values, and so take the pattern as an argument.
 const CHANGES: [&str; 2] = ["array_remove", "array_replace"];
 
 pub(super) fn pattern_of(ty: SqlType) -> Datum {
@@ -37,7 +37,8 @@ fn of_fields(fields: impl Iterator<Item = Datum>) -> Datum {
     if fields.iter().all(Datum::is_null) { Datum::Null } else { Datum::record(fields) }
 }
 
-/// The pattern for two values that are compared: a row that is written out may say less than the other.
+/// Merges two operands' patterns. A row constructor may have less type information than the other
+/// side.
 fn of_both(one: Datum, other: Datum) -> Datum {
     match (one, other) {
         (Datum::Record(a), Datum::Record(b)) if a.len() == b.len() => {
@@ -50,7 +51,7 @@ fn of_both(one: Datum, other: Datum) -> Datum {
     }
 }
 
-/// A pattern as an argument. It has no type of its own, and only its function looks at it.
+/// Wraps a pattern as an argument. The type is a placeholder, as only the callee reads it.
 pub(super) fn constant(pattern: Datum) -> Expr {
     Expr::Const(pattern, SqlType::Record)
 }
@@ -74,13 +75,13 @@ impl Binder<'_> {
         exprs.iter().map(|expr| self.pattern(expr)).fold(Datum::Null, of_both)
     }
 
-    /// A function that is there for the binder's sake.
+    /// Looks up an internal helper function.
     pub(super) fn own_function(&self, name: &str) -> SqlResult<&'static Function> {
         let found = self.functions.functions(name).first().copied();
         found.ok_or_else(|| SqlError::internal(format!("no function {name}")))
     }
 
-    /// Values that are compared with each other, as ones that compare plainly.
+    /// Normalizes values so that they compare without type information.
     fn comparable(&self, exprs: Vec<Expr>) -> SqlResult<Vec<Expr>> {
         let pattern = self.pattern_of_all(&exprs);
         if pattern.is_null() {
@@ -97,7 +98,7 @@ impl Binder<'_> {
         exprs.into_iter().map(made).collect()
     }
 
-    /// The operands of an operator as its function has to see them.
+    /// Normalizes the operands of an array or row comparison.
     pub(crate) fn compared_by(
         &self,
         function: &Function,
@@ -108,13 +109,13 @@ impl Binder<'_> {
             [ParamType::AnyArray, ParamType::AnyArray]
                 | [ParamType::Exact(SqlType::Record), ParamType::Exact(SqlType::Record)]
         );
-        // Images are compared as they are stored.
+        // Record image operators compare the stored values.
         let compares = function.result == ParamType::Exact(SqlType::Bool)
             && !function.name.starts_with("record_image");
         if takes_parts && compares { self.comparable(exprs) } else { Ok(exprs) }
     }
 
-    /// The arguments of a function, which may look for an element in an array.
+    /// Adapts the arguments of a function that searches an array.
     pub(crate) fn searched_by(
         &self,
         function: &Function,

@@ -1,4 +1,4 @@
-//! Comparisons: of values, and of rows part by part.
+//! Scalar and row-wise comparisons.
 
 use sql_catalog::function::Function;
 use sql_plan::Expr;
@@ -7,10 +7,11 @@ use sql_values::types::{Datum, SqlType};
 
 use super::Binder;
 
-/// A value with its place.
+/// An expression with its source position.
 pub(crate) type Placed = (Expr, Option<u32>);
 
-/// True iff a CASE gives NULL for nothing but a row of which all parts are NULL, and the row otherwise (`scope::whole_row`).
+/// Returns whether a CASE is a nullable whole-row reference (`scope::whole_row`), which is NULL
+/// only if all fields are.
 fn is_absent_row(branches: &[(Expr, Expr)], row: &Expr) -> bool {
     let ([(Expr::And(tests), Expr::Const(Datum::Null, _))], Expr::Row(parts, _)) = (branches, row)
     else {
@@ -20,7 +21,7 @@ fn is_absent_row(branches: &[(Expr, Expr)], row: &Expr) -> bool {
     tests.len() >= parts.len() && tests.iter().zip(parts).all(is_test)
 }
 
-/// The parts of a row that is written out, with a cast to a type of rows or without.
+/// Returns a row constructor's fields, looking through casts to composite types.
 fn written_parts(expr: &Expr) -> Option<&[Expr]> {
     match expr {
         Expr::Row(parts, None) => Some(parts),
@@ -31,8 +32,8 @@ fn written_parts(expr: &Expr) -> Option<&[Expr]> {
 }
 
 impl Binder<'_> {
-    /// An operator, which over two rows that are written as such is done part by part. A table's row is one value, of which parts that
-    /// are NULL are equal.
+    /// Binds an operator. Two row constructors compare field by field. A whole-row reference
+    /// compares as one value, with NULL fields equal.
     pub(crate) fn compare_or_call(
         &mut self,
         name: &str,
@@ -126,7 +127,7 @@ impl Binder<'_> {
         })
     }
 
-    /// The equality function of two expressions, and both of the types that it takes.
+    /// Resolves the equality function and coerces both operands for it.
     pub(crate) fn equality(
         &mut self,
         left: Placed,
@@ -172,7 +173,7 @@ impl Binder<'_> {
         Ok(if negated { Expr::Not(Box::new(distinct)) } else { distinct })
     }
 
-    /// IS NULL; of a row, of all its parts.
+    /// Binds IS NULL or IS NOT NULL. For a row, tests every field.
     pub(crate) fn is_null(&mut self, expr: Expr, negated: bool) -> SqlResult<Expr> {
         let one = |expr: Expr| {
             let test = Expr::IsNull(Box::new(expr));
@@ -186,13 +187,13 @@ impl Binder<'_> {
                 }
                 Expr::And(tests)
             }
-            // The row of a table that an outer join may not have: it is NULL when all that it has is, like any other.
+            // A nullable whole-row reference is tested like any other row.
             Expr::Case { branches, otherwise: Some(row), ty: SqlType::Record }
                 if is_absent_row(&branches, &row) =>
             {
                 self.is_null(*row, negated)?
             }
-            // A row is NULL when all that it has is, and is not when nothing is.
+            // A row IS NULL if all fields are NULL, and IS NOT NULL if none is.
             expr if matches!(expr.ty().underlying(), SqlType::Composite(_)) => {
                 let fields = self.fields(&expr).unwrap_or_default();
                 let mut tests = Vec::with_capacity(fields.len());
@@ -220,9 +221,9 @@ impl Binder<'_> {
         let is_row = written_parts(&input.0).is_some() || matches!(input.0, Expr::Row(..));
         let mut types = vec![(input.0.ty(), input.1)];
         types.extend(list.iter().map(|(expr, place)| (expr.ty(), *place)));
-        // All of one type: the list stays a list, which spans are made of.
+        // With a common type, keep the list so that it can become index spans.
         let common = if is_row { None } else { self.common_type(&types, "IN").ok() };
-        // PostgreSQL makes an array of the list, and has none of arrays: those it compares as they are.
+        // PostgreSQL turns the list into an array, except that it compares arrays one by one.
         let is_one = types.iter().all(|(ty, _)| Some(*ty) == common || *ty == SqlType::Unknown);
         let stays = |ty: &SqlType| is_one || !matches!(ty, SqlType::Array(_));
         if let Some(common) = common.filter(|ty| *ty != SqlType::Record && stays(ty)) {
@@ -253,8 +254,8 @@ impl Binder<'_> {
                 return Ok(negate(Expr::InList { input, list, equals }));
             }
         }
-        // Of several rows of one type that read no column PostgreSQL makes an array, whose elements are whole values. All other rows
-        // that are written out it compares part by part, whatever they are cast to.
+        // PostgreSQL compares several same-typed rows that read no column as whole values in an
+        // array. It compares other row constructors field by field, regardless of casts.
         let reads = |item: &Expr| self.levels.last().is_some_and(|level| level.is_read_by(item));
         let fixed: Vec<bool> = list.iter().map(|(item, _)| !reads(item)).collect();
         let has_array =

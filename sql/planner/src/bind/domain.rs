@@ -1,4 +1,4 @@
-//! Values that become ones of a domain, or of a type that has domains in it.
+//! Coercion to domains and to types that contain them.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 
 impl Binder<'_> {
-    /// A value as one of a type that it has the form of, if it satisfies what the type demands.
+    /// Wraps a value, already in the representation of `ty`, in that type's domain checks.
     pub(crate) fn checked(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {
         let is_made =
             |ty: SqlType| matches!(ty.uncollated(), SqlType::Domain(_) | SqlType::Composite(_));
@@ -32,7 +32,7 @@ impl Binder<'_> {
         }
     }
 
-    /// What a type demands of its values; none if it takes all.
+    /// Binds a type's domain constraints, if it has any.
     fn rule_of(&mut self, ty: SqlType) -> SqlResult<Option<TypeRule>> {
         self.deeper(|binder| match ty.uncollated() {
             SqlType::Domain(domain) => binder.rule_of_domain(domain),
@@ -56,7 +56,7 @@ impl Binder<'_> {
             levels.push(next);
             over = next.over.uncollated();
         }
-        // Those of what it is over come first.
+        // Check base domains first.
         for level in levels.into_iter().rev() {
             not_null |= level.not_null;
             let mut conditions: Vec<_> = level.checks.iter().collect();
@@ -74,14 +74,14 @@ impl Binder<'_> {
         Ok(Some(TypeRule::Domain { identity, not_null, checks, within }))
     }
 
-    /// A domain's condition, over a row that is the value.
+    /// Binds a domain check, with the value as the only slot.
     fn condition(&mut self, expression: &sql_parse::Expression, ty: SqlType) -> SqlResult<Expr> {
         let mut scope = Scope::default();
         scope.add(Item::derived(String::new()), [(VALUE.to_owned(), ty, None, false)]);
         let places = std::mem::replace(&mut self.places, expression.places.clone());
         let mut level = Level::new(scope, Clause::Check);
         level.closed = false;
-        // Nothing around it is meant.
+        // The enclosing query's names are not in scope.
         let around = std::mem::take(&mut self.levels);
         let result = self.within(level, |binder| {
             let expr = binder.expr(&expression.ast)?;
@@ -102,7 +102,7 @@ impl Binder<'_> {
         Ok(expr)
     }
 
-    /// A row as one of a composite type: field by field where they are known, and otherwise none.
+    /// Casts a row constructor to a composite type, field by field. Other records are rejected.
     pub(crate) fn row_as(
         &mut self,
         row: Expr,
@@ -139,7 +139,7 @@ impl Binder<'_> {
         Ok(Expr::Cast { input, ty, explicit: false })
     }
 
-    /// What a column of a domain has where nothing is said: the default of the nearest that has one.
+    /// Returns a type's default: that of the nearest domain with one, or NULL.
     pub(crate) fn default_of_type(&mut self, ty: SqlType) -> SqlResult<Expr> {
         let ty = ty.uncollated();
         let mut level = ty;

@@ -16,7 +16,7 @@ impl Binder<'_> {
         self.part(|binder| binder.expr_here(expr))
     }
 
-    /// Binds an expression, with its place.
+    /// Binds an expression and returns its source position.
     pub(crate) fn placed(&mut self, expr: &ast::Expr) -> SqlResult<(Expr, Option<u32>)> {
         Ok((self.expr(expr)?, self.pos(expr)))
     }
@@ -43,7 +43,7 @@ impl Binder<'_> {
             }
             ast::Expr::TypedString(typed) => {
                 let ty = match &typed.data_type {
-                    // As long as the constant is.
+                    // The length comes from the literal.
                     ast::DataType::Bit(None) => SqlType::Bit(None),
                     ty => self.type_of(ty)?,
                 };
@@ -138,7 +138,7 @@ impl Binder<'_> {
         if matches!(op, BinaryOperator::And | BinaryOperator::Or) {
             return self.logical(left, op, right);
         }
-        // sqlparser's trees lean to the left: what follows without parentheses is done in a loop.
+        // sqlparser builds left-deep trees, so bind an operator chain iteratively.
         let mut spine = vec![(op, right)];
         let mut first = left;
         while let ast::Expr::BinaryOp { left, op, right } = first {
@@ -174,7 +174,7 @@ impl Binder<'_> {
         self.compare_or_call(&name, left, right, position)
     }
 
-    /// AND or OR of any number of conditions, whichever way they lean.
+    /// Binds a chain of AND or OR as one list.
     fn logical(
         &mut self,
         left: &ast::Expr,
@@ -183,7 +183,8 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let mut operands = vec![right];
         let mut first = left;
-        // As in PostgreSQL only what stands on the left joins the list: an operand on the right stays one, and may be grouped by.
+        // As in PostgreSQL, flatten only the left side. A right operand stays intact and can match
+        // a group key.
         while let ast::Expr::BinaryOp { left, op: inner, right } = bare(first) {
             if inner != op {
                 break;
@@ -205,7 +206,7 @@ impl Binder<'_> {
     fn unary(&mut self, op: &UnaryOperator, operand: &ast::Expr) -> SqlResult<Expr> {
         let position = self.places.operator_before(operand);
         if let (UnaryOperator::Minus, Some((negative, digits))) = (op, literal(operand)) {
-            // The smallest integer is a literal too.
+            // Fold the sign so that the minimum integer keeps its type.
             let sign = if negative { "" } else { "-" };
             return number(&format!("{sign}{digits}")).map_err(|error| error.at_if(position));
         }
@@ -226,7 +227,7 @@ impl Binder<'_> {
         self.operator(name, vec![(expr, place)], position)
     }
 
-    /// The type that a name means: PostgreSQL's, or one that the plan depends on from here on.
+    /// Resolves a type name. A user-defined type becomes a plan dependency.
     pub(crate) fn type_of(&mut self, ty: &ast::DataType) -> SqlResult<SqlType> {
         let (known, named) = types::resolve_or_name(ty, &self.places)?;
         let Some(named) = named else { return Ok(known) };
@@ -235,7 +236,7 @@ impl Binder<'_> {
         let schema = name.schema.as_deref();
         let found = match self.catalog.type_descriptor(schema, &name.name)? {
             Some(found) => found,
-            // The rows of a table are a type too.
+            // A table name denotes its row type.
             None => self.catalog.table(schema, &name.name)?.ok_or_else(|| named.undefined())?,
         };
         self.depend(&found);
@@ -289,7 +290,7 @@ impl Binder<'_> {
             results.push(result);
             places.push(place);
         }
-        // ELSE counts first when the types are matched, as in PostgreSQL; and without one the NULL that stands for it.
+        // As in PostgreSQL, ELSE (or its implicit NULL) comes first in type resolution.
         let (result, place) = match otherwise {
             Some(otherwise) => self.placed(otherwise)?,
             None => (Expr::Const(Datum::Null, SqlType::Unknown), None),
@@ -303,7 +304,7 @@ impl Binder<'_> {
         Ok(Expr::Case { branches, otherwise, ty })
     }
 
-    /// ARRAY[…], of elements of a type if a cast says so.
+    /// Binds an ARRAY constructor. An enclosing cast supplies the element type.
     fn array(&mut self, array: &ast::Array, cast: Option<(SqlType, SqlType)>) -> SqlResult<Expr> {
         let (mut exprs, mut places) = (Vec::new(), Vec::new());
         for element in &array.elem {
@@ -317,7 +318,7 @@ impl Binder<'_> {
             exprs.push(expr);
             places.push(place);
         }
-        // Of arrays it is one of more dimensions.
+        // Array elements add a dimension.
         let is_array = |expr: &Expr| matches!(expr.ty().underlying(), SqlType::Array(_));
         let is_nested = exprs.iter().any(is_array);
         if let Some((element, ty)) = cast {
@@ -349,12 +350,13 @@ impl Binder<'_> {
     }
 }
 
-/// The name of `OPERATOR(…)`: all operators are in `pg_catalog`, so one of another schema keeps it and is not found.
+/// Strips `pg_catalog.` from an `OPERATOR(…)` name. Other schemas have no operators, so their names
+/// stay qualified and fail lookup.
 pub(crate) fn catalog_operator(name: &str) -> &str {
     name.strip_prefix("pg_catalog.").unwrap_or(name)
 }
 
-/// Without the parentheses around it.
+/// Strips enclosing parentheses.
 fn bare(mut expr: &ast::Expr) -> &ast::Expr {
     while let ast::Expr::Nested(inner) = expr {
         expr = inner;
@@ -362,7 +364,7 @@ fn bare(mut expr: &ast::Expr) -> &ast::Expr {
     expr
 }
 
-/// A number with the signs before it: whether it is negative, and its digits.
+/// Matches a signed numeric literal. Returns whether it is negative, and its digits.
 fn literal(expr: &ast::Expr) -> Option<(bool, &str)> {
     match expr {
         ast::Expr::Nested(inner) => literal(inner),
@@ -377,7 +379,7 @@ fn literal(expr: &ast::Expr) -> Option<(bool, &str)> {
     }
 }
 
-/// A string of bits, as it is written behind its letter.
+/// Parses a bit string prefixed with `b` or `x`.
 fn bits(text: &str, position: Option<u32>) -> SqlResult<Expr> {
     let ty = SqlType::Bit(None);
     let bits = Bits::parse(text).map_err(|error| error.at_if(position))?;

@@ -1,7 +1,7 @@
-//! Tables that others have rows of: read as one, and written to where each row belongs.
+//! Reads and writes of partitioned tables and inheritance hierarchies.
 //!
-//! A member's rows are shown as its parent's, column by column of the same name. Of a table with partitions that is done
-//! level by level, so that each level can leave partitions out (`optimize::partition`).
+//! Child rows are projected to the parent's layout by column name. Partitions are expanded level by
+//! level, so that each level can be pruned (`optimize::partition`).
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::scope::{Item, Scope};
 use super::trigger::Deeds;
 use super::{Binder, table};
 
-/// A table with those that have rows of it.
+/// A table and its descendants.
 #[derive(Clone, Debug)]
 pub(crate) struct Family {
     table: Arc<TableDescriptor>,
@@ -28,7 +28,7 @@ pub(crate) struct Family {
     members: Vec<Family>,
 }
 
-/// The rows of a member as those of the table above it.
+/// Projects a child's rows to its parent's layout.
 fn shown_as(node: Node, from: &TableDescriptor, to: &TableDescriptor) -> Node {
     let slot = |column: &ColumnDescriptor| match from.counterpart(column) {
         Some(at) => Expr::Slot(at, column.ty),
@@ -41,7 +41,7 @@ fn shown_as(node: Node, from: &TableDescriptor, to: &TableDescriptor) -> Node {
     Node::Project(node::Project { input: Box::new(node), exprs })
 }
 
-/// The rows that a table has itself, with the two slots behind its columns.
+/// Scans a table's own rows, appending its OID and the whole row.
 fn own_rows(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node {
     let slot = |(at, column): (usize, &ColumnDescriptor)| Expr::Slot(at, column.ty);
     let all: Vec<Expr> = table.columns.iter().enumerate().map(slot).collect();
@@ -52,7 +52,7 @@ fn own_rows(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node {
 }
 
 impl Family {
-    /// All rows: the table's columns, the oid of the table that each lies in, and what it is there.
+    /// Scans the hierarchy. Yields the table's columns, the leaf's OID and the whole leaf row.
     pub(crate) fn rows(&self, lock: Option<RowLock>) -> Node {
         if self.members.is_empty() && !self.table.is_partitioned() {
             return own_rows(&self.table, lock);
@@ -73,13 +73,13 @@ impl Family {
         Node::Append(node::Append { inputs, choice })
     }
 
-    /// The tables that have the rows themselves.
+    /// Returns the tables that store rows.
     fn leaves(&self) -> Vec<Arc<TableDescriptor>> {
         let own = (!self.table.is_partitioned()).then(|| self.table.clone());
         own.into_iter().chain(self.members.iter().flat_map(Family::leaves)).collect()
     }
 
-    /// Triggers may give rows another partition than the statement does.
+    /// Returns whether a BEFORE UPDATE row trigger could change a row's partition.
     pub(crate) fn has_changing_triggers(&self) -> bool {
         let changes = |trigger: &TriggerDescriptor| {
             trigger.is_row && trigger.timing == Timing::Before && trigger.events.has(Event::Update)
@@ -94,7 +94,7 @@ impl Family {
 }
 
 impl Binder<'_> {
-    /// A table with those that have rows of it, if any has. What is not known yet is asked for, all at once.
+    /// Expands a table's hierarchy, if it has one. Requests all missing descriptors before failing.
     pub(crate) fn family(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Option<Family>> {
         if !table.has_family() {
             return Ok(None);
@@ -137,7 +137,7 @@ impl Binder<'_> {
         Ok(Some(Family { table: table.clone(), members }))
     }
 
-    /// What a partition holds, over the columns of one that is written to by itself.
+    /// Binds the partition constraint for a direct write to a partition.
     pub(crate) fn partition_condition(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -157,7 +157,7 @@ impl Binder<'_> {
             }
             child = parent;
         }
-        // Those of the outermost table come first.
+        // Check the root's constraint first.
         conditions.reverse();
         Ok(match conditions.len() {
             0 | 1 => conditions.pop(),
@@ -165,7 +165,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Where the rows of a written table are. `moves`: new rows have to find their place.
+    /// Binds the leaves of a DML target. `moves` is true if new rows need partition routing.
     pub(crate) fn leaves(
         &mut self,
         family: &Family,
@@ -196,7 +196,7 @@ impl Binder<'_> {
                         column.ty,
                     ),
                     Some(at) => Expr::Slot(at, column.ty),
-                    // A key of its own; what is computed is so later.
+                    // The leaf needs its own row ID. Generated columns are computed later.
                     None if column.is_row_id() => self.default_of(column)?,
                     None => Expr::Const(Datum::Null, column.ty),
                 });
@@ -215,14 +215,14 @@ impl Binder<'_> {
         Ok(Leaves { all, division })
     }
 
-    /// The index of a partition that is a part of an index of the table above, or above that.
+    /// Finds the leaf's partition of an ancestor's index.
     fn part_of_index(
         &self,
         root: &TableDescriptor,
         leaf: &Arc<TableDescriptor>,
         oid: u32,
     ) -> SqlResult<IndexId> {
-        // From the partition up: the links lead that way.
+        // Follow the parent links from the leaf to the root.
         let mut line = vec![leaf.clone()];
         while let Some(table) = line.last().filter(|table| table.id != root.id) {
             let parent = table.family.parents.first();
@@ -295,7 +295,7 @@ impl Binder<'_> {
         }
     }
 
-    /// An UPDATE may give a row another partition: it changes what a partition key reads.
+    /// Returns whether an UPDATE assigns to a column that a partition key reads.
     pub(crate) fn moves_rows(&mut self, family: &Family, assigned: &[usize]) -> SqlResult<bool> {
         let table = family.table().clone();
         for part in table.family.partitioning.iter().flat_map(|by| &by.key) {
@@ -318,7 +318,7 @@ impl Binder<'_> {
     }
 }
 
-/// 42P10.
+/// Returns error 42P10: no index matches the ON CONFLICT target.
 pub(super) fn none_matches() -> SqlError {
     let text = "there is no unique or exclusion constraint matching the ON CONFLICT specification";
     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, text)

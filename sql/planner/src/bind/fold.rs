@@ -1,4 +1,4 @@
-//! Constants are computed while binding, where nothing but their arguments counts.
+//! Constant folding during binding.
 
 use sql_catalog::function::{Body, EvalContext, NoSession, Volatility};
 use sql_plan::Expr;
@@ -12,19 +12,19 @@ use super::{Binder, Functions};
 /// Values longer than this are not kept in a plan.
 const MAX_CONSTANT: usize = 1024;
 
-/// Calls that do more work, or make more bytes, are left for the executor: there they can be stopped.
+/// Calls above these work or memory limits are left to the executor, which can cancel them.
 const MAX_WORK: u32 = 2_000;
 const MAX_BYTES: usize = 64 << 10;
 
 impl Binder<'_> {
-    /// The value of a call of an immutable function with constants. A call that fails is left for the executor: it may
-    /// never be reached.
+    /// Folds an immutable call with constant arguments. A failing call is kept, since it may never
+    /// be evaluated.
     pub(crate) fn fold(&self, expr: Expr, _position: Option<u32>) -> SqlResult<Expr> {
         fold_call(expr, self.functions, self.catalog, false)
     }
 }
 
-/// A value cast while binding, by what the catalog says now.
+/// Casts a text constant using the current catalog.
 pub(crate) fn constant_cast(
     value: Datum,
     ty: SqlType,
@@ -47,7 +47,7 @@ pub(crate) fn object_name(
     context(functions, catalog, &interrupt, &memory).output(ty, &Datum::Oid(oid))
 }
 
-/// Surroundings in which nothing but arguments and the catalog counts.
+/// Returns an evaluation context with a catalog but no session or clock.
 fn context<'a>(
     functions: &'static Functions,
     catalog: &'a dyn sql_catalog::CatalogView,
@@ -70,7 +70,8 @@ fn context<'a>(
     }
 }
 
-/// The same for the optimiser, which knows what is never reached, and so may raise errors.
+/// Folds a constant call or cast. The optimizer knows which expressions are reachable, so it may
+/// set `raise` to report errors.
 pub(crate) fn fold_call(
     expr: Expr,
     functions: &'static Functions,
@@ -95,7 +96,7 @@ pub(crate) fn fold_call(
             let context = context(functions, catalog, &interrupt, &memory);
             match body(&context, &values) {
                 Ok(value) if is_small(&value) => Expr::Const(value, *ty),
-                // Not an error of the call: it is to be run where there is more room and time.
+                // The folding budget ran out; leave the call to the executor.
                 Err(_) if context.interrupt.is_spent() => expr,
                 Err(error) if error.state == SqlState::OUT_OF_MEMORY => expr,
                 Err(error) if raise => return Err(error),
@@ -103,7 +104,7 @@ pub(crate) fn fold_call(
             }
         }
         Expr::Cast { input, ty, explicit } => match &**input {
-            // Only the modifier is applied: what input and output functions give may depend on settings.
+            // Fold only modifiers, because I/O conversions may depend on settings.
             Expr::Const(Datum::Null, _) => Expr::Const(Datum::Null, *ty),
             Expr::Const(value, from) if from.base() == ty.base() => {
                 match value.clone().apply_modifier(*ty, *explicit) {

@@ -1,4 +1,4 @@
-//! Expressions with a syntax of their own: tests, patterns, EXTRACT and its like.
+//! Expressions with special syntax, such as IS tests, LIKE and EXTRACT.
 
 use sql_parse::{name, types};
 use sql_plan::Expr;
@@ -11,7 +11,7 @@ use super::compare::Placed;
 use super::expr::{catalog_operator, operator_name};
 
 impl Binder<'_> {
-    /// Binds what has a form of its own.
+    /// Binds an expression with special syntax.
     pub(crate) fn form(&mut self, expr: &ast::Expr) -> SqlResult<Expr> {
         use ast::Expr as E;
         match expr {
@@ -156,7 +156,7 @@ impl Binder<'_> {
             }
             E::Interval(interval) => self.interval(interval),
             E::CompoundFieldAccess { root, access_chain } => self.access(root, access_chain),
-            // An operator in front of its operand that has no variant of its own.
+            // A prefix operator without its own AST variant.
             E::Prefixed { prefix, value } => {
                 let position = self.places.operator_before(value);
                 let value = self.placed(value)?;
@@ -180,7 +180,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A call by name of what some syntax stands for.
+    /// Calls the built-in function that implements a syntactic form.
     pub(crate) fn invoke(
         &mut self,
         name: &str,
@@ -188,7 +188,8 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let found = self.function(name, args, position).map_err(|mut error| {
-            // The grammar's own names are of the catalog, but for these two, which are plain calls there.
+            // PostgreSQL's grammar qualifies these names, except `ceil` and `floor`, which are
+            // plain calls.
             let of_name = [SqlState::UNDEFINED_FUNCTION, SqlState::AMBIGUOUS_FUNCTION];
             if of_name.contains(&error.state) && !matches!(name, "ceil" | "floor") {
                 error.message = error.message.replacen("function ", "function pg_catalog.", 1);
@@ -199,7 +200,8 @@ impl Binder<'_> {
         self.fold(Expr::Call { function, args, ty }, position)
     }
 
-    /// IS [NOT] TRUE and FALSE: NULL counts as the other one.
+    /// Binds IS TRUE, IS FALSE and their negations. NULL counts as the opposite of the tested
+    /// value.
     fn truth(&mut self, e: &ast::Expr, what: &str, is: bool, negated: bool) -> SqlResult<Expr> {
         let (expr, place) = self.placed(e)?;
         let expr = self.boolean(expr, what, place)?;
@@ -246,7 +248,7 @@ impl Binder<'_> {
         let (array, place) = self.placed(right)?;
         let array = match (array.ty(), &array) {
             (SqlType::Unknown, _) => {
-                // An array of what the left side is.
+                // Infer an array of the left operand's type.
                 let element = match input.0.ty() {
                     SqlType::Unknown => SqlType::Text,
                     ty => ty.base(),
@@ -328,7 +330,7 @@ impl Binder<'_> {
     }
 }
 
-/// The type that an interval's fields and precision mean; none for fields that no interval has.
+/// Returns the type for an interval's fields and precision, or `None` if they are invalid.
 fn interval_type(interval: &ast::Interval) -> Option<SqlType> {
     use ast::{DateTimeField as D, IntervalFields as I};
     let fields = match (&interval.leading_field, &interval.last_field) {
@@ -348,7 +350,8 @@ fn interval_type(interval: &ast::Interval) -> Option<SqlType> {
         (Some(D::Minute), Some(D::Second)) => Some(I::MinuteToSecond),
         _ => return None,
     };
-    // `SECOND(2)` has its digits where other fields have a leading precision, which PostgreSQL's do not have.
+    // sqlparser stores the digits of `SECOND(2)` as a leading precision, which PostgreSQL allows on
+    // no other field.
     let digits = match (&fields, interval.leading_precision) {
         (Some(I::Second) | None, Some(digits)) => Some(digits),
         (_, None) => interval.fractional_seconds_precision,

@@ -1,4 +1,4 @@
-//! FROM: tables, subqueries, functions, and what may refer to what stands before it.
+//! The FROM clause: tables, subqueries, functions and LATERAL.
 
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::function::{Function, ParamType};
@@ -18,16 +18,16 @@ use super::with::Named;
 use super::written::Callee;
 use super::{Binder, call};
 
-/// A part of FROM with its names.
+/// A bound FROM item and its scope.
 pub(crate) struct Source {
     pub(crate) node: Node,
     pub(crate) scope: Scope,
-    /// Refers to what stands before it by [`Expr::Outer`].
+    /// True if it reads preceding FROM items through [`Expr::Outer`].
     pub(crate) lateral: bool,
 }
 
 impl Binder<'_> {
-    /// Binds FROM: without one, a row of nothing.
+    /// Binds FROM. A missing clause yields one empty row.
     pub(crate) fn from(&mut self, from: &[TableWithJoins]) -> SqlResult<(Node, Scope)> {
         let mut result: Option<Source> = None;
         for tables in from {
@@ -47,7 +47,7 @@ impl Binder<'_> {
         })
     }
 
-    /// Two parts beside each other.
+    /// Cross joins two items.
     pub(crate) fn cross(&mut self, left: Source, right: Source) -> SqlResult<Source> {
         self.joined()?;
         let mut scope = left.scope;
@@ -56,7 +56,7 @@ impl Binder<'_> {
         Ok(Source { node, scope, lateral: left.lateral })
     }
 
-    /// A table with its joins. `left` is what a LATERAL part may see.
+    /// Binds a table and its joins. `left` is the scope visible to LATERAL items.
     pub(crate) fn table_with_joins(
         &mut self,
         tables: &TableWithJoins,
@@ -68,7 +68,7 @@ impl Binder<'_> {
         if !source.lateral && !sees_left {
             return self.joins(source, &tables.joins);
         }
-        // All of the tree will be applied to the rows before it: what is bound now lies one row further in.
+        // The whole join tree becomes the inner side of an Apply, one correlation level deeper.
         if !source.lateral {
             move_outer(&mut source.node, 1);
         }
@@ -82,7 +82,7 @@ impl Binder<'_> {
         Ok(source)
     }
 
-    /// Binds a part that may refer to what stands before it: also to what stands before the join that it is in.
+    /// Binds a lateral item, which also sees the items that precede its enclosing join.
     fn laterally<T>(
         &mut self,
         level: Level,
@@ -103,7 +103,7 @@ impl Binder<'_> {
         Ok(source)
     }
 
-    /// One part of FROM.
+    /// Binds one FROM item.
     pub(crate) fn factor(
         &mut self,
         factor: &TableFactor,
@@ -133,7 +133,7 @@ impl Binder<'_> {
                     }
                     Node::VirtualScan(_) | Node::CteScan(_) => {}
                     node if source.scope.items.iter().any(|i| i.table.is_some()) => {
-                        // Of a view it is on the rows of the tables behind it.
+                        // Locking a view locks the rows of its underlying tables.
                         if let Some(wanted) = wanted
                             && !lock_rows(node, wanted)
                         {
@@ -230,7 +230,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The rows that a trigger's function is shown by this name.
+    /// Resolves a name as a trigger transition table.
     fn shown_rows(
         &mut self,
         written: &ast::ObjectName,
@@ -329,7 +329,7 @@ impl Binder<'_> {
         let (name, args, position) = self.written_call(name, args)?;
         let mut said = Vec::new();
         let calls = match name.name.as_str() {
-            // Of several arrays, one beside the other.
+            // Multi-argument `unnest` zips one call per array.
             "unnest" if args.len() > 1 => {
                 let arrays = args.into_iter().map(|array| (name.clone(), vec![array], position));
                 arrays.collect()
@@ -366,7 +366,7 @@ impl Binder<'_> {
         self.function_source(calls, said, ordinality, alias, left)
     }
 
-    /// A call as it is written.
+    /// Extracts a call's name, arguments and source position.
     fn written_call(&self, name: &ast::ObjectName, args: &[FunctionArg]) -> SqlResult<Written> {
         let position = self.places.of_name(name);
         let name = call::function_name(name, self.catalog.database())
@@ -374,7 +374,7 @@ impl Binder<'_> {
         Ok((name, args.to_vec(), position))
     }
 
-    /// Functions side by side. `said`: what ROWS FROM says of the columns of each.
+    /// Binds zipped function calls. `said` holds each call's ROWS FROM column definition list.
     fn function_source(
         &mut self,
         calls: Vec<Written>,
@@ -404,7 +404,7 @@ impl Binder<'_> {
                 })
                 .collect::<Vec<_>>())
         })?;
-        // A function sees what stands before it without LATERAL too. One that does not look needs no Apply.
+        // Functions are implicitly LATERAL, but need an Apply only if they read a preceding item.
         let mut args = bound.iter().flat_map(|(_, _, args, _)| args);
         let lateral = args.any(|arg| !arg.slots().is_empty());
         let is_scalar = matches!(bound.as_slice(), [(_, function, args, columns)]
@@ -412,7 +412,7 @@ impl Binder<'_> {
         let (mut columns, mut set_calls, mut row) = (Vec::new(), Vec::new(), Vec::new());
         for (name, function, mut args, mut of_function) in bound {
             for arg in &mut args {
-                // Bound as seen from the rows before it, where they are the nearest.
+                // The arguments were bound over the preceding row, which is now an outer row.
                 if lateral {
                     arg.lift(1);
                 }
@@ -427,7 +427,7 @@ impl Binder<'_> {
             columns.append(&mut of_function);
             match function {
                 Some(function) => set_calls.push(SetCall { function, args, slots }),
-                // One that gives a value is a set of one row.
+                // A scalar function yields one row.
                 None if is_only => row = args,
                 None => {
                     let Some(Expr::Call { function, args, .. }) = args.pop() else {
@@ -460,7 +460,7 @@ impl Binder<'_> {
         Ok(Source { node, scope, lateral })
     }
 
-    /// The rows of functions. What is read from documents is checked as its columns' domains demand.
+    /// Builds the function scan, with domain checks on columns parsed from documents.
     fn function_rows(&mut self, functions: node::TableFunction) -> SqlResult<Node> {
         let is_read =
             |call: &SetCall| std::iter::repeat_n(call::reads_rows(call.function), call.slots);
@@ -482,11 +482,11 @@ impl Binder<'_> {
     }
 }
 
-/// A call: its name, its arguments, and where it stands.
+/// A call's name, arguments and source position.
 type Written = (Callee, Vec<FunctionArg>, Option<u32>);
 
 impl Binder<'_> {
-    /// The columns of a function's rows, where a statement says them with their types.
+    /// Binds a column definition list, if present.
     fn columns_said(
         &mut self,
         columns: &[ast::TableAliasColumnDef],
@@ -534,7 +534,8 @@ fn reads_row(node: &mut Node) -> bool {
     reads
 }
 
-/// Moves a plan a row further in, or out where it does not read the row in between.
+/// Shifts a plan's outer references by `by` levels. When moving outward, the plan must not read the
+/// removed level.
 fn move_outer(node: &mut Node, by: isize) {
     node.change(1, &mut |expr, depth| {
         if let Expr::Outer { level, .. } = expr
@@ -546,7 +547,8 @@ fn move_outer(node: &mut Node, by: isize) {
     });
 }
 
-/// Locks the rows of the tables that a view reads; false if its own rows are made of several.
+/// Locks the rows of a view's underlying tables. Returns false if the view's shape, such as
+/// aggregation, prevents it.
 fn lock_rows(node: &mut Node, wanted: RowLock) -> bool {
     match node {
         Node::Scan(node::Scan { lock, .. }) => {
@@ -568,7 +570,7 @@ fn lock_rows(node: &mut Node, wanted: RowLock) -> bool {
     }
 }
 
-/// Joins two parts; the right one is applied if it refers to the left one's rows.
+/// Joins two items, using an Apply if the right one is lateral.
 pub(crate) fn pair(
     kind: JoinKind,
     left: Node,
@@ -583,7 +585,7 @@ pub(crate) fn pair(
     Node::Join(node::Join { kind, left, right, equal: Vec::new(), condition })
 }
 
-/// Gives a part its alias, and its columns theirs.
+/// Applies table and column aliases.
 pub(crate) fn rename(scope: &mut Scope, alias: Option<&ast::TableAlias>) -> SqlResult<()> {
     let Some(alias) = alias else { return Ok(()) };
     let new = name::alias(&alias.name)?;

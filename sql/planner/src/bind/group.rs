@@ -1,4 +1,4 @@
-//! ORDER BY and GROUP BY: what their keys mean, and the groups between FROM's rows and what is made of them.
+//! Resolves ORDER BY and GROUP BY keys, and builds the aggregation.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use super::parts::Parts;
 use super::query::ordinal;
 
 impl Binder<'_> {
-    /// What ORDER BY or DISTINCT ON means: an output by its name or number, or else an expression.
+    /// Resolves an ORDER BY or DISTINCT ON key: an output name, an ordinal or an expression.
     pub(crate) fn sort_target(
         &mut self,
         expr: &ast::Expr,
@@ -68,7 +68,7 @@ impl Binder<'_> {
         Ok(width + parts.extras.len() - 1)
     }
 
-    /// GROUP BY: each of its parts multiplies the grouping sets of those before.
+    /// Binds GROUP BY as the cross product of its items' grouping sets.
     pub(crate) fn group_by(&mut self, exprs: &[ast::Expr], parts: &mut Parts) -> SqlResult<()> {
         parts.is_grouped = !exprs.is_empty();
         let mut sets: Vec<Vec<usize>> = vec![Vec::new()];
@@ -94,7 +94,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// The grouping sets that a part of GROUP BY stands for, and whether it is one of a plain key.
+    /// Expands a GROUP BY item into grouping sets, and returns whether it is a plain key.
     fn grouping_sets(
         &mut self,
         expr: &ast::Expr,
@@ -154,7 +154,8 @@ impl Binder<'_> {
         Ok(keys)
     }
 
-    /// A GROUP BY key: a column before an output's name, an output's number, or an expression. A row is all of its parts.
+    /// Resolves a GROUP BY key as an input column, output name, ordinal or expression, in that
+    /// order. A row expands to its fields.
     fn group_key(&mut self, expr: &ast::Expr, parts: &mut Parts) -> SqlResult<Vec<usize>> {
         let position = self.pos(expr);
         match expr {
@@ -204,7 +205,7 @@ impl Binder<'_> {
         key(output.expr.clone(), parts)
     }
 
-    /// GROUPING(…): which of some keys the row's grouping set does not have, as bits.
+    /// Binds GROUPING(…), a bit mask of the arguments absent from the row's grouping set.
     pub(crate) fn grouping(
         &mut self,
         list: &ast::FunctionArgumentList,
@@ -219,7 +220,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, text).at_if(position));
         }
         let out = query_of(args.iter().map(|(arg, _)| arg));
-        // From further in only columns are known to be grouped by, as in PostgreSQL.
+        // As in PostgreSQL, a subquery can match only plain columns to outer group keys.
         let is_column = |arg: &Expr| matches!(arg, Expr::Slot(..) | Expr::Outer { .. });
         if let Some((_, place)) = args.iter().find(|(arg, _)| out > 0 && !is_column(arg)) {
             return Err(ungrouped_argument(*place));
@@ -240,7 +241,7 @@ impl Binder<'_> {
         Ok(slot)
     }
 
-    /// Puts the groups between FROM's rows and the expressions above them.
+    /// Adds the Aggregate node and HAVING, and rewrites the expressions above them.
     pub(crate) fn group(
         &mut self,
         node: Node,
@@ -257,21 +258,21 @@ impl Binder<'_> {
             keys.iter().enumerate().filter(is_common).map(|(_, key)| key.clone()).collect();
         let (scope, reads) = (std::mem::take(&mut level.scope), std::mem::take(&mut level.reads));
         let reaches_in = level.reaches_in;
-        // What is in front of WITHIN GROUP is only looked at.
+        // Direct arguments of ordered-set aggregates are only validated here.
         let mut direct = std::mem::take(&mut level.direct);
         let mut exprs = parts.over_rows(level);
         exprs.extend(&mut direct);
         let written = keys.len();
         let keys = super::aggregate::over_groups(keys, &common, exprs, &scope, &reads, reaches_in)?;
         self.record_determined(&keys[written..], &scope);
-        // It is computed from each row of the group, which has all of its keys.
+        // Direct arguments are evaluated on input rows, where omitted keys are not NULL.
         let is_left_out = |slot: &usize| *slot < written && !common.contains(&keys[*slot]);
         if direct.iter().any(|expr| expr.slots().iter().any(is_left_out)) {
             let what = "a key that some grouping sets lack as a direct argument of an ordered-set aggregate";
             return Err(SqlError::unsupported(what));
         }
         for set in &mut sets {
-            // They follow from what all sets have.
+            // The added keys depend on keys common to all sets.
             set.extend(written..keys.len());
         }
         let aggregates = std::mem::take(&mut level.aggregates);
@@ -311,14 +312,15 @@ fn key(expr: Expr, parts: &mut Parts) -> SqlResult<Vec<usize>> {
     Ok(vec![parts.groups.len() - 1])
 }
 
-/// The keys of two sets.
+/// Returns the union of two grouping sets.
 fn union(one: &[usize], other: &[usize]) -> Vec<usize> {
     let mut both = one.to_vec();
     both.extend(other.iter().filter(|key| !one.contains(key)));
     both
 }
 
-/// ROLLUP and CUBE within GROUPING SETS, which sqlparser takes for calls: their names and arguments.
+/// Matches ROLLUP or CUBE inside GROUPING SETS, which sqlparser parses as calls. Returns the name
+/// and arguments.
 fn call_of_sets(call: &ast::Function) -> Option<(String, Vec<ast::Expr>)> {
     let name = name::parts(&call.name).ok()?.pop()?;
     let ast::FunctionArguments::List(list) = &call.args else { return None };

@@ -1,8 +1,10 @@
-//! Functions in SQL that are planned as what they say: one that is a single SELECT needs no statement of its own.
+//! Inlining of SQL functions whose body is a single SELECT.
 //!
-//! - L1. An argument is evaluated as often as before, or else it costs next to nothing and always gives the same.
-//! - L2. What a function reads, it reads as of the caller's statement. Only one that is not volatile may do so.
-//! - L3. What cannot be planned so is run, and has its errors then.
+//! - L1. Inlining preserves how often an argument is evaluated, unless it is cheap and
+//!   non-volatile.
+//! - L2. An inlined body reads at the calling statement's snapshot, so only non-volatile functions
+//!   may be inlined if they read tables.
+//! - L3. A function that cannot be inlined is called normally and reports its errors at run time.
 
 use sql_catalog::CatalogView;
 use sql_catalog::descriptor::TableId;
@@ -16,7 +18,7 @@ use sql_values::types::{Datum, SqlType};
 use super::written::Arguments;
 use super::{Binder, Environment, SMALL};
 
-/// How many functions may be planned within each other.
+/// Maximum inlining depth.
 const MAX_WITHIN: usize = 20;
 
 /// The statements of a function.
@@ -27,14 +29,14 @@ pub fn statements_of(routine: &RoutineDescriptor) -> SqlResult<Vec<Parsed>> {
     }
 }
 
-/// What a function's only statement is bound to.
+/// The bound body of a single-statement function.
 struct Said {
     root: Node,
     columns: Vec<OutputColumn>,
 }
 
 impl Binder<'_> {
-    /// The value of a call as an expression, if it can be one.
+    /// Inlines a scalar call, if possible.
     pub(crate) fn inlined(
         &mut self,
         function: &'static Function,
@@ -71,7 +73,7 @@ impl Binder<'_> {
         Some(expr)
     }
 
-    /// The rows of a call in FROM as a query, if it can be one. The arguments see the rows before it as outer ones.
+    /// Inlines a call in FROM, if possible. The arguments read preceding items as outer rows.
     pub(crate) fn inlined_rows(
         &mut self,
         function: &'static Function,
@@ -91,7 +93,7 @@ impl Binder<'_> {
             count(part, &mut uses);
             true
         });
-        // A row may be looked at any number of times.
+        // Each use may be evaluated for many rows.
         uses.iter_mut().for_each(|uses| *uses *= 2);
         may_replace(args, &uses).then_some(())?;
         self.repeat(root.size()).ok()?;
@@ -165,7 +167,7 @@ impl Binder<'_> {
     }
 }
 
-/// Every evaluation of something in it counts, or it locks rows.
+/// Returns whether the plan calls a volatile function or locks rows.
 fn is_volatile(node: &Node) -> bool {
     let mut found = matches!(node, Node::Scan(node::Scan { lock: Some(_), .. }));
     if let Node::TableFunction(functions) = node {
@@ -187,14 +189,14 @@ fn count(part: &Expr, uses: &mut [usize]) {
     }
 }
 
-/// L1.
+/// Returns whether each argument is used once, or is safe to drop or duplicate (L1).
 fn may_replace(args: &[Expr], uses: &[usize]) -> bool {
     args.iter().zip(uses).all(|(arg, uses)| {
         *uses == 1 || !arg.is_volatile() && (*uses == 0 || arg.size() <= SMALL && !arg.waits())
     })
 }
 
-/// Puts an argument where it is used.
+/// Replaces a parameter with its argument.
 fn replace(part: &mut Expr, depth: usize, args: &[Expr]) -> bool {
     let Expr::Param(at, _) = part else { return true };
     if let Some(arg) = args.get(*at) {
@@ -205,7 +207,7 @@ fn replace(part: &mut Expr, depth: usize, args: &[Expr]) -> bool {
     false
 }
 
-/// It is NULL if anything in it is.
+/// Returns whether any NULL input makes the expression NULL.
 fn is_strict(expr: &Expr) -> bool {
     let mut is_strict = true;
     expr.look(&mut |part, _| {

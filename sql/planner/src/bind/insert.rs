@@ -97,7 +97,7 @@ impl Binder<'_> {
         Ok((Node::Insert(insert), columns))
     }
 
-    /// The columns that get values, by position: all that can be seen if none are named.
+    /// Resolves the target column list, which defaults to all visible columns.
     pub(crate) fn target_columns(
         &self,
         target: &Target,
@@ -130,7 +130,7 @@ impl Binder<'_> {
         Ok(targets)
     }
 
-    /// OVERRIDING USER VALUE: what is given for an identity column counts for nothing.
+    /// Returns whether OVERRIDING USER VALUE discards the value for this column.
     fn ignores_value(&self, column: &ColumnDescriptor) -> bool {
         column.identity.is_some() && self.places.overriding() == Some(Overriding::User)
     }
@@ -185,7 +185,7 @@ impl Binder<'_> {
         Ok(Node::Values(node::Values { rows, types: types_of(table) }))
     }
 
-    /// Values with the fields of variables in the place of `new.*`.
+    /// Expands row variables such as `new.*` into their fields.
     fn spread<'v>(&mut self, values: &'v [ast::Expr]) -> SqlResult<Cow<'v, [ast::Expr]>> {
         let is_row = |value: &ast::Expr| matches!(value, ast::Expr::QualifiedWildcard(..));
         if !values.iter().any(is_row) {
@@ -202,7 +202,7 @@ impl Binder<'_> {
         Ok(Cow::Owned(spread))
     }
 
-    /// Puts written values in the places of a row of defaults.
+    /// Binds a VALUES row into `full`, which initially holds the defaults.
     pub(crate) fn insert_row(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -238,7 +238,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Without a list of columns there may be fewer values than columns, with one there may not.
+    /// Checks the number of values. A short row is allowed only without a column list.
     fn check_count(
         &self,
         count: usize,
@@ -341,18 +341,18 @@ impl Binder<'_> {
     }
 }
 
-/// What a value is given for.
+/// An INSERT target: a column or part of one.
 pub(crate) struct Written {
     /// The column's position.
     pub(crate) column: usize,
-    /// What lies between it and the part of it that is meant; nothing if it is the whole.
+    /// The subscripts and fields after the column name; empty for the whole column.
     part: Vec<ast::AccessExpr>,
-    /// Where it stands, if it is written.
+    /// The source position, if listed explicitly.
     position: Option<u32>,
 }
 
 impl Written {
-    /// 0A000 for a part that is to be what its column is by itself.
+    /// Fails with 0A000 if DEFAULT targets an element or field.
     fn check_no_default(&self) -> SqlResult<()> {
         let text = match self.part.last() {
             None => return Ok(()),
@@ -362,7 +362,8 @@ impl Written {
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text).at_if(self.position))
     }
 
-    /// The type that its column has as long as other parts are still to come: what a domain demands is asked of the whole.
+    /// Returns the type after this assignment. Domain checks wait until the column's last part is
+    /// assigned.
     fn column_type(&self, ty: SqlType, later: &[Written]) -> SqlType {
         match later.iter().any(|other| other.column == self.column) {
             true => ty.underlying(),
@@ -371,7 +372,7 @@ impl Written {
     }
 }
 
-/// What a part is put into: what other parts have made of the column, or nothing yet.
+/// Returns the value to assign into: the result of earlier partial assignments, or NULL.
 fn first_part(before: &[Written], target: &Written, made: &mut Expr, ty: SqlType) -> Expr {
     let nothing = Expr::Const(Datum::Null, ty.underlying());
     match before.iter().any(|other| other.column == target.column) {
@@ -401,7 +402,7 @@ fn part_type(ty: SqlType, part: &[ast::AccessExpr]) -> SqlType {
                 ty = if is_slice { array } else { array.element().unwrap_or(ty) };
                 part = &part[count..];
             }
-            // An error further on.
+            // The assignment reports the error later.
             _ => return ty,
         }
     }
@@ -412,7 +413,7 @@ fn types_of(table: &TableDescriptor) -> Vec<SqlType> {
     table.columns.iter().map(|column| column.ty).collect()
 }
 
-/// VALUES without anything around it.
+/// Returns whether the query has no ORDER BY, LIMIT or FETCH.
 fn is_plain(query: &ast::Query) -> bool {
     query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
 }

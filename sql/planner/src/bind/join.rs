@@ -22,7 +22,7 @@ enum Written {
 }
 
 impl Binder<'_> {
-    /// Joins a part to what stands before it.
+    /// Joins a FROM item to `left`.
     pub(crate) fn join(&mut self, left: Source, join: &ast::Join) -> SqlResult<Source> {
         self.joined()?;
         let (written, constraint) = match &join.join_operator {
@@ -41,7 +41,7 @@ impl Binder<'_> {
             |side| self.witnesses == Witnesses::Made && [side, Written::Full].contains(&written);
         let left = if may_lack(Written::Right) { witnessed(left) } else { left };
         let right = if may_lack(Written::Left) { witnessed(right) } else { right };
-        // Only columns that are merged are looked for on both sides.
+        // Only USING and NATURAL need the two scopes separately.
         let merges = matches!(constraint, JoinConstraint::Using(_) | JoinConstraint::Natural);
         let sides = merges.then(|| (left.scope.clone(), right.scope.clone()));
         let (left_scope, right_scope) = sides.unwrap_or_default();
@@ -94,7 +94,7 @@ impl Binder<'_> {
         Ok(Source { node, scope, lateral })
     }
 
-    /// USING: the columns of both sides are equal, and become one.
+    /// Binds USING: equates each pair of columns and merges it into one.
     fn merge_columns(
         &mut self,
         names: &[String],
@@ -120,7 +120,7 @@ impl Binder<'_> {
             conditions.push(self.operator("=", operands, None)?);
             let types = [(one.expr.ty(), None), (other.expr.ty(), None)];
             let ty = self.common_type(&types, "JOIN/USING")?;
-            // Both are the same: as in PostgreSQL the one that needs no cast, if there is such a one.
+            // The values are equal, so prefer the side that needs no cast, as PostgreSQL does.
             let takes_right =
                 written == Written::Inner && one.expr.ty() != ty && other.expr.ty() == ty;
             let expr = match written {
@@ -171,7 +171,7 @@ impl Binder<'_> {
     }
 }
 
-/// A side of an outer join with one more slot, which no row of it has NULL in.
+/// Adds a non-NULL marker slot to the nullable side of an outer join.
 fn witnessed(Source { node, mut scope, lateral }: Source) -> Source {
     for item in scope.items.iter_mut().filter(|item| !item.nullable) {
         item.witness = Some(scope.width);
@@ -182,7 +182,7 @@ fn witnessed(Source { node, mut scope, lateral }: Source) -> Source {
     Source { node: Node::Project(node::Project { input: Box::new(node), exprs }), scope, lateral }
 }
 
-/// The error of a part that refers to rows before it where there may be none.
+/// Returns the error for a LATERAL reference across a RIGHT or FULL join.
 fn lateral_refused(mut part: Node, left: &Scope) -> SqlError {
     let mut found = None;
     part.change(1, &mut |expr, depth| {

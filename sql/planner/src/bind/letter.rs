@@ -1,4 +1,4 @@
-//! `name[0]`: a letter of a name. PostgreSQL's catalogs count them from 0.
+//! Subscripts of the `name` type, which are zero-based as in PostgreSQL.
 
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult};
@@ -8,7 +8,7 @@ use sqlparser::ast::Subscript;
 use super::Binder;
 
 impl Binder<'_> {
-    /// A letter of a name; NULL beyond its end.
+    /// Selects one character of a `name`, or NULL past its end.
     pub(crate) fn letter(
         &mut self,
         name: Expr,

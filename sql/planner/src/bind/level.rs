@@ -1,4 +1,5 @@
-//! A query while it is bound: which clause is under way, and what has been found that is computed apart from its expressions.
+//! Per-query binder state: the current clause, and the aggregate, window and set-returning calls
+//! found so far.
 
 use sql_catalog::function::Function;
 use sql_plan::{AggregateCall, Expr, Frame, SortKey};
@@ -6,7 +7,7 @@ use sql_values::types::SqlType;
 
 use super::scope::Scope;
 
-/// Where an expression stands.
+/// The clause that contains an expression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Clause {
     From,
@@ -19,13 +20,13 @@ pub(crate) enum Clause {
     DistinctOn,
     /// PARTITION BY and ORDER BY of a window.
     Window,
-    /// The distance of a frame's end, by its name in errors.
+    /// A frame offset, with its name for errors.
     Frame(&'static str),
     Limit,
     Values,
-    /// VALUES of one row that is inserted: functions may make several of it.
+    /// Single-row INSERT VALUES, which allows set-returning functions.
     InsertedRow,
-    /// Of MERGE.
+    /// A MERGE WHEN condition.
     When,
     Set,
     Returning,
@@ -41,7 +42,7 @@ pub(crate) enum Clause {
 }
 
 impl Clause {
-    /// As error messages name it.
+    /// Returns the name used in error messages.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Clause::From => "FROM",
@@ -70,7 +71,7 @@ impl Clause {
         }
     }
 
-    /// True iff aggregates may stand there.
+    /// Returns whether the clause allows aggregates.
     pub(crate) fn aggregates(self) -> bool {
         matches!(
             self,
@@ -78,20 +79,20 @@ impl Clause {
         )
     }
 
-    /// True iff an expression there that is also in the select list is that one.
+    /// Returns whether the clause reuses equal select list expressions.
     pub(crate) fn repeats(self) -> bool {
         matches!(self, Clause::OrderBy | Clause::DistinctOn | Clause::GroupBy)
     }
 }
 
-/// A query while it is bound.
+/// The state of one query level during binding.
 #[derive(Clone, Debug)]
 pub(crate) struct Level {
     pub(crate) scope: Scope,
     pub(crate) clause: Clause,
-    /// Its aggregates so far; they stand in expressions as slots from [`AGGREGATES`].
+    /// Aggregates found so far, referenced by placeholder slots from [`AGGREGATES`].
     pub(crate) aggregates: Vec<AggregateCall>,
-    /// Where they stand.
+    /// The aggregates' source positions.
     pub(crate) aggregate_places: Vec<Option<u32>>,
     /// Its set-returning functions, as slots from [`SETS`].
     pub(crate) sets: Vec<SetOf>,
@@ -99,37 +100,37 @@ pub(crate) struct Level {
     pub(crate) windows: Vec<(Window, AggregateCall)>,
     /// Windows of its WINDOW clause.
     pub(crate) named_windows: Vec<NamedWindow>,
-    /// What aggregates take once for a group: it must follow from what is grouped by.
+    /// Direct arguments of ordered-set aggregates, which may depend only on group keys.
     pub(crate) direct: Vec<Expr>,
     /// The arguments of its calls of GROUPING, as slots from [`GROUPINGS`].
     pub(crate) groupings: Vec<Vec<(Expr, Option<u32>)>>,
-    /// Something of its own is compared within a subquery: the left side of `x < ANY (SELECT …)`.
+    /// True if the left side of `x < ANY (SELECT …)` was moved into its subquery.
     pub(crate) reaches_in: bool,
     /// An aggregate's arguments are being bound.
     pub(crate) in_aggregate: bool,
-    /// Those of a window function are.
+    /// A window function's arguments are being bound.
     pub(crate) in_window: bool,
-    /// The form whose parts are being bound, if not all of them are evaluated for every row.
+    /// The enclosing lazily evaluated construct, such as CASE.
     pub(crate) lazy: Option<&'static str>,
-    /// Columns read outside of aggregates, for the place of an error.
+    /// Columns read outside aggregates, with positions for grouping errors.
     pub(crate) reads: Vec<(usize, String, Option<u32>)>,
-    /// Names here are not seen further in (a WITH query is bound where it is used).
+    /// Hides this level's names from inner levels, as when a CTE is bound at its reference.
     pub(crate) closed: bool,
-    /// They are those of parts of FROM before a join, which only LATERAL parts see.
+    /// The scope holds the FROM items preceding a join, visible only to LATERAL items.
     pub(crate) is_before: bool,
 }
 
-/// Slots from here on are a query's aggregates, until they have their place.
+/// The first placeholder slot for aggregates.
 pub(crate) const AGGREGATES: usize = 1 << 40;
-/// Slots from here on are set-returning functions.
+/// The first placeholder slot for set-returning calls.
 pub(crate) const SETS: usize = 1 << 41;
-/// Slots from here on are window functions.
+/// The first placeholder slot for window calls.
 pub(crate) const WINDOWS: usize = 1 << 42;
-/// Slots from here on are calls of GROUPING.
+/// The first placeholder slot for GROUPING calls.
 pub(crate) const GROUPINGS: usize = 1 << 43;
 
 impl Level {
-    /// True iff an expression names one of its columns, be it as an argument of an aggregate or the like.
+    /// Returns whether `expr` reads a column of this level, including through placeholder calls.
     pub(crate) fn is_read_by(&self, expr: &Expr) -> bool {
         let reads = |expr: &Expr| self.is_read_by(expr);
         let call_reads = |call: &AggregateCall| {
@@ -170,7 +171,7 @@ impl Level {
     }
 }
 
-/// A call of such a function, with the type of its rows.
+/// A set-returning call and its result type.
 #[derive(Clone, Debug)]
 pub(crate) struct SetOf {
     pub(crate) function: &'static Function,
@@ -180,7 +181,7 @@ pub(crate) struct SetOf {
     pub(crate) place: Option<usize>,
 }
 
-/// What OVER or WINDOW says.
+/// A bound window definition.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Window {
     pub(crate) partition: Vec<Expr>,
@@ -193,18 +194,18 @@ pub(crate) struct Window {
 pub(crate) struct NamedWindow {
     pub(crate) name: String,
     pub(crate) window: Window,
-    /// Its frame is written.
+    /// True if it has an explicit frame clause.
     pub(crate) has_frame: bool,
 }
 
 impl Window {
-    /// Its expressions, to change them.
+    /// Returns mutable references to the window's expressions.
     pub(crate) fn exprs_mut(&mut self) -> impl Iterator<Item = &mut Expr> {
         let order = self.order.iter_mut().map(|key| &mut key.expr);
         self.partition.iter_mut().chain(order).chain(self.frame.offsets_mut())
     }
 
-    /// In which order it takes its rows: those of a partition one after the other.
+    /// Returns the required input order: partition keys, then ORDER BY keys.
     pub(crate) fn sort_keys(&self) -> Vec<SortKey> {
         let key =
             |expr: &Expr| SortKey { expr: expr.clone(), descending: false, nulls_first: false };

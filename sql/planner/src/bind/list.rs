@@ -10,7 +10,7 @@ use sqlparser::ast::{self, SelectItem};
 use super::scope::Field;
 use super::{Binder, Scope, output};
 
-/// How many columns a query may compute, those that it only sorts or groups by included.
+/// Maximum number of target list entries, including sort and group keys.
 const MAX_TARGETS: usize = 1664;
 
 /// Refuses too many columns.
@@ -28,12 +28,12 @@ pub(crate) struct Output {
     pub(crate) name: String,
     pub(crate) source: Option<(TableId, ColumnId)>,
     pub(crate) position: Option<u32>,
-    /// Of a `record`, if they are known.
+    /// The fields of a `record`, if known.
     pub(crate) fields: Option<Vec<Field>>,
 }
 
 impl Output {
-    /// What is seen of it from outside.
+    /// Returns the result column description.
     pub(crate) fn column(&self) -> OutputColumn {
         let (name, fields) = (self.name.clone(), self.fields.clone());
         OutputColumn { name, ty: self.expr.ty(), source: self.source, fields }
@@ -59,7 +59,7 @@ fn parenthesized_star(item: &SelectItem) -> Option<(SelectItem, usize)> {
 }
 
 impl Binder<'_> {
-    /// The select list, with `*` expanded. Also RETURNING's.
+    /// Binds a select or RETURNING list, expanding `*`.
     pub(crate) fn select_list(
         &mut self,
         items: &[SelectItem],
@@ -119,7 +119,7 @@ impl Binder<'_> {
         Ok(outputs)
     }
 
-    /// `(row).*`, and `table.column.*`: the fields of a row as columns. None if it is something else.
+    /// Expands `(row).*` or `table.column.*`. Returns `None` for other items.
     fn all_fields(&mut self, item: &SelectItem) -> SqlResult<Option<Vec<Output>>> {
         let (row, position) = match item {
             SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain })
@@ -143,7 +143,7 @@ impl Binder<'_> {
                     if scope.is_none_or(|scope| scope.item(None, &table.name).is_some()) {
                         return Ok(None);
                     }
-                    // A variable of a function's.
+                    // Try a function's variable.
                     let Some(row) = self.argument(None, &table.name, table.position)? else {
                         return Ok(None);
                     };
@@ -180,13 +180,13 @@ impl Binder<'_> {
         Ok(outputs)
     }
 
-    /// The table column that an expression is, unchanged.
+    /// Returns the table column if `expr` is a plain reference to one.
     fn source_of(&self, expr: &Expr) -> Option<(TableId, ColumnId)> {
         let scope = &self.levels.last()?.scope;
         scope.entries.iter().find(|entry| entry.expr == *expr)?.source
     }
 
-    /// `t.*` of a query further out.
+    /// Expands `t.*` for a table of an outer query.
     fn outer_star(
         &mut self,
         table: &sql_parse::Name,

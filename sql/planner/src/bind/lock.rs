@@ -1,4 +1,4 @@
-//! FOR UPDATE and its like: which tables of a FROM are locked, and how.
+//! Row locking clauses, such as FOR UPDATE.
 
 use sql_parse::place::Places;
 use sql_parse::{Query, name};
@@ -21,7 +21,8 @@ struct Clause {
 }
 
 impl Locking {
-    /// How a table of this name is locked. Of several clauses the strongest lock counts, and the least patience.
+    /// Returns the lock for a table. Among several clauses, the strongest lock and strictest wait
+    /// policy win.
     pub(crate) fn of(&self, name: &str) -> Option<RowLock> {
         let clauses =
             self.0.iter().filter(|clause| clause.of.as_deref().is_none_or(|of| of == name));
@@ -32,7 +33,7 @@ impl Locking {
     }
 }
 
-/// As PostgreSQL's errors call a clause.
+/// Returns the clause name used in PostgreSQL's errors.
 pub(crate) fn shown(lock: RowLock) -> &'static str {
     match lock.strength {
         LockStrength::Update => "FOR UPDATE",
@@ -52,7 +53,7 @@ fn strength(clause: &ast::LockClause, places: &Places) -> LockStrength {
     }
 }
 
-/// The first clause of a query that locks rows, as PostgreSQL's errors call it.
+/// Returns the name of a query's first locking clause, for errors.
 pub fn first_lock(query: &Query) -> Option<&'static str> {
     let ast::Statement::Query(ast) = &*query.ast else { return None };
     let clause = ast.locks.first()?;
@@ -61,7 +62,7 @@ pub fn first_lock(query: &Query) -> Option<&'static str> {
 }
 
 impl Binder<'_> {
-    /// What a clause locks, by name unless it is all, and how.
+    /// Resolves a locking clause's table and mode.
     fn row_lock(&self, clause: &ast::LockClause) -> SqlResult<Clause> {
         let weaker = clause.of.as_ref().and_then(|of| self.places.weaker_lock(of));
         let strength = strength(clause, &self.places);
@@ -86,7 +87,7 @@ impl Binder<'_> {
         Ok(Clause { of, lock })
     }
 
-    /// Locks that apply to a FROM: those of the query around it that name no table, and its own.
+    /// Sets the locks for FROM: the query's own clauses, plus enclosing ones without OF.
     pub(crate) fn note_locks(&mut self, locks: &[ast::LockClause]) -> SqlResult<()> {
         self.locking.0.retain(|clause| clause.of.is_none());
         for lock in locks {
@@ -96,7 +97,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Every name after OF is a table of the FROM.
+    /// Checks that every name after OF is a table in FROM.
     pub(crate) fn check_locks(&self, locks: &[ast::LockClause], scope: &Scope) -> SqlResult<()> {
         for lock in locks {
             let Clause { of: Some(of), lock: row_lock } = self.row_lock(lock)? else { continue };
@@ -118,7 +119,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// 0A000: rows of such a query have no row of a table to lock.
+    /// Returns error 0A000 for a query whose rows do not map to lockable table rows.
     pub(crate) fn locks_refused(&self, locks: &[ast::LockClause], what: &str) -> SqlError {
         let clause = locks.first().and_then(|lock| self.row_lock(lock).ok());
         let clause = clause.map_or("FOR UPDATE", |clause| shown(clause.lock));

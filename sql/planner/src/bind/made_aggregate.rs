@@ -1,4 +1,4 @@
-//! Aggregates that users made of functions: what each row does to the state, as expressions.
+//! Binds the transition and final functions of user-defined aggregates.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::compare::Placed;
 use super::written::Callee;
 
 impl Binder<'_> {
-    /// A call of this name is one of an aggregate.
+    /// Returns whether `callee` names an aggregate.
     pub(crate) fn is_aggregate(&mut self, callee: &Callee) -> SqlResult<bool> {
         let known = match callee.is_elsewhere() {
             true => &[][..],
@@ -26,7 +26,7 @@ impl Binder<'_> {
         Ok(written.iter().any(|function| matches!(function.body, Body::Folded(_))))
     }
 
-    /// How an aggregate goes on with arguments like these; none if it is built in.
+    /// Binds a user-defined aggregate for these arguments. Returns `None` for a built-in one.
     pub(crate) fn fold_of(
         &mut self,
         function: &'static Function,
@@ -84,7 +84,7 @@ impl Binder<'_> {
         found.ok_or_else(|| SqlError::internal("an aggregate of a function that is gone"))
     }
 
-    /// A call of a certain function.
+    /// Builds a call to an already resolved function.
     fn call_with(
         &mut self,
         function: &'static Function,

@@ -19,7 +19,7 @@ use super::scope::{Item, Scope};
 use super::target::{Target, Write};
 use super::trigger::Deeds;
 
-/// What a MERGE may do, in the order in which triggers of statements fire before it.
+/// Returns the events that a MERGE can cause, in BEFORE STATEMENT trigger order.
 fn deeds_of(clauses: &[MergeClause]) -> Deeds {
     let mut deeds = Deeds::default();
     for event in [Event::Insert, Event::Update, Event::Delete] {
@@ -73,7 +73,7 @@ impl Binder<'_> {
         }
         let source = self.factor(&merge.source, None)?;
         let (width, source_width) = (target.scope.width, source.scope.width);
-        // Where no row matches there are no columns of the table.
+        // WHEN NOT MATCHED cannot read the target's columns.
         let mut without = Scope { width, ..Scope::default() };
         without.items.extend(target.scope.items.iter().map(|item| {
             let real = Some(item.name.clone());

@@ -1,7 +1,8 @@
-//! From syntax trees to plans: names, types, overloads and casts, by PostgreSQL's rules.
+//! The binder: turns syntax trees into plans, resolving names, types, overloads and casts by
+//! PostgreSQL's rules.
 //!
-//! A query under way is a [`Level`]. The row of the innermost is [`Expr::Slot`], those further out are
-//! [`Expr::Outer`]: exactly the rows that an executor holds when it evaluates the expression.
+//! Each query being bound is a [`Level`]. The innermost level's row is read through [`Expr::Slot`]
+//! and the others through [`Expr::Outer`], matching the rows that the executor holds at run time.
 
 mod access;
 mod aggregate;
@@ -98,49 +99,49 @@ pub(crate) use written::{bind_as, bind_typed};
 /// The tables of functions, operators and casts.
 pub type Functions = sql_catalog::function::Registry;
 
-/// What a statement is bound against.
+/// The context in which a statement is bound.
 #[derive(Clone, Copy)]
 pub struct Environment<'a> {
-    /// What exists.
+    /// The catalog snapshot.
     pub catalog: &'a dyn CatalogView,
-    /// What can be called.
+    /// Built-in functions, operators and casts.
     pub functions: &'static Functions,
     /// Types of parameters that the client gave; [`SqlType::Unknown`] where it did not.
     pub parameters: &'a [SqlType],
-    /// Of a statement of a function: the parameters' names.
+    /// Parameter names, when binding a function body.
     pub arguments: Option<&'a Arguments>,
-    /// Calls of functions stay calls: somebody looks for them.
+    /// Disables function inlining, so that the caller can find the calls.
     pub keeps_calls: bool,
 }
 
-/// The most parameters of a statement: the protocol counts them in 16 bits.
+/// Maximum parameters per statement. The protocol counts them in 16 bits.
 const MAX_PARAMETERS: usize = 65_535;
 
-/// How deep expressions and queries may be nested, together: a level of nesting is a few levels of the binder.
+/// Maximum binder recursion depth. One level of SQL nesting takes several binder levels.
 const MAX_DEPTH: usize = 6 * MAX_NESTING;
 
-/// How many joins a statement may have: each is a level of the plan, and says the types of all columns below it.
+/// Maximum joins per statement. Each deepens the plan and lists all column types below it.
 const MAX_JOINS: usize = 2_000;
 
-/// How many subqueries an expression may have: each is an interruption of its evaluation.
+/// Maximum subqueries per expression. Each suspends its evaluation.
 const MAX_SUBQUERIES: usize = 4_000;
 
-/// How many expressions may be bound or copied beyond those that the client wrote. Some forms mean a part twice
-/// (BETWEEN, NULLIF), and nested ones mean it twice for each level: it is their product that has to be bounded.
+/// Maximum expression nodes created by copying or rebinding. BETWEEN and NULLIF duplicate an
+/// operand, so nesting them grows exponentially.
 const MAX_REPEATED: usize = 100_000;
 
-/// Copies of so small an expression are not counted: they multiply nothing.
+/// Copies up to this size are not counted, as they cannot cause exponential growth.
 const SMALL: usize = 8;
 
-/// Binds a query. The plan is as the query was written.
+/// Binds a query to an unoptimized plan.
 pub fn bind(query: &Query, environment: &Environment<'_>) -> SqlResult<Plan> {
     bind_with_names(query, environment).map(|(plan, _)| plan)
 }
 
-/// Tables as a statement names them.
+/// A statement's table names and their descriptors.
 pub(crate) type Names = Vec<(Name, Arc<TableDescriptor>)>;
 
-/// Binds a query, and says what the names of tables in it mean.
+/// Binds a query and also returns its resolved table names.
 pub(crate) fn bind_with_names(
     query: &Query,
     environment: &Environment<'_>,
@@ -148,7 +149,7 @@ pub(crate) fn bind_with_names(
     bind_rows(query, environment, false)
 }
 
-/// The same; `gives_keys` as in [`crate::plan_with_keys`].
+/// Like `bind_with_names`. For `gives_keys`, see [`crate::plan_with_keys`].
 pub(crate) fn bind_rows(
     query: &Query,
     environment: &Environment<'_>,
@@ -161,8 +162,7 @@ pub(crate) fn bind_rows(
     Ok((binder.finish(root, columns)?, named))
 }
 
-/// Binds an expression over a table's columns, as slots in their order: a check, or a default (which reads none),
-/// as one of a type.
+/// Binds a check over `table`'s columns or, without a table, a default of type `ty`.
 pub fn bind_expression(
     expression: &Expression,
     table: Option<&Arc<TableDescriptor>>,
@@ -173,7 +173,7 @@ pub fn bind_expression(
     binder.stored_expression(expression, table, ty)
 }
 
-/// Binds an expression over a table's columns, of whatever type it is.
+/// Binds an expression of any type over a table's columns.
 pub fn bind_any(
     expression: &Expression,
     table: &Arc<TableDescriptor>,
@@ -198,7 +198,7 @@ pub fn bind_partition_key(
     Ok(binder.within(level, |binder| binder.expr(&expression.ast))?.0)
 }
 
-/// Binds an expression over a table's columns, as a value of a column of a type.
+/// Binds an expression over a table's columns for assignment to `column`.
 pub fn bind_value(
     expression: &Expression,
     table: &Arc<TableDescriptor>,
@@ -243,8 +243,8 @@ pub fn bind_arguments(
     Ok(exprs)
 }
 
-/// A parameter of a type. One that names something of the catalog (`regclass`) comes as text, because only a statement
-/// can look it up.
+/// Builds a parameter reference. Types such as `regclass` arrive as text and are cast at run time,
+/// when the catalog is available.
 pub(crate) fn param(index: usize, ty: SqlType) -> Expr {
     let param = Expr::Param(index, ty);
     if !ty.holds_names() {
@@ -253,7 +253,7 @@ pub(crate) fn param(index: usize, ty: SqlType) -> Expr {
     Expr::Cast { input: Box::new(param), ty, explicit: false }
 }
 
-/// A statement while it is bound.
+/// The state for binding one statement.
 #[derive(Clone)]
 pub(crate) struct Binder<'a> {
     pub(crate) catalog: &'a dyn CatalogView,
@@ -269,9 +269,9 @@ pub(crate) struct Binder<'a> {
     pub(crate) levels: Vec<Level>,
     /// The view whose query is being bound.
     pub(crate) view: Option<Arc<TableDescriptor>>,
-    /// Tables that the statement names itself, not by a view.
+    /// Tables named directly, rather than through a view.
     named: Names,
-    /// What the statement says in short, written out.
+    /// Text edits that expand `*` and qualify column names.
     pub(crate) spelled: Edits,
     /// Present while a definition is bound for storage.
     recorder: Option<Box<definition::Recorder>>,
@@ -279,33 +279,33 @@ pub(crate) struct Binder<'a> {
     pub(crate) locking: lock::Locking,
     depth: usize,
     joins: usize,
-    /// Expressions around the one that is being bound, within the same query.
+    /// The expression nesting depth within the current query.
     around: usize,
-    /// Subqueries of the outermost of them.
+    /// The number of subqueries in the current top-level expression.
     subqueries: usize,
-    /// Subqueries that several assignments share: their numbers.
+    /// The last ID assigned to a shared subquery.
     shared: usize,
-    /// WITH queries that are being bound where they are used.
+    /// The nesting depth of CTEs being rebound at their references.
     anew: usize,
-    /// Queries around what is being bound: at the top of a statement there is one at most.
+    /// The query nesting depth; at most 1 at the top level.
     pub(crate) queries: usize,
-    /// Recursive queries so far: their numbers. And the recursive terms that are being bound.
+    /// The last ID assigned to a recursive query. `steps` counts the recursive terms being bound.
     recursions: usize,
     steps: usize,
-    /// The rows of the outermost query have the keys of their table's rows behind them, if it is of one table.
+    /// Appends the primary key to the rows of a top-level single-table query.
     pub(crate) gives_keys: bool,
-    /// Something is written.
+    /// True if the statement writes.
     writes: bool,
     repeated: usize,
     /// See [`Plan::looks_up`].
     pub(crate) looks_up: LooksUp,
-    /// What the last error is about, if that is a name.
+    /// The unresolved name behind the last error, if any.
     missing: Option<suggest::Missing>,
-    /// By what names a function's statement may use its parameters.
+    /// Parameter names, when binding a function body.
     arguments: Option<&'a Arguments>,
-    /// It is a CALL, whose procedure has not been met yet.
+    /// True in a CALL until its procedure is resolved.
     is_call: bool,
-    /// The functions whose statement this is, planned in the place of a call, by their oids.
+    /// OIDs of the functions currently being inlined.
     inlining: Vec<u32>,
     witnesses: scope::Witnesses,
     keeps_calls: bool,
@@ -351,7 +351,7 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// Binds something whole; and once more from where it began, if it turns out to need [`scope::Witnesses`].
+    /// Runs `bind`, then reruns it from the saved state if it needs [`scope::Witnesses`].
     fn witnessed<T>(&mut self, bind: impl Fn(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         let before = self.clone();
         let bound = bind(self)?;
@@ -379,7 +379,7 @@ impl<'a> Binder<'a> {
                 }
             })?;
         match columns.as_slice() {
-            // A procedure that gives nothing is run all the same.
+            // A procedure without output must still run.
             [OutputColumn { ty: SqlType::Void, .. }] if query.kind == QueryKind::Call => {
                 self.ctes.push(root);
                 let nothing = node::Values { rows: Vec::new(), types: Vec::new() };
@@ -414,7 +414,7 @@ impl<'a> Binder<'a> {
         self.places.of_expr(expr)
     }
 
-    /// One level deeper, within bounds.
+    /// Recurses one level, enforcing `MAX_DEPTH`.
     pub(crate) fn deeper<T>(
         &mut self,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
@@ -431,7 +431,7 @@ impl<'a> Binder<'a> {
         result
     }
 
-    /// Counts what the client did not write.
+    /// Counts generated nodes against `MAX_REPEATED`.
     fn repeat(&mut self, count: usize) -> SqlResult<()> {
         self.repeated += count;
         if self.repeated > MAX_REPEATED { Err(too_complex()) } else { Ok(()) }
@@ -454,7 +454,7 @@ impl<'a> Binder<'a> {
         result
     }
 
-    /// Binds the query of an expression, whose own expressions are no parts of it.
+    /// Binds a subquery, whose expressions are counted separately from the enclosing one.
     pub(crate) fn subquery<T>(
         &mut self,
         run: impl FnOnce(&mut Self) -> SqlResult<T>,
@@ -466,7 +466,7 @@ impl<'a> Binder<'a> {
         if self.subqueries > MAX_SUBQUERIES { Err(too_complex()) } else { result }
     }
 
-    /// Another one of an expression, for a form that means it twice.
+    /// Clones an expression, counting it against `MAX_REPEATED`.
     pub(crate) fn copy(&mut self, expr: &Expr) -> SqlResult<Expr> {
         let size = expr.size();
         if size > SMALL {
@@ -475,18 +475,18 @@ impl<'a> Binder<'a> {
         Ok(expr.clone())
     }
 
-    /// Another one of an expression with its place.
+    /// Like `copy`, keeping the source position.
     pub(crate) fn copy_placed(&mut self, placed: &compare::Placed) -> SqlResult<compare::Placed> {
         Ok((self.copy(&placed.0)?, placed.1))
     }
 
-    /// Another one of a plan.
+    /// Clones a plan, counting it against `MAX_REPEATED`.
     pub(crate) fn copy_plan(&mut self, plan: &Node) -> SqlResult<Node> {
         self.repeat(plan.size())?;
         Ok(plan.clone())
     }
 
-    /// Binds what is bound wherever it is used.
+    /// Rebinds a definition at a reference, counting the work against `MAX_REPEATED`.
     pub(crate) fn anew<T>(&mut self, run: impl FnOnce(&mut Self) -> SqlResult<T>) -> SqlResult<T> {
         self.anew += 1;
         let result = self.deeper(run);
@@ -494,7 +494,7 @@ impl<'a> Binder<'a> {
         result
     }
 
-    /// Binds with a query's names in view.
+    /// Binds with `level` in scope.
     pub(crate) fn within<T>(
         &mut self,
         level: Level,
@@ -507,7 +507,7 @@ impl<'a> Binder<'a> {
         Ok((result?, level))
     }
 
-    /// Says in which clause expressions stand from now on.
+    /// Sets the current clause.
     pub(crate) fn clause(&mut self, clause: Clause) {
         if let Some(level) = self.levels.last_mut() {
             level.clause = clause;
@@ -529,7 +529,7 @@ impl<'a> Binder<'a> {
         Ok(param(index, self.parameters[index]))
     }
 
-    /// Decides a parameter's type, or finds that it was decided.
+    /// Infers a parameter's type, or checks it against the earlier inference.
     pub(crate) fn set_parameter(
         &mut self,
         index: usize,
@@ -562,12 +562,12 @@ impl<'a> Binder<'a> {
         }
     }
 
-    /// The plan may ask so much of the catalog.
+    /// Records that the plan needs this catalog data at run time.
     pub(crate) fn look_up(&mut self, what: LooksUp) {
         self.looks_up = self.looks_up.max(what);
     }
 
-    /// An expression over a table's columns as a value of a column.
+    /// Binds an expression over a table's columns for assignment to `column`.
     pub(crate) fn value_over(
         &mut self,
         expression: &Expression,
@@ -586,7 +586,7 @@ impl<'a> Binder<'a> {
         Ok(result?.0)
     }
 
-    /// An expression from a descriptor.
+    /// Binds a stored check or default.
     pub(crate) fn stored_expression(
         &mut self,
         expression: &Expression,
@@ -598,7 +598,7 @@ impl<'a> Binder<'a> {
         if let Some(table) = table {
             scope.add(Item::of(table), table::columns(table));
         }
-        // The places of the statement do not fit the text of a descriptor.
+        // The statement's source map does not apply to stored text.
         let places = std::mem::replace(&mut self.places, expression.places.clone());
         let result = self.within(Level::new(scope, clause), |binder| {
             let expr = binder.expr(&expression.ast)?;

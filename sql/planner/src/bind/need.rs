@@ -1,4 +1,4 @@
-//! What a statement needs to be allowed ([`Need`]), noted while it is bound.
+//! Collects a statement's required privileges ([`Need`]) during binding.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use super::Binder;
 use super::level::Clause;
 use super::target::Target;
 
-/// Where a column stands.
+/// The table column that a value comes from.
 type Source = Option<(TableId, ColumnId)>;
 
 impl Binder<'_> {
@@ -63,19 +63,19 @@ impl Binder<'_> {
         }
     }
 
-    /// A relation or a type is named.
+    /// Records a reference to a relation or type.
     pub(crate) fn need_named(&mut self, table: &TableDescriptor) {
         let need = Need::new(table.id, None, self.named_by());
         self.need(need);
     }
 
-    /// A relation that is named is read, or its rows are locked.
+    /// Requires a privilege to read or lock a relation.
     pub(crate) fn need_on(&mut self, table: &TableDescriptor, wanted: Privileges) {
         let need = Need::new(table.id, None, self.named_by());
         self.need(need).add(wanted, []);
     }
 
-    /// A function is called. Whoever runs the statement needs that, whatever view has the call.
+    /// Requires EXECUTE of the current role, even if the call is in a view.
     pub(crate) fn need_call(&mut self, group: u32, routine: u32) {
         let need = Need::new(TableId(group), Some(routine), None);
         self.need(need).add(Privileges::EXECUTE, []);
@@ -97,7 +97,7 @@ impl Binder<'_> {
         self.levels.last().is_some_and(|level| is_stored(level.clause))
     }
 
-    /// A column is read, by what the statement says and not by what a descriptor does.
+    /// Requires SELECT on a column, unless a stored expression reads it.
     pub(crate) fn need_column(&mut self, source: Source) {
         self.record_column(source);
         let Some((table, column)) = source else { return };
@@ -111,12 +111,12 @@ impl Binder<'_> {
         }
     }
 
-    /// Columns are written, by their places in the table that has the rows.
+    /// Requires a write privilege on columns, given by position in the base table.
     pub(crate) fn need_written(&mut self, target: &Target, wanted: Privileges, places: &[usize]) {
         let (named, columns) = target.named_columns(places);
         let need = Need::new(named, None, None);
         self.need(need).add(wanted, columns);
-        // Who made the views must be allowed as much behind them.
+        // View owners need the same privilege on the underlying relations.
         for (behind, view) in target.through() {
             let visible = behind.columns.iter().filter(|column| !column.hidden);
             let columns: BTreeSet<ColumnId> = match wanted {
@@ -132,7 +132,7 @@ impl Binder<'_> {
         }
     }
 
-    /// ON CONFLICT looks at the columns of its index.
+    /// Requires SELECT on the columns of the ON CONFLICT arbiter.
     pub(crate) fn need_arbiter(&mut self, table: &TableDescriptor, index: Option<IndexId>) {
         let index = index.and_then(|id| table.index(id));
         let key = index.map(|index| index.declared().to_vec()).unwrap_or_default();

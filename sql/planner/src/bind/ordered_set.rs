@@ -1,4 +1,4 @@
-//! WITHIN GROUP: aggregates over the ordered rows of a group, and the place that a row would have among them.
+//! WITHIN GROUP: ordered-set and hypothetical-set aggregates.
 
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, SortKey};
@@ -11,7 +11,7 @@ use super::compare::Placed;
 use super::level::AGGREGATES;
 use super::{Binder, output};
 
-/// A column of WITHIN GROUP, and what stands for it in the row that is compared.
+/// A WITHIN GROUP key and its value in the hypothetical row.
 struct Pair {
     column: Expr,
     given: Expr,
@@ -35,14 +35,14 @@ impl Binder<'_> {
         let is_within = self.enter_aggregate()?;
         let noted = self.ordered_rows(name, call, list, position)?;
         self.set_in_aggregate(is_within);
-        // Within another there may be one of a query further out.
+        // A nested aggregate is allowed if it belongs to an outer query.
         match is_within && noted.slots().iter().any(|slot| *slot >= AGGREGATES) {
             true => Err(nested_aggregate(position)),
             false => Ok(noted),
         }
     }
 
-    /// The call itself.
+    /// Binds the arguments and registers the aggregate.
     fn ordered_rows(
         &mut self,
         name: &str,
@@ -50,7 +50,7 @@ impl Binder<'_> {
         list: &ast::FunctionArgumentList,
         position: Option<u32>,
     ) -> SqlResult<Expr> {
-        // Those in front are evaluated once for a group, like what stands outside of aggregates.
+        // Direct arguments are per-group values, like expressions outside aggregates.
         self.set_in_aggregate(false);
         let direct = self.arguments(name, &list.args, position)?;
         let nested = |expr: &Expr| expr.slots().iter().any(|slot| *slot >= AGGREGATES);
@@ -96,7 +96,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Each column with what is compared with it, as ones of a type.
+    /// Pairs each sort key with its direct argument, coerced to a common type.
     fn pairs(
         &mut self,
         name: &str,
@@ -132,7 +132,7 @@ impl Binder<'_> {
         Ok(pairs)
     }
 
-    /// The place of a row that is not there, from how many come before it.
+    /// Computes a hypothetical row's rank by counting the rows before it.
     fn hypothetical(
         &mut self,
         name: &str,
@@ -181,7 +181,7 @@ impl Binder<'_> {
         Ok(Expr::Case { branches, otherwise, ty: SqlType::Float8 })
     }
 
-    /// True iff a row of the group comes before the given one, or is equal to it if that counts.
+    /// Builds the test that a row sorts before the hypothetical row, or equals it if `with_equal`.
     fn comes_before(
         &mut self,
         pairs: &[Pair],

@@ -12,7 +12,8 @@ pub(crate) fn column_name(expr: &ast::Expr) -> String {
     named(expr).map_or_else(|| "?column?".to_owned(), |name| name.text)
 }
 
-/// A name, and whether it is only a guess: one of a type or `case`, to which another expression's own is preferred.
+/// A derived column name. `guess` marks a type name or `case`, which an operand's own name
+/// overrides.
 struct Named {
     text: String,
     guess: bool,
@@ -82,10 +83,10 @@ fn named(expr: &ast::Expr) -> Option<Named> {
     Some(Named { text, guess: false })
 }
 
-/// A type's name as `pg_type` has it; of an array that of its elements.
+/// Returns the `pg_type` name of a type, or of an array's element type.
 fn type_name(ty: &ast::DataType) -> Option<String> {
     let Ok(ty) = sql_parse::types::resolve(ty) else {
-        // One that a user made.
+        // A user-defined type.
         return sql_parse::types::last_name(ty);
     };
     let scalar = match ty {
@@ -95,7 +96,7 @@ fn type_name(ty: &ast::DataType) -> Option<String> {
     Some(scalar.typname())
 }
 
-/// An error if values of a type cannot be told apart, or cannot be sorted (`what` is needed for it).
+/// Fails if the type lacks the operator class `what`: "equality" or "ordering".
 pub(crate) fn check_ordered(ty: SqlType, what: &str) -> SqlResult<()> {
     if ty.is_ordered() {
         return ty.derivation().map_or(Ok(()), Derivation::check);
@@ -108,7 +109,7 @@ pub(crate) fn check_ordered(ty: SqlType, what: &str) -> SqlResult<()> {
     })
 }
 
-/// A sort key: NULLs count as greater than everything unless something else is said.
+/// Builds a sort key. By default, NULL sorts above all values.
 pub(crate) fn sort_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResult<SortKey> {
     check_ordered(expr.ty(), "ordering")?;
     let descending = match &options.sort {
@@ -118,7 +119,7 @@ pub(crate) fn sort_key(mut expr: Expr, options: &ast::OrderByOptions) -> SqlResu
             match name::parts(operator)?.last().map(String::as_str) {
                 Some("<") => false,
                 Some(">") => true,
-                // By their bytes, whatever their collation.
+                // These operators compare bytes and ignore the collation.
                 Some(operator @ ("~<~" | "~>~")) if is_text => {
                     if expr.ty().text_order().is_some() {
                         let ty = expr.ty().base();

@@ -1,4 +1,4 @@
-//! The expressions of a SELECT, between their binding and the nodes that compute them.
+//! The bound expressions of a SELECT, before plan nodes are built.
 
 use sql_plan::Expr;
 use sqlparser::ast;
@@ -11,17 +11,17 @@ pub(crate) struct Parts {
     pub(crate) outputs: Vec<Output>,
     pub(crate) filter: Option<Expr>,
     pub(crate) groups: Vec<Expr>,
-    /// Grouping sets, as places of groups; none if there is only the one of all.
+    /// Grouping sets, as positions in `groups`. Empty for a plain GROUP BY.
     pub(crate) sets: Vec<Vec<usize>>,
     /// There is a GROUP BY.
     pub(crate) is_grouped: bool,
     pub(crate) having: Option<Expr>,
-    /// As indexes into the outputs and, after them, the extras.
+    /// ORDER BY keys, as indexes into `outputs` followed by `extras`.
     pub(crate) order: Vec<(usize, ast::OrderByOptions)>,
     pub(crate) distinct_on: Vec<usize>,
-    /// What is sorted by but not selected.
+    /// Sort keys that are not in the select list.
     pub(crate) extras: Vec<Expr>,
-    /// How many of the last extras are given all the same: the key of the row.
+    /// The number of trailing `extras` that hold the primary key and are also returned.
     pub(crate) key: usize,
 }
 

@@ -1,4 +1,4 @@
-//! WHERE CURRENT OF, and what it needs of the cursor's query: the keys of its rows.
+//! WHERE CURRENT OF, and the row keys that it needs from the cursor's query.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::scope::Scope;
 use super::target::Target;
 
 impl Binder<'_> {
-    /// WHERE of a statement that writes, in the level in view: a row that a cursor is on is told by its key.
+    /// Binds a DML WHERE clause. CURRENT OF becomes a primary key match.
     pub(crate) fn written_where(
         &mut self,
         target: &Target,
@@ -38,10 +38,10 @@ impl Binder<'_> {
     }
 }
 
-/// The key of the row of a FROM that is one table.
+/// Returns the primary key slots if FROM is a single table.
 pub(crate) fn key_of(scope: &Scope) -> Vec<Expr> {
     let [item] = scope.items.as_slice() else { return Vec::new() };
-    // Keys of tables that inherit may be another's there.
+    // Keys are not unique across an inheritance hierarchy.
     let more = if item.oid.is_some() { MORE_SLOTS } else { 0 };
     let is_one = |table: &&Arc<TableDescriptor>| {
         scope.width == table.columns.len() + more && (more == 0 || table.is_partitioned())

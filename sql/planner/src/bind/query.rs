@@ -11,7 +11,7 @@ use super::level::{Clause, Level};
 use super::scope::Scope;
 use super::{Binder, output};
 
-/// What surrounds a query's body.
+/// The clauses after a query's body.
 pub(crate) struct Tail<'a> {
     pub(crate) order: &'a [ast::OrderByExpr],
     pub(crate) limit: Option<Expr>,
@@ -22,7 +22,7 @@ pub(crate) struct Tail<'a> {
 }
 
 impl Binder<'_> {
-    /// Binds a query. `wanted` are the types of the columns that it is stored into: a literal's type follows them.
+    /// Binds a query. `wanted` holds the destination column types, which untyped literals adopt.
     pub(crate) fn query(
         &mut self,
         query: &ast::Query,
@@ -116,7 +116,7 @@ impl Binder<'_> {
                 let text = "syntax error at or near \"percent\"";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
             }
-            // A number in parentheses comes as a LIMIT.
+            // The parser passes a parenthesized FETCH count as a LIMIT.
             limit = Some(fetch.quantity.as_ref().or(limit).unwrap_or(&one));
         }
         // LIMIT ALL and LIMIT NULL are no limit.
@@ -150,15 +150,15 @@ impl Binder<'_> {
             )
             .at_if(position));
         }
-        // The query's own level is not there yet when the executor computes it: nothing to put right, since the
-        // expression was bound with an empty one in its place.
+        // The executor has no input row here. Outer references need no adjustment, because an empty
+        // level stood in for it during binding.
         match bound {
             Expr::Const(Datum::Null, _) => Ok(None),
             bound => Ok(Some(bound)),
         }
     }
 
-    /// ORDER BY of what is no SELECT: names and numbers of its columns only.
+    /// Binds ORDER BY for a body other than SELECT, which allows only output names and ordinals.
     fn order_by_outputs(
         &mut self,
         columns: &[OutputColumn],
@@ -208,7 +208,7 @@ impl Binder<'_> {
     }
 }
 
-/// The column that a number in ORDER BY or GROUP BY means.
+/// Resolves an ordinal in ORDER BY or GROUP BY.
 pub(crate) fn ordinal(
     expr: &ast::Expr,
     count: usize,
@@ -235,7 +235,7 @@ fn non_integer(clause: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, format!("non-integer constant in {clause}"))
 }
 
-/// In an order, if there is one.
+/// Adds a Sort if there are keys.
 pub(crate) fn sorted(node: Node, keys: &[SortKey]) -> Node {
     if keys.is_empty() {
         return node;
@@ -243,7 +243,7 @@ pub(crate) fn sorted(node: Node, keys: &[SortKey]) -> Node {
     Node::Sort(node::Sort { input: Box::new(node), keys: keys.to_vec(), limit: None })
 }
 
-/// With LIMIT and OFFSET, if there are any, of rows in an order.
+/// Adds a Limit if needed. `order` is used for WITH TIES.
 pub(crate) fn limited(node: Node, tail: Tail<'_>, order: Vec<SortKey>) -> Node {
     let Tail { limit, offset, ties, .. } = tail;
     if limit.is_none() && offset.is_none() {

@@ -1,7 +1,7 @@
-//! WITH RECURSIVE: `first rows UNION [ALL] what comes of rows`.
+//! WITH RECURSIVE: `non-recursive term UNION [ALL] recursive term`.
 //!
-//! SEARCH and CYCLE are columns that the query carries along: the way to a row, how deep it lies, whether it closes a cycle.
-//! Within the recursive term they are there under names that nobody writes.
+//! SEARCH and CYCLE add tracking columns: the path to a row, its depth and the cycle mark. The
+//! recursive term sees them under internal names.
 
 use std::ops::ControlFlow;
 
@@ -22,7 +22,7 @@ fn invalid(text: String) -> SqlError {
     SqlError::new(SqlState::INVALID_RECURSION, text)
 }
 
-/// Where a part of a statement names a table, in order.
+/// Returns the source positions of references to `name`, in order.
 fn references<V: ast::Visit>(tree: &V, name: &str, places: &Places) -> Vec<Option<u32>> {
     let mut found = Vec::new();
     let _: ControlFlow<()> = grow_stack(|| {
@@ -36,18 +36,18 @@ fn references<V: ast::Visit>(tree: &V, name: &str, places: &Places) -> Vec<Optio
     found
 }
 
-/// Names of the columns that are carried along, within the recursive term.
+/// Internal names of the tracking columns.
 const WAY: &str = "*way*";
 const DEPTH: &str = "*depth*";
 const MARK: &str = "*mark*";
 const PATH: &str = "*path*";
 
-/// A column that is carried along.
+/// A tracking column for SEARCH or CYCLE.
 struct Carried {
     name: &'static str,
-    /// Over the first rows.
+    /// The initial value, over a row of the non-recursive term.
     first: Expr,
-    /// Over a new row, with what the row before had behind it.
+    /// The next value, over a new row followed by its parent's tracking columns.
     next: Expr,
 }
 
@@ -106,7 +106,7 @@ impl Binder<'_> {
         check_references(&step, number, name, &references(&**right, name, &self.places))?;
         let found = &found[..found.len() - carried.len()];
         let step = self.fitted(name, step, &columns, found, &carried).map_err(|mut error| {
-            // The column of the first term that is to have another type.
+            // Point at the mismatched column in the non-recursive term.
             if let (Some(column), SetExpr::Select(first)) = (error.position.take(), &**left) {
                 error = error.at_if(self.place_of_item(first, column as usize));
             }
@@ -129,8 +129,8 @@ impl Binder<'_> {
         }
     }
 
-    /// The recursive term with the types of the other one, which must be those of both. An error of one column has its number,
-    /// from 0, for a place.
+    /// Coerces the recursive term to the non-recursive term's types, which must be the common
+    /// types. A mismatch error carries the zero-based column number as its position.
     fn fitted(
         &mut self,
         name: &str,
@@ -178,7 +178,7 @@ impl Binder<'_> {
         self.retyped(step, &types, "UNION")
     }
 
-    /// Binds the recursive term with what its row before has carried along behind its columns.
+    /// Binds the recursive term with the parent row's tracking columns appended.
     fn carrying(
         &mut self,
         right: &SetExpr,
@@ -204,7 +204,7 @@ impl Binder<'_> {
         self.set_expr(&SetExpr::Select(select), Some(&[]))
     }
 
-    /// What SEARCH and CYCLE need.
+    /// Builds the tracking columns for SEARCH and CYCLE.
     fn carried(
         &mut self,
         columns: &[OutputColumn],
@@ -287,7 +287,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Both terms with the columns that are carried along. Of a row that closes a cycle nothing comes.
+    /// Adds the tracking columns to both terms. Rows that close a cycle are not expanded.
     fn with_carried(
         &mut self,
         base: Node,
@@ -317,7 +317,7 @@ impl Binder<'_> {
     }
 }
 
-/// The rows as the client sees them: what SEARCH and CYCLE ask for is behind the query's own columns.
+/// Projects the query's columns, followed by its SEARCH and CYCLE columns.
 fn shown(
     union: Node,
     mut columns: Vec<OutputColumn>,
@@ -365,7 +365,7 @@ fn key_of(columns: &[OutputColumn], names: &[String], what: &str) -> SqlResult<E
     Ok(Expr::Row(parts, None))
 }
 
-/// The row of the columns by which a cycle is known.
+/// Validates a CYCLE clause and returns its key as a row.
 fn cycle_key(columns: &[OutputColumn], cycle: &Cycle) -> SqlResult<Expr> {
     let key = key_of(columns, &cycle.columns, "cycle")?;
     check_new(columns, &cycle.mark, "cycle mark column name")?;
@@ -385,7 +385,7 @@ fn check_new(columns: &[OutputColumn], name: &str, what: &str) -> SqlResult<()> 
     Err(SqlError::new(SqlState::SYNTAX_ERROR, text))
 }
 
-/// What stands behind the UNION would be about each round.
+/// Rejects ORDER BY, OFFSET, LIMIT and locking clauses, which would apply to each iteration.
 fn check_tail(query: &ast::Query, places: &Places) -> SqlResult<()> {
     let (limit, offset) = match &query.limit_clause {
         Some(ast::LimitClause::LimitOffset { limit, offset, .. }) => {
@@ -414,7 +414,7 @@ fn check_tail(query: &ast::Query, places: &Places) -> SqlResult<()> {
     Ok(())
 }
 
-/// By which name a table goes in a FROM, not further in.
+/// Returns a table's alias or name at the top level of FROM.
 fn alias_in(from: &[ast::TableWithJoins], name: &str) -> Option<ast::Ident> {
     let factors = from.iter().flat_map(|tables| {
         [&tables.relation].into_iter().chain(tables.joins.iter().map(|join| &join.relation))
@@ -433,8 +433,8 @@ fn alias_in(from: &[ast::TableWithJoins], name: &str) -> Option<ast::Ident> {
     })
 }
 
-/// Refuses references to the query where PostgreSQL does: more than one, and those whose rows would not be what comes of a
-/// single row.
+/// Rejects the recursive references that PostgreSQL does: repeated ones, and those in a subquery,
+/// aggregate, outer join, INTERSECT or EXCEPT.
 fn check_references(
     step: &Node,
     number: usize,

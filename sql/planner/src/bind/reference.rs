@@ -1,4 +1,4 @@
-//! What a column reference means, from the innermost query outward.
+//! Resolves column references, from the innermost query outward.
 
 use sql_catalog::system;
 use sql_plan::Expr;
@@ -98,7 +98,7 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState("42P09"), text).at_if(position))
     }
 
-    /// `tableoid`, which every stored table has without having it.
+    /// Resolves the system column `tableoid`.
     fn table_oid(&self, name: &str, position: Option<u32>) -> SqlResult<Option<(usize, Expr)>> {
         if name != TABLE_OID {
             return Ok(None);
@@ -115,7 +115,7 @@ impl Binder<'_> {
         Ok(None)
     }
 
-    /// The table of a name, with how many levels out it is.
+    /// Finds a FROM item by name. Returns how many levels out it is, and its index.
     fn table_named(&self, name: &str) -> Option<(usize, usize)> {
         let open = self.levels.iter().rev().enumerate().filter(|(_, query)| !query.closed);
         let mut found = open.filter_map(|(at, query)| Some((at, query.scope.item(None, name)?)));
@@ -158,7 +158,7 @@ impl Binder<'_> {
         Ok(self.read(level, row, name, position))
     }
 
-    /// What a function of a table's rows makes of one, where it is written as if it was a column.
+    /// Binds `table.name` as a call of function `name` on the table's row.
     fn computed_column(
         &mut self,
         level: usize,
@@ -236,7 +236,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A column of a query some levels out, as seen from here.
+    /// Records a read of a column `level` levels out and lifts it to the current level.
     fn read(&mut self, level: usize, mut expr: Expr, name: String, position: Option<u32>) -> Expr {
         let index = self.levels.len() - 1 - level;
         let query = &mut self.levels[index];
@@ -259,7 +259,7 @@ impl Binder<'_> {
         expr
     }
 
-    /// What `missing FROM-clause entry` says, with PostgreSQL's hint for a table that goes by another name.
+    /// Returns the `missing FROM-clause entry` error, or PostgreSQL's variant for an aliased table.
     pub(crate) fn missing_table(&self, table: &str) -> SqlError {
         for query in self.levels.iter().rev() {
             for item in &query.scope.items {
@@ -286,10 +286,10 @@ impl Binder<'_> {
     }
 }
 
-/// The system column that says which table a row is of.
+/// The system column that identifies a row's table.
 const TABLE_OID: &str = "tableoid";
 
-/// 0A000 for PostgreSQL's other columns of that kind, which tell how it stores rows.
+/// Fails with 0A000 for PostgreSQL's storage-specific system columns.
 fn check_no_system_column(name: &str, position: Option<u32>) -> SqlResult<()> {
     match name {
         "ctid" | "xmin" | "xmax" | "cmin" | "cmax" => {
@@ -319,7 +319,8 @@ fn whole_row(scope: &Scope, item: usize) -> Expr {
     unless_absent(scope, item, Expr::Row(entries().map(|e| e.expr.clone()).collect(), Some(names)))
 }
 
-/// NULL where an outer join has no row of an item, and else the value. Then all its columns are NULL, and its witness.
+/// Makes `value` NULL where an outer join found no row, that is, where the item's columns and
+/// marker slot are all NULL.
 fn unless_absent(scope: &Scope, item: usize, value: Expr) -> Expr {
     let Some(called) = scope.items.get(item).filter(|item| item.nullable) else { return value };
     let columns = scope.entries.iter().filter(|e| e.table == Some(item)).map(|e| e.expr.clone());

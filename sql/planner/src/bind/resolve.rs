@@ -1,4 +1,4 @@
-//! Which function or operator a name and its arguments' types mean: PostgreSQL's documented resolution.
+//! Function and operator overload resolution, following PostgreSQL's documented rules.
 
 use sql_catalog::LooksUp;
 use sql_catalog::function::{Body, CastContext, Function, Operator, ParamType};
@@ -19,12 +19,12 @@ const MAX_ARGUMENTS: usize = 100;
 /// Arguments, with their places in the text.
 type Args = Vec<Placed>;
 
-/// What the polymorphic parameters of a call mean; none where nothing says it.
+/// The resolved polymorphic types of a call; `None` where undetermined.
 struct Meant {
     element: Option<SqlType>,
     common: Option<SqlType>,
     range: Option<SqlType>,
-    /// One that is only written as a text could be of any type.
+    /// The `anycompatiblerange` type, which an untyped literal cannot determine.
     common_range: Option<SqlType>,
 }
 
@@ -50,13 +50,13 @@ impl Meant {
     }
 }
 
-/// What came of choosing.
+/// The result of overload resolution.
 pub(crate) enum Choice {
-    /// This candidate.
+    /// The index of the best candidate.
     One(usize),
-    /// None takes the arguments.
+    /// No candidate accepts the arguments.
     None,
-    /// Several do, none better than the others.
+    /// The call is ambiguous.
     Many,
 }
 
@@ -87,7 +87,7 @@ impl Binder<'_> {
             && range_of(params, args, &COMPATIBLE_RANGES).is_ok()
     }
 
-    /// What the parameters of compatible types stand for: none if there are none.
+    /// Resolves the common type of the `anycompatible` parameters, if any.
     fn compatible_type(
         &self,
         params: &[ParamType],
@@ -116,7 +116,7 @@ impl Binder<'_> {
             return Ok(None);
         }
         let common = self.common_type(&types, "").map_err(|_| ())?;
-        // A range has its type, whatever others could be cast to.
+        // A range cannot be coerced, so its subtype must be the common type.
         if range.is_some_and(|subtype| subtype != common) {
             return Err(());
         }
@@ -128,7 +128,7 @@ impl Binder<'_> {
     /// Chooses among candidates of the right number of parameters.
     pub(crate) fn choose(&self, args: &[SqlType], candidates: &[Vec<ParamType>]) -> Choice {
         let base: Vec<SqlType> = args.iter().map(|ty| ty.base()).collect();
-        // An exact match ends it.
+        // An exact match wins.
         let exact = |params: &Vec<ParamType>| {
             params.iter().zip(&base).all(|(p, a)| *p == ParamType::Exact(*a))
         };
@@ -176,14 +176,14 @@ impl Binder<'_> {
         }
     }
 
-    /// What literals and parameters of unknown type could be.
+    /// Narrows the candidates by the type categories they accept for untyped arguments.
     fn by_unknowns(&self, left: &mut Vec<usize>, args: &[SqlType], candidates: &[Vec<ParamType>]) {
         if !args.contains(&SqlType::Unknown) {
             return;
         }
         let category = |param: ParamType| match param {
             ParamType::Exact(ty) => Some(ty.category()),
-            // Of pseudo-types.
+            // The pseudo-type category.
             _ => Some('P'),
         };
         let mut narrowed = left.clone();
@@ -212,7 +212,7 @@ impl Binder<'_> {
         if left.len() == 1 {
             return;
         }
-        // At last, unknown arguments are taken to be what all known ones are.
+        // Finally, if all typed arguments agree, assume that type for the untyped ones.
         let mut known = args.iter().filter(|ty| **ty != SqlType::Unknown);
         let Some(first) = known.next() else { return };
         if known.all(|ty| ty == first) {
@@ -229,7 +229,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The operator that a name and its operands mean, with the operands cast.
+    /// Resolves an operator and builds its call with coerced operands.
     pub(crate) fn operator(
         &mut self,
         name: &str,
@@ -260,7 +260,7 @@ impl Binder<'_> {
         Ok((operator, exprs, ty))
     }
 
-    /// The operator that a name and types mean.
+    /// Resolves an operator by name and operand types.
     pub(crate) fn find_operator(
         &self,
         name: &str,
@@ -270,12 +270,12 @@ impl Binder<'_> {
         let mut operators = self.functions.operators(name);
         operators.retain(|operator| params_of(operator).len() == types.len());
         let candidates: Vec<Vec<ParamType>> = operators.iter().map(params_of).collect();
-        // One unknown side is first taken to be what the other is.
+        // First assume that an untyped operand has the other's type.
         let assumed: Vec<SqlType> = match types {
             [SqlType::Unknown, other] | [other, SqlType::Unknown] => vec![other.base(); 2],
             _ => types.iter().map(|ty| ty.base()).collect(),
         };
-        // What takes all arrays takes these exactly.
+        // A polymorphic array, enum or range parameter counts as an exact match.
         let exact = |params: &Vec<ParamType>| {
             params.iter().zip(&assumed).all(|(p, a)| {
                 *p == ParamType::Exact(*a)
@@ -317,7 +317,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The function that a name and arguments mean, with the arguments cast, and the type of its result.
+    /// Resolves a built-in function. Returns it with the coerced arguments and result type.
     pub(crate) fn function(
         &mut self,
         name: &str,
@@ -329,8 +329,8 @@ impl Binder<'_> {
         self.function_of(all, name, args.into(), is_variadic, position)
     }
 
-    /// The same, of a call that may mean a function that a user wrote. Those that are built in come first, unless a schema is named:
-    /// only where none of them takes the arguments others are looked for.
+    /// Like `function`, but also considers user-defined functions if the name is qualified or no
+    /// single built-in one matches.
     pub(crate) fn any_function(
         &mut self,
         callee: &Callee,
@@ -356,7 +356,7 @@ impl Binder<'_> {
         Ok((self.with_columns(function, &args, position)?, args, ty))
     }
 
-    /// A function whose columns are of whatever types it is given, as the one that it is for these arguments.
+    /// Specializes a function's polymorphic output columns for these arguments.
     fn with_columns(
         &self,
         function: &'static Function,
@@ -380,7 +380,7 @@ impl Binder<'_> {
         kept(content, Function { columns, ..*function })
     }
 
-    /// The one of these that takes the arguments.
+    /// Resolves a call among the overloads in `all`.
     pub(crate) fn function_of(
         &mut self,
         all: &[&'static Function],
@@ -421,7 +421,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A function with the arguments as it takes them, and the type of its result.
+    /// Builds the chosen function's argument list and result type.
     fn called(
         &mut self,
         candidate: Candidate,
@@ -436,7 +436,7 @@ impl Binder<'_> {
         let mut args = given.args;
         let own = function.args.len();
         if args.len() < own || !given.names.is_empty() {
-            // In its own order, with defaults for what is missing.
+            // Put the arguments in parameter order and fill in defaults.
             let mut all: Vec<Option<Placed>> = Vec::new();
             all.resize_with(own, || None);
             for (at, arg) in places.into_iter().zip(args) {
@@ -493,7 +493,7 @@ impl Binder<'_> {
         Ok((function, exprs, ty))
     }
 
-    /// The arguments, and whether the last is an array of those that may be repeated (VARIADIC).
+    /// Strips VARIADIC from the last argument and returns whether it was present.
     fn variadic(&self, mut args: Args) -> SqlResult<(Args, bool)> {
         match args.pop() {
             Some((Expr::Elements(array), place)) => {
@@ -510,7 +510,7 @@ impl Binder<'_> {
         }
     }
 
-    /// What the polymorphic parameters of a call mean.
+    /// Resolves a call's polymorphic types.
     fn meant(&self, params: &[ParamType], types: &[SqlType]) -> Meant {
         Meant {
             element: element_type(params, types).unwrap_or(None),
@@ -550,14 +550,15 @@ impl Binder<'_> {
             let looks_otherwise = expr.ty().holds_names()
                 || expr.ty().form() == Form::Multirange
                 || expr.ty() == SqlType::InternalChar;
-            // An array to JSON, and numbers with blanks between them in a text.
+            // Vectors convert to JSON as arrays, but to text as space-separated numbers.
             let is_vector = matches!(expr.ty(), SqlType::OidVector | SqlType::Int2Vector);
             if takes_any && is_vector && result == ParamType::Exact(SqlType::Text) {
                 exprs.push(self.explicit_cast(expr, SqlType::Text, place, place)?);
                 continue;
             }
             if takes_any && looks_otherwise && matches!(result, ParamType::Exact(_)) {
-                // The function sees values alone, and of these only numbers, arrays of ranges, or a letter for a byte.
+                // Cast to text, because the callee sees only the representation: an OID, an array
+                // of ranges or a byte.
                 let names = TypeId::Text.array();
                 let ty = if expr.ty().element().is_some() { names } else { SqlType::Text };
                 exprs.push(self.explicit_cast(expr, ty, place, place)?);
@@ -585,7 +586,7 @@ impl Binder<'_> {
     }
 }
 
-/// Nothing says what the polymorphic parameters stand for.
+/// Returns whether there are polymorphic arguments and all are untyped.
 fn are_unknown(params: &[ParamType], args: &[Placed]) -> bool {
     use ParamType::{AnyArray, AnyElement, AnyEnum, AnyNonArray};
     let is_polymorphic =
@@ -599,7 +600,7 @@ fn no_array() -> SqlError {
     SqlError::new(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array")
 }
 
-/// With the elements of the last argument in its place.
+/// Marks the last argument for expansion into its elements.
 fn spread(mut args: Vec<Expr>) -> Vec<Expr> {
     if let Some(array) = args.pop() {
         args.push(Expr::Elements(Box::new(array)));
@@ -624,7 +625,7 @@ const RANGES: [ParamType; 2] = [ParamType::AnyRange, ParamType::AnyMultirange];
 const COMPATIBLE_RANGES: [ParamType; 2] =
     [ParamType::AnyCompatibleRange, ParamType::AnyCompatibleMultirange];
 
-/// The type of ranges that such parameters stand for, or have in them: none if no argument says it.
+/// Returns the range type that the `wanted` parameters agree on, if an argument determines it.
 fn range_of(
     params: &[ParamType],
     args: &[SqlType],
@@ -646,7 +647,7 @@ fn keep_most(left: &mut Vec<usize>, score: impl Fn(usize) -> usize) {
     left.retain(|index| score(*index) == best);
 }
 
-/// What the polymorphic parameters stand for: none if there are none or all are unknown.
+/// Resolves the `anyelement` type, or returns `None` if it is undetermined.
 fn element_type(params: &[ParamType], args: &[SqlType]) -> Result<Option<SqlType>, ()> {
     let mut element = None;
     for (param, arg) in params.iter().zip(args) {
@@ -667,7 +668,7 @@ fn element_type(params: &[ParamType], args: &[SqlType]) -> Result<Option<SqlType
     }
     let polymorphic = |p: &ParamType| matches!(p, ParamType::AnyElement | ParamType::AnyNonArray);
     if element.is_none() && params.iter().any(polymorphic) {
-        // Literals alone are text.
+        // Untyped literals default to text.
         element = Some(SqlType::Text);
     }
     Ok(element)

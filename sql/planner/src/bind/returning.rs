@@ -12,7 +12,7 @@ use super::list::Output;
 use super::target::{Target, Write};
 use super::{Binder, Scope};
 
-/// Expressions with the columns that they make.
+/// RETURNING expressions and their result columns.
 pub(crate) type Returning = (Option<Vec<Expr>>, Vec<OutputColumn>);
 
 impl Binder<'_> {
@@ -29,7 +29,7 @@ impl Binder<'_> {
         Ok((Some(outputs.into_iter().map(|output| output.expr).collect()), columns))
     }
 
-    /// SET: new values by column position, over the level in view.
+    /// Binds SET in the current scope. Returns new values by column position.
     pub(crate) fn assignments(
         &mut self,
         table: &Target,
@@ -47,7 +47,7 @@ impl Binder<'_> {
                     }
                     let (index, column) = self.assigned_column(table, &column)?;
                     self.check_may_update(&column)?;
-                    // What another assignment has made of the column is what this one begins with.
+                    // Build on any earlier assignment to the same column.
                     let known = result.iter().position(|(known, _)| *known == index);
                     let before = match known {
                         Some(at) => result.remove(at).1,
@@ -69,7 +69,7 @@ impl Binder<'_> {
                             .push((index, self.assign(value, &column.name, column.ty, position)?));
                     }
                 }
-                // What a star stands for is known only when it is bound.
+                // The width of `*` is known only after binding.
                 AssignmentTarget::Tuple(columns)
                     if let ast::Expr::Function(call) = &assignment.value
                         && is_row(call)
@@ -121,7 +121,7 @@ impl Binder<'_> {
         Ok(result)
     }
 
-    /// The column that a target names, and what lies between it and the part that is meant.
+    /// Splits an assignment target into its column and its subscripts or fields.
     pub(crate) fn assigned_part(
         &self,
         table: &Target,
@@ -131,7 +131,7 @@ impl Binder<'_> {
         if !chain.is_empty() {
             return Ok((name.clone(), chain));
         }
-        // `column.field`, unless it is the table that is named.
+        // Treat a dotted name as `column.field` if it starts with a column.
         let first = name::parts(name)?.first().cloned().unwrap_or_default();
         let is_column = table.find(&first).is_some();
         match name.0.as_slice() {
@@ -146,7 +146,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A column of the written table as it is before the statement.
+    /// Returns a target column's old value.
     fn column_as_read(
         &mut self,
         table: &TableDescriptor,

@@ -1,4 +1,4 @@
-//! What a table asks of the rows that are written to it: generated columns, checks, triggers.
+//! Binds the generated columns, checks and triggers of a DML target.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use super::Binder;
 use super::target::Target;
 use super::trigger::Deeds;
 
-/// What the generated column at a place gets when a row is written, by the value of its expression.
+/// Returns the value to write to generated column `at`. A generate-once column keeps its existing
+/// value.
 pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
     let column = &table.columns[at];
     match table.is_generated_once(column) {
@@ -22,11 +23,11 @@ pub fn as_generated(table: &TableDescriptor, at: usize, value: Expr) -> Expr {
 }
 
 impl Binder<'_> {
-    /// What a target's new rows are made to be.
+    /// Binds all write rules for a target.
     pub(crate) fn rules_of(&mut self, target: &Target, deeds: &Deeds) -> SqlResult<Rules> {
         let table: &Arc<TableDescriptor> = target;
         let mut own = match target.family() {
-            // Those that have the rows have rules of their own.
+            // Each leaf has its own rules.
             Some(_) => Rules::default(),
             None => self.own_rules(table, table, deeds)?,
         };
@@ -35,8 +36,8 @@ impl Binder<'_> {
         Ok(Rules { partition, demands: target.demands(), ..own })
     }
 
-    /// What a table's new rows are made to be, whatever they are written through; and what happens when a statement does its
-    /// deeds to them, which names the table or one above it.
+    /// Binds a table's own generated columns, checks and row triggers. `named` is the statement's
+    /// target: this table or an ancestor.
     pub(crate) fn own_rules(
         &mut self,
         table: &Arc<TableDescriptor>,

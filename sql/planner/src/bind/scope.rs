@@ -1,4 +1,4 @@
-//! The names that a FROM brings into view: its items, and their columns.
+//! The name scope of a FROM clause: its items and their columns.
 
 use std::iter::Chain;
 use std::slice::Iter;
@@ -16,15 +16,15 @@ pub(crate) type Field = (String, SqlType);
 /// A column that can be named.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
-    /// Its table in `Scope::tables`; none if a join merged it.
+    /// The index in `Scope::items`, or `None` for a merged join column.
     pub(crate) table: Option<usize>,
     pub(crate) name: String,
     /// How it is read from the scope's row.
     pub(crate) expr: Expr,
     pub(crate) source: Option<(TableId, ColumnId)>,
-    /// Only with the table's name, because a join merged it.
+    /// True if the name must be qualified, because a join merged the column.
     pub(crate) qualified: bool,
-    /// Of a subquery's `record`, if they are known.
+    /// The fields of a subquery's `record`, if known.
     pub(crate) fields: Option<Vec<Field>>,
 }
 
@@ -34,20 +34,22 @@ pub(crate) struct Item {
     pub(crate) name: String,
     pub(crate) schema: Option<String>,
     pub(crate) table: Option<Arc<TableDescriptor>>,
-    /// The name of the table behind an alias, for the hint. Without an alias, it cannot be named here at all.
+    /// The table name hidden by an alias, for hints. If `name` is empty, the table cannot be
+    /// referenced here.
     pub(crate) real: Option<String>,
-    /// An outer join may have no row of it.
+    /// True on the nullable side of an outer join.
     pub(crate) nullable: bool,
-    /// The slot that is NULL just then, if it has one ([`Witnesses`]).
+    /// The marker slot that is NULL exactly when the row is absent ([`Witnesses`]).
     pub(crate) witness: Option<usize>,
-    /// The slot that says in which table a row lies, if others have rows of it.
+    /// The slot with the leaf's OID, for a table with partitions or children.
     pub(crate) oid: Option<usize>,
     /// It is a function with a scalar result: its name means that value, not a row.
     pub(crate) is_scalar: bool,
 }
 
-/// Whether outer joins say where they have no row of a side. That takes a slot of its own, which stands in the way of the planner's rules,
-/// and only those need it who read a row as a whole of which all columns may be NULL: their statements are bound a second time.
+/// Whether outer joins add a marker slot for absent rows. Markers hinder optimization, and only a
+/// whole-row reference with all-nullable columns needs one, so such statements are bound a second
+/// time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Witnesses {
     None,
@@ -55,24 +57,25 @@ pub(crate) enum Witnesses {
     Made,
 }
 
-/// The names of a query.
+/// The names visible in a query.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Scope {
     pub(crate) items: Vec<Item>,
     pub(crate) entries: Vec<Entry>,
-    /// Hidden columns that have names all the same, and are in no row of their table: see [`CARRIER_SIGN`].
+    /// Shadow columns, which can be named but are not part of the whole row. See [`CARRIER_SIGN`].
     pub(crate) carriers: Vec<Entry>,
-    /// What `*` gives, as entries.
+    /// The indexes of the entries that `*` expands to.
     pub(crate) star: Vec<usize>,
     /// How many slots its row has.
     pub(crate) width: usize,
 }
 
-/// A column as a table gives it: its name, its type, where it comes from, and whether it has no name.
+/// A column's name, type, source and hidden flag.
 pub(crate) type Column = (String, SqlType, Option<(TableId, ColumnId)>, bool);
 
 impl Scope {
-    /// Adds a table whose columns are the next slots. A hidden column has no name, unless it is a carrier.
+    /// Adds a table whose columns take the next slots. Of hidden columns, only shadow columns can
+    /// be named.
     pub(crate) fn add(&mut self, item: Item, columns: impl IntoIterator<Item = Column>) {
         let table = self.items.len();
         self.items.push(item);
@@ -91,7 +94,7 @@ impl Scope {
         }
     }
 
-    /// Behind the columns of the table that was added last there are the slots of one that others have rows of.
+    /// Reserves the leaf OID and leaf row slots after the last table's columns.
     pub(crate) fn add_more(&mut self) {
         let at = self.width;
         if let Some(item) = self.items.last_mut() {
@@ -129,7 +132,7 @@ impl Scope {
         Ok(())
     }
 
-    /// Gives the last columns, which a join has merged, a name of their own.
+    /// Applies a JOIN USING alias to the last `count` merged columns.
     pub(crate) fn name_merged(&mut self, name: String, count: usize) -> SqlResult<()> {
         if self.items.iter().any(|item| item.name == name) {
             let text = format!("table name \"{name}\" specified more than once");
@@ -140,7 +143,7 @@ impl Scope {
         for entry in entries {
             named.entries.push(Entry { table: Some(0), qualified: true, ..entry });
         }
-        // They are columns that there are already.
+        // The slots already exist and must not be shifted.
         let width = std::mem::take(&mut self.width);
         let result = self.append(named);
         self.width = width;
@@ -160,20 +163,20 @@ impl Scope {
         }
     }
 
-    /// An item is a table that has rows of its own.
+    /// Returns whether the item has `tableoid`, as all relations but views do.
     pub(super) fn has_oid(&self, item: usize) -> bool {
         let table = self.items.get(item).and_then(|item| item.table.as_ref());
         table.is_some_and(|table| table.kind != TableKind::View)
     }
 
-    /// The name of an entry's table, if that says which it is.
+    /// Returns the name of an entry's table, if it is unambiguous.
     pub(crate) fn prefix_of(&self, entry: &Entry) -> Option<String> {
         let name = &self.items.get(entry.table?)?.name;
         let is_only = self.items.iter().filter(|item| item.name == *name).count() == 1;
         (is_only && !name.is_empty()).then(|| name.clone())
     }
 
-    /// The item of a name.
+    /// Finds a FROM item by name.
     pub(crate) fn item(&self, schema: Option<&str>, name: &str) -> Option<usize> {
         self.items.iter().position(|item| {
             item.name == name && (schema.is_none() || item.schema.as_deref() == schema)

@@ -110,7 +110,7 @@ impl Binder<'_> {
         Ok((node, columns))
     }
 
-    /// Binds all expressions of a SELECT, in PostgreSQL's order: it decides which use of a parameter gives its type.
+    /// Binds a SELECT's clauses in PostgreSQL's order, which determines parameter type inference.
     fn parts(
         &mut self,
         select: &ast::Select,
@@ -187,7 +187,8 @@ impl Binder<'_> {
     }
 }
 
-/// DISTINCT ON keeps the first row of each group: the order must begin with what is grouped by.
+/// Checks that ORDER BY starts with the DISTINCT ON keys, since the first row of each group is
+/// kept.
 fn check_distinct_on(parts: &Parts, position: Option<u32>) -> SqlResult<()> {
     let mut left = parts.distinct_on.clone();
     left.sort_unstable();
@@ -209,7 +210,7 @@ fn check_distinct_on(parts: &Parts, position: Option<u32>) -> SqlResult<()> {
     Ok(())
 }
 
-/// Clauses of other dialects, and those that are not there yet.
+/// Rejects unsupported clauses, including those of other dialects.
 fn refuse(select: &ast::Select) -> SqlResult<()> {
     let refused = [
         (select.into.is_some(), "SELECT INTO"),

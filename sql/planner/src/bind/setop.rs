@@ -12,7 +12,7 @@ use super::scope::Scope;
 use super::{Binder, query};
 
 impl Binder<'_> {
-    /// Binds a body that is no plain SELECT, or one that is part of a set operation.
+    /// Binds a set operation, one of its operands, or VALUES.
     pub(crate) fn set_expr(
         &mut self,
         body: &SetExpr,
@@ -33,7 +33,7 @@ impl Binder<'_> {
         })
     }
 
-    /// UNION, INTERSECT and EXCEPT lean to the left: what follows without parentheses is done in a loop.
+    /// Binds a left-deep chain of UNION, INTERSECT and EXCEPT iteratively.
     fn set_operation(
         &mut self,
         left: &SetExpr,
@@ -107,7 +107,7 @@ impl Binder<'_> {
         let right = self.retyped(right, &types, what)?;
         let node = match op {
             SetOperator::Union => {
-                // UNION ALL of UNION ALL is one, and UNION of UNION.
+                // Flatten nested unions of the same kind.
                 let mut inputs = match left {
                     Node::Append(node::Append { inputs, choice: None }) if all => inputs,
                     Node::Distinct(node::Distinct { input, on }) if !all && on.is_empty() => {
@@ -138,7 +138,7 @@ impl Binder<'_> {
         Ok((node, columns))
     }
 
-    /// The rows with their slots cast to types. Constants of unknown type are decided where they stand.
+    /// Casts a node's output to `types`. Untyped constants are resolved in place.
     pub(crate) fn retyped(&mut self, node: Node, types: &[SqlType], what: &str) -> SqlResult<Node> {
         let now = node.types();
         if now == types {

@@ -1,5 +1,5 @@
-//! Set-returning functions outside of FROM: each row of the query becomes as many rows as they give, side by side. One whose
-//! arguments are another's rows is applied to those.
+//! Set-returning functions outside FROM. Each input row expands to the zipped results of the calls.
+//! A call with a set-returning argument runs on that argument's rows.
 
 use std::collections::BTreeSet;
 
@@ -13,13 +13,13 @@ use super::Binder;
 use super::level::{Clause, Level, SETS, SetOf, WINDOWS};
 use super::parts::Parts;
 
-/// The number of the set whose slot it is.
+/// Returns the call index for a set-returning placeholder slot.
 fn set_of(slot: usize) -> Option<usize> {
     if slot < WINDOWS { slot.checked_sub(SETS) } else { None }
 }
 
 impl Binder<'_> {
-    /// A call of a set-returning function: noted with its query, and read as a slot.
+    /// Registers a set-returning call and returns its placeholder slot.
     pub(crate) fn set_call(
         &mut self,
         function: &'static Function,
@@ -63,7 +63,7 @@ impl Binder<'_> {
                 clause => format!("set-returning functions are not allowed in {}", clause.name()),
             }));
         }
-        // The same call twice is two sets, which go side by side: one is enough, unless they differ.
+        // Identical calls advance in lockstep, so share one unless the arguments are volatile.
         let shared = level.clause.repeats() || !args.iter().any(Expr::is_volatile);
         let same = |set: &SetOf| shared && set.function == function && set.args == args;
         let known = level.sets.iter().position(same);
@@ -74,7 +74,7 @@ impl Binder<'_> {
         Ok(Expr::Slot(SETS + index, ty))
     }
 
-    /// Binds what may not be evaluated for every row, and so has no sets in it.
+    /// Binds a lazily evaluated construct, in which set-returning calls are not allowed.
     pub(crate) fn lazily<T>(
         &mut self,
         form: &'static str,
@@ -89,7 +89,7 @@ impl Binder<'_> {
     }
 }
 
-/// Multiplies the rows by the sets that `wanted` says, and by those that they need.
+/// Expands the calls that `wanted` selects, and those they depend on.
 pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -> bool) -> Node {
     let mut needed: Vec<bool> = (0..level.sets.len()).map(wanted).collect();
     for index in (0..needed.len()).rev() {
@@ -131,7 +131,7 @@ pub(crate) fn expand(mut node: Node, level: &mut Level, wanted: &dyn Fn(usize) -
     }
 }
 
-/// Puts the sets' slots in their places, as far as they have such.
+/// Replaces the placeholders of expanded calls with their slots.
 pub(crate) fn place(exprs: Vec<&mut Expr>, level: &Level) {
     put(exprs, &places(level));
 }
@@ -149,7 +149,7 @@ fn put(exprs: Vec<&mut Expr>, places: &[Option<usize>]) {
     }
 }
 
-/// Multiplies the rows by all sets of a SELECT that have no place yet.
+/// Expands all remaining set-returning calls of a SELECT.
 pub(crate) fn expand_all(node: Node, parts: &mut Parts, level: &mut Level) -> Node {
     let node = expand(node, level, &|_| true);
     let places = places(level);
@@ -157,7 +157,7 @@ pub(crate) fn expand_all(node: Node, parts: &mut Parts, level: &mut Level) -> No
     node
 }
 
-/// Sets that rows are grouped by multiply them before.
+/// Expands the set-returning calls in GROUP BY, before aggregation.
 pub(crate) fn expand_grouped(node: Node, parts: &mut Parts, level: &mut Level) -> Node {
     let slots = parts.groups.iter().flat_map(Expr::slots);
     let grouped: BTreeSet<usize> = slots.filter_map(set_of).collect();

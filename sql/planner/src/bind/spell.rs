@@ -1,4 +1,4 @@
-//! What a query says in short, written out: `*`, and columns without their tables.
+//! Expands `*` and qualifies column names in a query's text.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_values::error::SqlResult;
@@ -10,7 +10,7 @@ use super::scope::Entry;
 use super::{Binder, Environment};
 
 impl Binder<'_> {
-    /// Notes the table of a column that is written without it.
+    /// Records the qualifier for an unqualified column.
     pub(crate) fn spell_column(&mut self, position: Option<u32>, table: Option<String>) {
         if let (Some(position), Some(table), None) = (position, table, &self.view) {
             self.spelled.insert(position, (position, format!("{}.", quoted_identifier(&table))));
@@ -46,14 +46,14 @@ impl Binder<'_> {
         // `(t.*)` becomes `(t.a), (t.b)`.
         let separator = format!("{}, {}", ")".repeat(parentheses), "(".repeat(parentheses));
         let list = columns.join(&separator);
-        // The star of `TABLE t` has the place of that whole keyword.
+        // The implicit `*` of `TABLE t` has the keyword's span.
         let star = options.wildcard_token.0.span;
         let is_table = star.end.column > star.start.column + 1;
         let text = if is_table { format!("SELECT {list} FROM") } else { list };
         self.spelled.insert(position, (end, text));
     }
 
-    /// Notes the column that a sort key or a group means by an output's name or number.
+    /// Records the column that an output name or ordinal in a sort or group key refers to.
     pub(crate) fn spell_output(&mut self, expr: &ast::Expr, output: Option<&Output>) {
         let (start, end) = (self.places.of_span(expr.span()), self.places.end_of(expr.span()));
         let (Some(start), Some(end), None) = (start, end, &self.view) else { return };
@@ -62,7 +62,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The column that an output is, with its table.
+    /// Returns the qualified name if `output` is a plain column.
     fn column_spelled(&self, output: &Output, is: impl Fn(&Entry) -> bool) -> Option<String> {
         let scope = &self.levels.last()?.scope;
         let entry = scope.entries.iter().find(|entry| entry.expr == output.expr && is(entry))?;

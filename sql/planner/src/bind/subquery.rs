@@ -1,7 +1,7 @@
-//! Subqueries as values.
+//! Subquery expressions.
 //!
-//! Where PostgreSQL's three-valued IN, ANY and ALL have no direct form, they are put together from EXISTS: true if some
-//! row compares true, else NULL if some row compares NULL, else false.
+//! Where IN, ANY and ALL have no direct plan form, their three-valued result is built from EXISTS.
+//! For ANY: true if some row compares true, else NULL if some row compares NULL, else false.
 
 use sql_plan::{Expr, Node, OutputColumn, SubqueryKind, node};
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -28,7 +28,7 @@ impl Binder<'_> {
         Ok(Expr::Subquery { kind: SubqueryKind::Scalar, plan: Box::new(plan), ty: column.ty })
     }
 
-    /// The columns of a subquery's only row, for a row that is assigned.
+    /// Binds a single-row subquery for a multi-column assignment.
     pub(crate) fn row_subquery(
         &mut self,
         query: &ast::Query,
@@ -85,7 +85,7 @@ impl Binder<'_> {
         Ok(values)
     }
 
-    /// The same of a query that would give another row if it were run for each column.
+    /// Selects all columns from one execution of a volatile subquery.
     fn fields_of_one_run(&mut self, plan: Node, columns: &[OutputColumn]) -> SqlResult<Vec<Expr>> {
         let slots = columns.iter().enumerate().map(|(slot, column)| Expr::Slot(slot, column.ty));
         let exprs = vec![Expr::Row(slots.collect(), None)];
@@ -107,7 +107,7 @@ impl Binder<'_> {
         let [column] = columns.as_slice() else {
             return Err(one_column(query, self));
         };
-        // Of arrays it is one with a dimension more.
+        // An array column adds a dimension.
         let is_array = matches!(column.ty.underlying(), SqlType::Array(_));
         let ty = Some(column.ty.underlying()).filter(|_| is_array).or_else(|| column.ty.array());
         let ty = ty.ok_or_else(|| {
@@ -150,7 +150,7 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         let (plan, columns) = self.inner(query)?;
         let width = match &input.0 {
-            // A table's row is one value.
+            // Only a row constructor is expanded; a whole-row reference is one value.
             Expr::Row(parts, None) => parts.len(),
             _ => 1,
         };
@@ -171,7 +171,7 @@ impl Binder<'_> {
             let kind = SubqueryKind::In { input: Box::new(input), equals };
             return Ok(Expr::Subquery { kind, plan: Box::new(plan), ty: SqlType::Bool });
         }
-        // Compared inside: the left side is seen from one row further in.
+        // The comparison runs inside the subquery, one correlation level deeper.
         let (mut left, place) = input;
         left.lift(1);
         self.levels.last_mut().into_iter().for_each(|level| level.reaches_in = true);
@@ -210,7 +210,7 @@ fn exists(plan: Node) -> Expr {
     Expr::Subquery { kind: SubqueryKind::Exists, plan: Box::new(plan), ty: SqlType::Bool }
 }
 
-/// The plan's only column as the comparison takes it.
+/// Projects the plan's only column as coerced for the comparison.
 fn projected(plan: Node, expr: Expr) -> Node {
     if matches!(expr, Expr::Slot(0, _)) {
         return plan;

@@ -1,21 +1,21 @@
-//! What may have been meant by a name that is not there: PostgreSQL's hints.
+//! PostgreSQL's hints for unresolved names.
 
 use sql_values::error::{SqlError, SqlResult};
 
 use super::Binder;
 use super::scope::Scope;
 
-/// A name that was looked for in vain.
+/// An unresolved name.
 #[derive(Clone, Debug)]
 pub(crate) enum Missing {
     Table(String),
     Column(String),
 }
 
-/// Changes of a name beyond which another is not suggested.
+/// Maximum edit distance for a suggestion.
 const DISTANCE_MAX: usize = 3;
 
-/// How many letters have to be added, left out or exchanged to make one word of the other; none beyond a bound.
+/// Returns the Levenshtein distance, or `None` if it exceeds `max`.
 fn distance(a: &str, b: &str, max: usize) -> Option<usize> {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
     if a.len().abs_diff(b.len()) > max {
@@ -34,7 +34,7 @@ fn distance(a: &str, b: &str, max: usize) -> Option<usize> {
 }
 
 impl Binder<'_> {
-    /// The hint for a column that is not there: the one or the two that are called most alike.
+    /// Returns a hint with the one or two closest column names.
     pub(crate) fn similar_column(&self, table: Option<&str>, name: &str) -> Option<String> {
         let (mut best, mut found) = (DISTANCE_MAX, Vec::new());
         let scopes = self.levels.iter().rev().map(|level| &level.scope);
@@ -64,7 +64,7 @@ impl Binder<'_> {
             best = sum;
             found.push(format!("the column \"{item}.{column}\""));
         }
-        // Of more than two none is more likely.
+        // Give no hint if more than two tie.
         let meant = match found.as_slice() {
             [one] => one.clone(),
             [one, other] => format!("{one} or {other}"),
@@ -73,7 +73,7 @@ impl Binder<'_> {
         Some(format!("Perhaps you meant to reference {meant}."))
     }
 
-    /// Binds a part of FROM that does not see those before it. If that is what it lacks, the error says so.
+    /// Binds a non-lateral FROM item, adding a hint if it references a preceding item.
     pub(crate) fn beside<T>(
         &mut self,
         before: Option<&Scope>,

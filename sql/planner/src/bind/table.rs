@@ -1,4 +1,4 @@
-//! Tables: looked up, scanned, and with the expressions that their descriptors hold.
+//! Table lookup, scans and column defaults.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl Item {
         }
     }
 
-    /// Something that is no table.
+    /// Creates an item without a table, such as a subquery.
     pub(crate) fn derived(name: String) -> Self {
         Item {
             name,
@@ -64,11 +64,11 @@ impl Item {
     }
 }
 
-/// All of a table, all of its columns.
+/// Builds a full scan of all columns.
 pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node {
     let columns: Vec<ColumnId> = table.columns.iter().map(|column| column.id).collect();
     match table.kind {
-        // Of a view that is the query's affair: see `Binder::rows_of`.
+        // `Binder::rows_of` expands views instead.
         TableKind::Virtual
         | TableKind::Sequence(_)
         | TableKind::View
@@ -92,7 +92,7 @@ pub(crate) fn scan(table: &Arc<TableDescriptor>, lock: Option<RowLock>) -> Node 
 }
 
 impl Binder<'_> {
-    /// The table of a name.
+    /// Resolves a table name.
     pub(crate) fn table(&mut self, name: &Name) -> SqlResult<Arc<TableDescriptor>> {
         name.within(self.catalog.database())?;
         let found = match self.view {
@@ -122,7 +122,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The sequence that a text of type regclass names now, and the plan depends on from here on.
+    /// Resolves a `regclass` literal to a sequence and records the plan dependency.
     pub(crate) fn sequence_named(&mut self, text: &str) -> SqlResult<Option<Arc<TableDescriptor>>> {
         let Datum::Oid(oid) = fold::constant_cast(
             Datum::text(text),
@@ -141,7 +141,7 @@ impl Binder<'_> {
         Ok(found)
     }
 
-    /// 428C9 where a value is written into a column whose identity alone gives its values.
+    /// Fails with 428C9 on an explicit value for a generated or GENERATED ALWAYS identity column.
     pub(crate) fn check_may_insert(&self, column: &ColumnDescriptor) -> SqlResult<()> {
         if column.generated.is_some() {
             let text = format!("cannot insert a non-DEFAULT value into column \"{}\"", column.name);
@@ -156,7 +156,7 @@ impl Binder<'_> {
         Err(always(column, text).hint("Use OVERRIDING SYSTEM VALUE to override."))
     }
 
-    /// The same of UPDATE, which nothing overrides.
+    /// Like `check_may_insert`, for UPDATE, which has no OVERRIDING clause.
     pub(crate) fn check_may_update(&self, column: &ColumnDescriptor) -> SqlResult<()> {
         if column.generated.is_some() {
             let text = format!("column \"{}\" can only be updated to DEFAULT", column.name);
@@ -172,7 +172,7 @@ impl Binder<'_> {
     /// A column's default: NULL if it has none.
     pub(crate) fn default_of(&mut self, column: &ColumnDescriptor) -> SqlResult<Expr> {
         match &column.default {
-            // What is computed later need not be of its domain before.
+            // Skip domain checks on the placeholder for a generated column.
             None if column.generated.is_some() => Ok(Expr::Const(Datum::Null, column.ty)),
             None => self.default_of_type(column.ty),
             Some(text) => {

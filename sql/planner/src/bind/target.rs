@@ -1,8 +1,9 @@
-//! What a statement writes to: a table, or one that is seen through views.
+//! DML targets: tables and updatable views.
 //!
-//! A view can be written through if each of its rows is one row of a table, with some of its columns as they are. Then a write
-//! to the view is one to the table, of the rows that the view shows; and what the view demands of new rows (WITH CHECK OPTION) is
-//! looked at when they are written. Any view can be written to that has triggers which do it instead: then the rows are its own.
+//! A view is automatically updatable if each of its rows is one table row, with some columns
+//! unchanged. A write to the view becomes a write to the table rows it shows, subject to WITH CHECK
+//! OPTION. Any view with an INSTEAD OF trigger is writable, and the statement then operates on the
+//! view's own rows.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use super::scope::{Entry, Item, Scope};
 use super::view::behind_barrier;
 use super::{Binder, Environment, table};
 
-/// Why a view cannot be written through, as PostgreSQL says it.
+/// PostgreSQL's explanation of why a view is not updatable.
 type Reason = &'static str;
 
 const SINGLE: Reason =
@@ -33,7 +34,7 @@ const SINGLE: Reason =
 const BEHIND: Reason =
     "Views that select from a view with INSTEAD OF triggers are not automatically updatable here.";
 
-/// What is done to a target.
+/// The kind of write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Write {
     Insert,
@@ -41,17 +42,17 @@ pub(crate) enum Write {
     Delete,
 }
 
-/// What a statement writes to.
+/// The target of a DML statement.
 pub(crate) struct Target {
     /// The table.
     table: Arc<TableDescriptor>,
-    /// How the statement sees it, if that is by a view.
+    /// The view that the statement writes through, if any.
     view: Option<Seen>,
-    /// Others have its rows.
+    /// The partitions or inheritance children, if any.
     family: Option<Family>,
-    /// It is a view, whose triggers do what is asked: its rows.
+    /// The rows of a view with an INSTEAD OF trigger.
     of_view: Option<Node>,
-    /// What views show that it is seen through, each with the view.
+    /// Each underlying relation, with the view whose owner needs privileges on it.
     through: Vec<(Arc<TableDescriptor>, Option<TableId>)>,
 }
 
@@ -59,15 +60,15 @@ pub(crate) struct Target {
 struct Seen {
     view: Arc<TableDescriptor>,
     columns: Vec<Expr>,
-    /// Which rows there are, by the view that says so: the outermost first.
+    /// The WHERE conditions with their view names, outermost first.
     conditions: Vec<(String, Expr)>,
-    /// What new rows must satisfy, by the view that demands it.
+    /// The WITH CHECK OPTION conditions with their view names.
     checks: Vec<(String, Expr)>,
-    /// Defaults that views have for columns of the table, by their places: the outermost first.
+    /// View defaults by table column position, outermost first.
     defaults: Vec<(usize, String)>,
 }
 
-/// What can be done through a view.
+/// A view's updatability.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Writable {
     /// Columns that can be written.
@@ -85,12 +86,12 @@ impl Deref for Target {
 }
 
 impl Target {
-    /// A table as it is.
+    /// Creates a plain table target.
     pub(crate) fn of(table: Arc<TableDescriptor>) -> Target {
         Target { table, view: None, family: None, of_view: None, through: Vec::new() }
     }
 
-    /// The tables that have its rows, if it is not the only one.
+    /// Returns the partitions or inheritance children, if any.
     pub(crate) fn family(&self) -> Option<&Family> {
         self.family.as_ref()
     }
@@ -105,12 +106,12 @@ impl Target {
         self.view.as_ref().map(|seen| seen.view.name.as_str())
     }
 
-    /// What views show that it is seen through, each with the view if its owner needs the rights.
+    /// Returns each underlying relation, with the view whose owner needs privileges on it.
     pub(crate) fn through(&self) -> &[(Arc<TableDescriptor>, Option<TableId>)] {
         &self.through
     }
 
-    /// What the statement names, and its columns that are at these places of the table.
+    /// Maps base table positions to the named relation and its column IDs.
     pub(crate) fn named_columns(&self, places: &[usize]) -> (TableId, Vec<ColumnId>) {
         let Some(seen) = &self.view else {
             let columns = places.iter().filter_map(|at| self.table.columns.get(*at));
@@ -124,13 +125,14 @@ impl Target {
         (seen.view.id, places.iter().filter_map(column).collect())
     }
 
-    /// What a column has in an INSERT that gives it nothing, if a view says that and does not leave it to the table.
+    /// Returns the view default that overrides a table column's default in INSERT.
     pub(crate) fn inserted_default(&self, place: usize) -> Option<&String> {
         let found = self.view.as_ref()?.defaults.iter().find(|(at, _)| *at == place);
         found.map(|(_, default)| default)
     }
 
-    /// A column with what DEFAULT means in an UPDATE: a view has defaults of its own, or none.
+    /// Returns `column` with its default for UPDATE. Through a view, only the view's default
+    /// applies.
     pub(crate) fn with_default(&self, place: usize, column: ColumnDescriptor) -> ColumnDescriptor {
         let Some(seen) = &self.view else { return column };
         if column.generated.is_some() || column.identity.is_some() {
@@ -142,12 +144,12 @@ impl Target {
         ColumnDescriptor { default: shown.and_then(|shown| shown.default.clone()), ..column }
     }
 
-    /// What the statement calls it, if it gives it no other name.
+    /// Returns the FROM item for the unaliased target.
     pub(crate) fn item(&self) -> Item {
         Item::of(self.view.as_ref().map_or(&self.table, |seen| &seen.view))
     }
 
-    /// The same under another name.
+    /// Returns the FROM item for the aliased target.
     pub(crate) fn aliased(&self, alias: String) -> Item {
         Item::aliased(self.view.as_ref().map_or(&self.table, |seen| &seen.view), alias)
     }
@@ -181,7 +183,7 @@ impl Target {
         scope
     }
 
-    /// The rows that the statement sees, as the table has them.
+    /// Returns the rows visible to the statement, in the base table's layout.
     pub(crate) fn rows(&self, lock: Option<RowLock>) -> Node {
         if let Some(rows) = &self.of_view {
             return behind_barrier(rows.clone(), &self.table);
@@ -205,12 +207,12 @@ impl Target {
         node
     }
 
-    /// What views demand of new rows.
+    /// Returns the WITH CHECK OPTION conditions.
     pub(crate) fn demands(&self) -> Vec<(String, Expr)> {
         self.view.as_ref().map(|seen| seen.checks.clone()).unwrap_or_default()
     }
 
-    /// The places in the table of all columns that the statement sees; none for those that cannot be written.
+    /// Maps each visible column to its base table position, or `None` if it is not updatable.
     pub(crate) fn all_columns(&self) -> Vec<(usize, Option<usize>)> {
         match &self.view {
             None => {
@@ -225,7 +227,7 @@ impl Target {
         }
     }
 
-    /// The place in the table of a column by its name, if it can be written.
+    /// Returns the base table position of an updatable column.
     pub(crate) fn find(&self, name: &str) -> Option<usize> {
         let Some(seen) = &self.view else {
             return self.table.columns.iter().position(|c| c.name == name && !c.hidden);
@@ -234,7 +236,7 @@ impl Target {
         written_as(seen.columns.get(at)?, &self.table)
     }
 
-    /// The place in the table of a column that is written; 42703 if there is none, 0A000 if a view computes it.
+    /// Like `find`, but fails with 42703 if the column is missing, or 0A000 if a view computes it.
     pub(crate) fn column(
         &self,
         name: &str,
@@ -257,7 +259,7 @@ impl Target {
         })
     }
 
-    /// 0A000 for a value of a column that cannot be written, by its place among all.
+    /// Returns error 0A000 for the non-updatable view column `at`.
     pub(crate) fn refuse(&self, at: usize, write: Write) -> SqlError {
         match &self.view {
             Some(seen) => {
@@ -276,7 +278,7 @@ fn not_written(view: &TableDescriptor, name: &str, write: Write) -> SqlError {
         .detail("View columns that are not columns of their base relation are not updatable.")
 }
 
-/// The place of the column that an expression is.
+/// Returns the column position if `expr` is a plain visible column.
 fn written_as(expr: &Expr, table: &TableDescriptor) -> Option<usize> {
     match expr {
         Expr::Slot(at, _) if table.columns.get(*at).is_some_and(|column| !column.hidden) => {
@@ -286,7 +288,7 @@ fn written_as(expr: &Expr, table: &TableDescriptor) -> Option<usize> {
     }
 }
 
-/// 55000.
+/// Returns error 55000 for a view that is not updatable.
 fn refused(view: &TableDescriptor, write: Write, reason: Reason) -> SqlError {
     let (doing, gerund, event) = match write {
         Write::Insert => ("insert into", "inserting into", "INSERT"),
@@ -299,7 +301,7 @@ fn refused(view: &TableDescriptor, write: Write, reason: Reason) -> SqlError {
     ))
 }
 
-/// Columns and conditions of a view's query over the row of the table that it reads; or why it is no such view.
+/// Returns a view's columns and conditions over its base table, or the reason it is not updatable.
 fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Expr>), Reason> {
     match node {
         Node::Scan(node::Scan { table: found, columns, .. }) if found.id == table.id => {
@@ -310,7 +312,7 @@ fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Exp
             let slots = columns.iter().map(slot).collect::<Option<Vec<_>>>();
             slots.map(|slots| (slots, Vec::new())).ok_or(SINGLE)
         }
-        // The rows of others, with the slots behind the columns.
+        // A hierarchy scan, with the leaf OID and leaf row slots.
         Node::Append(_) | Node::Values(_) if table.has_family() => {
             let columns = table.columns.iter().map(|column| column.ty);
             let slots = columns.chain([SqlType::Oid, SqlType::Record]).enumerate();
@@ -344,7 +346,7 @@ fn over_table(node: Node, table: &TableDescriptor) -> Result<(Vec<Expr>, Vec<Exp
     }
 }
 
-/// The SELECT of a view's query, if it has no clause that mixes or cuts rows.
+/// Returns a view's SELECT, unless a clause makes the view non-updatable.
 fn plain_select(query: &ast::Query) -> Result<&ast::Select, Reason> {
     let SetExpr::Select(select) = &*query.body else {
         return Err(
@@ -381,7 +383,7 @@ fn only_relation(select: &ast::Select) -> Result<&ast::ObjectName, Reason> {
 }
 
 impl Binder<'_> {
-    /// What a name means that is written to.
+    /// Resolves a DML target.
     pub(crate) fn written(&mut self, written: &ast::ObjectName, write: Write) -> SqlResult<Target> {
         let name = &name::object(written, &self.places)?;
         self.writes = true;
@@ -399,7 +401,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text));
         }
         if kind != ObjectKind::View {
-            // What is inserted into a table that others inherit from stays there.
+            // INSERT does not route rows to inheritance children.
             let is_own = write == Write::Insert && !table.is_partitioned();
             let family = match is_own || self.places.is_only(written) {
                 true => None,
@@ -441,7 +443,7 @@ impl Binder<'_> {
         Ok(target)
     }
 
-    /// The table behind a view, or why there is none that could be written.
+    /// Resolves a view's base table, or returns the reason the view is not updatable.
     fn through(&mut self, view: &Arc<TableDescriptor>) -> SqlResult<Result<Target, Reason>> {
         let Some(definition) = &view.view else {
             return Err(SqlError::internal("a view without a query"));
@@ -454,7 +456,7 @@ impl Binder<'_> {
         };
         let relation = match only_relation(select) {
             Ok(relation) => name::object(relation, &Places::none())?,
-            // What is grouped is said to be so first.
+            // Prefer a more specific reason, such as aggregation.
             Err(reason) => {
                 let node = self.view_rows(view)?;
                 let found = over_table(node, view).err();
@@ -496,7 +498,7 @@ impl Binder<'_> {
         let own = all.into_iter().take(own).map(|condition| (view.name.clone(), condition));
         let conditions: Vec<_> = own.chain(known.iter().cloned()).collect();
         let own = || conditions[..conditions.len() - known.len()].iter().cloned();
-        // The innermost view's are looked at first.
+        // Check the innermost view first.
         let checks = match definition.check {
             None => demanded,
             Some(CheckOption::Local) => demanded.into_iter().chain(own()).collect(),
@@ -510,7 +512,7 @@ impl Binder<'_> {
     }
 }
 
-/// Finds out what can be done through a view.
+/// Determines a view's updatability.
 pub(crate) fn writable(
     view: &Arc<TableDescriptor>,
     environment: &Environment<'_>,

@@ -1,4 +1,4 @@
-//! What no statement may do: overflow the stack, or panic.
+//! Tests that no statement overflows the stack or panics.
 
 use crate::golden::outcome;
 
@@ -9,11 +9,11 @@ fn state(text: &str) -> &'static str {
     }
 }
 
-/// A statement that grows with a number.
+/// Generates a statement of a given size.
 type Shape = fn(usize) -> String;
 
-/// What PostgreSQL takes in its default configuration, and what goes beyond every bound. Of each shape: how large it
-/// must be bound, and how large it must be refused.
+/// Each shape has a size that must bind, as it does in a default PostgreSQL, and a size that must
+/// be rejected.
 const SHAPES: [(&str, Shape, usize, usize); 21] = [
     ("parentheses", |n| format!("select {}a{} from t", "(".repeat(n), ")".repeat(n)), 900, 5_000),
     ("+", |n| format!("select a{} from t", " + 1".repeat(n)), 10_000, 100_000),
@@ -103,7 +103,7 @@ fn deep_statements_are_bound_or_refused() {
     assert_eq!(state(&columns(1_665)), "54011");
 }
 
-/// What means a part twice, within itself: 2^40 parts.
+/// Nesting a form that duplicates its operand would create 2^40 nodes.
 #[test]
 fn forms_that_multiply_are_refused() {
     let between = |n| format!("select {}g{} from t", "(".repeat(n), " between g and g)".repeat(n));
@@ -115,19 +115,19 @@ fn forms_that_multiply_are_refused() {
         format!("{open}select 1{}", ")".repeat(n))
     };
     assert_eq!(state(&all(40)), "54001");
-    // WITH queries further in are bound where they are used.
+    // CTEs in subqueries are rebound at each reference.
     let with: String =
         (1..40).map(|i| format!(", w{i} as (select x.a from w{0} x, w{0} y)", i - 1)).collect();
     let with = format!("select (with w0 as (select 1 as a){with} select count(*) from w39)");
     assert_eq!(state(&with), "54001");
-    // A condition that doubles on its way through projections stays where it is.
+    // A condition that doubles at each projection is not pushed all the way down.
     let open = "select a + a as a from (".repeat(40);
     let doubled =
         format!("select 1 from ({open}select a from t{}) x where a = 1", ") x".repeat(40));
     assert!(outcome(&doubled, false).is_ok());
 }
 
-/// Statements with words left out, doubled and exchanged: an error or a plan, and no panic.
+/// Dropping, duplicating or swapping words must yield an error or a plan, never a panic.
 #[test]
 fn mangled_statements_do_not_panic() {
     let files = [

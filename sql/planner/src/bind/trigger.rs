@@ -1,4 +1,4 @@
-//! Which triggers a statement fires: found when it is bound, by what it does to a table and to which of its columns.
+//! Selects the triggers that a statement fires, by its events and assigned columns.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 use super::{Binder, Environment, table};
 
-/// What a statement does to a table.
+/// The write events that a statement can cause on a table.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Deeds {
     /// INSERT, UPDATE and DELETE.
     pub(crate) events: Vec<Event>,
-    /// The places of the columns that an UPDATE assigns to.
+    /// The positions of the columns that an UPDATE assigns.
     pub(crate) assigned: Vec<usize>,
 }
 
@@ -41,7 +41,7 @@ impl Deeds {
         self
     }
 
-    /// The same as seen from a table that has the rows.
+    /// Maps the assigned columns from an ancestor to a leaf table.
     pub(crate) fn below(&self, above: &TableDescriptor, table: &TableDescriptor) -> Deeds {
         let there = |at: &usize| table.counterpart(above.columns.get(*at)?);
         let assigned = self.assigned.iter().filter_map(there).collect();
@@ -55,7 +55,7 @@ fn is_on(trigger: &TriggerDescriptor) -> bool {
 }
 
 impl Binder<'_> {
-    /// The triggers of a table that fire at what a statement does: those FOR EACH ROW, or the others.
+    /// Returns the row triggers (if `is_row`) or statement triggers that `deeds` fires.
     pub(crate) fn fires(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -84,7 +84,7 @@ impl Binder<'_> {
         Ok(fires)
     }
 
-    /// An UPDATE assigns to one of these columns, or to what one of them is computed from.
+    /// Returns whether an UPDATE assigns one of `columns`, or an input of a generated one.
     fn assigns(
         &mut self,
         table: &Arc<TableDescriptor>,
@@ -96,7 +96,7 @@ impl Binder<'_> {
                 return Ok(true);
             }
             let column = &table.columns[at];
-            // A trigger before may change anything.
+            // A BEFORE trigger may change any column.
             let may_change = |trigger: &TriggerDescriptor| {
                 trigger.is_row
                     && trigger.timing == Timing::Before
@@ -116,14 +116,14 @@ impl Binder<'_> {
         Ok(false)
     }
 
-    /// The condition of a trigger: over a row as it was, and behind it the row as it is to be.
+    /// Binds a WHEN condition over the old row followed by the new row.
     fn trigger_condition(&mut self, table: &Arc<TableDescriptor>, text: &str) -> SqlResult<Expr> {
         let expression = parse::parse_expression(text)?;
         let mut scope = Scope::default();
         for side in ["old", "new"] {
             scope.add(Item::derived(side.to_owned()), table::columns(table));
         }
-        // The places of the statement do not fit the text of a descriptor.
+        // The statement's source map does not apply to stored text.
         let places = std::mem::replace(&mut self.places, expression.places.clone());
         let result = self.within(Level::new(scope, Clause::Trigger), |binder| {
             let expr = binder.expr(&expression.ast)?;
@@ -133,8 +133,7 @@ impl Binder<'_> {
         Ok(result?.0)
     }
 
-    /// Whether triggers of the table that a statement names want to see all rows, and where a table that has some of them has
-    /// what they see.
+    /// Returns the transition table layout for rows of `holder`, if triggers on `named` need one.
     pub(crate) fn shows(
         &self,
         named: &TableDescriptor,
@@ -164,8 +163,8 @@ impl Binder<'_> {
     }
 }
 
-/// Binds the condition of a trigger, for its errors and for what it reads: slots of the row as it was, and behind them of the
-/// row as it is to be.
+/// Binds a WHEN condition over the old row followed by the new row, to validate it and find the
+/// columns it reads.
 pub fn bind_trigger_condition(
     table: &Arc<TableDescriptor>,
     text: &str,
@@ -180,7 +179,7 @@ pub fn bind_trigger_condition(
     }
 }
 
-/// The columns that the condition of a trigger names. Who reads whole rows does not ask for any.
+/// Returns the columns that a WHEN condition names. Whole-row references add none.
 pub fn columns_of_condition(table: &TableDescriptor, condition: &str) -> SqlResult<Vec<ColumnId>> {
     let condition = parse::parse_expression(condition)?;
     let mut found = Vec::new();

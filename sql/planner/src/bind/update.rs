@@ -13,7 +13,8 @@ use super::level::{Clause, Level};
 use super::target::{Target, Write};
 use super::trigger::Deeds;
 
-/// True iff the assignments may change what identifies a row: as in PostgreSQL, only then FOR KEY SHARE is in the way.
+/// Returns whether the assignments may change a unique key. As in PostgreSQL, only then does UPDATE
+/// conflict with FOR KEY SHARE.
 pub(super) fn changes_key(table: &Target, assignments: &[ast::Assignment]) -> bool {
     let targets = assignments.iter().flat_map(|assignment| match &assignment.target {
         ast::AssignmentTarget::ColumnName(name) => std::slice::from_ref(name),
@@ -27,13 +28,13 @@ pub(super) fn changes_key(table: &Target, assignments: &[ast::Assignment]) -> bo
         let unique = table.indexes.iter().filter(|index| index.unique);
         unique.flat_map(|index| &index.key).any(|(key, _)| *key == column)
     };
-    // What is computed may identify too. An unknown column is an error further on.
+    // A generated column may be a key too. Unknown columns are reported later.
     table.columns.iter().any(|column| column.generated.is_some())
         || columns.any(|column| column.is_none_or(identifies))
 }
 
 impl Binder<'_> {
-    /// The table that is written, with its name in the statement; its rows are read under lock.
+    /// Binds the target as a FROM item whose rows are read under lock.
     pub(crate) fn written_source(
         &mut self,
         factor: &TableFactor,
@@ -51,7 +52,7 @@ impl Binder<'_> {
         Ok((Source { node, scope, lateral: false }, target))
     }
 
-    /// The written table's rows beside those of further tables.
+    /// Cross joins the target with the FROM or USING tables.
     pub(crate) fn written_with(
         &mut self,
         source: Source,
@@ -108,7 +109,7 @@ impl Binder<'_> {
         Ok((Node::Update(update), columns))
     }
 
-    /// WHERE, in the level in view.
+    /// Binds WHERE in the current scope.
     pub(crate) fn where_clause(
         &mut self,
         condition: Option<&ast::Expr>,

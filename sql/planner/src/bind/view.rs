@@ -1,7 +1,7 @@
-//! Views: bound where they are used, as what they were when they were made.
+//! Expands views at each reference.
 //!
-//! Names in a view's query mean what they meant then ([`ViewDescriptor::names`]): neither the search path nor what has been
-//! renamed or added since matters to it.
+//! Names in a view's query resolve as they did at creation ([`ViewDescriptor::names`]), regardless
+//! of the search path and of later renames or additions.
 
 use std::mem::{replace, take};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ impl Binder<'_> {
             return Err(SqlError::internal("a view without a query"));
         };
         let query = sql_parse::parse_query(&definition.query)?;
-        // It sees nothing of the statement around it.
+        // The enclosing statement's names are not in scope.
         let places = replace(&mut self.places, query.places.clone());
         let outside = (take(&mut self.levels), take(&mut self.withs), take(&mut self.locking));
         let view_outside = self.view.replace(view.clone());
@@ -41,7 +41,7 @@ impl Binder<'_> {
         Ok(as_declared(node, &columns, view))
     }
 
-    /// What a name in the view that is being bound means, if one is.
+    /// Resolves a table name in the view being bound, if any.
     pub(crate) fn table_in_view(&mut self, name: &Name) -> SqlResult<Option<Arc<TableDescriptor>>> {
         let known = self.named_in_view(name).map(|known| known.table);
         match known {
@@ -55,7 +55,8 @@ impl Binder<'_> {
         definition.named(name.schema.as_deref(), &name.name)
     }
 
-    /// The columns of a table, in a view those that it knows, by the names that it knows.
+    /// Returns a table's columns. Within a view, only those present at its creation are visible,
+    /// under their original names.
     pub(crate) fn columns_of(&self, table: &TableDescriptor, name: &Name) -> Vec<Column> {
         let mut columns = table::columns(table);
         if let Some(known) = self.named_in_view(name) {
@@ -93,7 +94,7 @@ impl Binder<'_> {
         ))
     }
 
-    /// The source of a view's rows where a table is named; 55000 if it has none yet.
+    /// Expands a view or scans a table. Fails with 55000 for an unpopulated materialized view.
     pub(crate) fn rows_of(&mut self, table: &Arc<TableDescriptor>) -> SqlResult<Node> {
         if table.kind == TableKind::View {
             let rows = self.view_rows(table)?;
@@ -118,7 +119,7 @@ pub(super) fn behind_barrier(rows: Node, view: &TableDescriptor) -> Node {
     Node::Limit(node::Limit { input: Box::new(rows), limit: None, offset: None, ties: Vec::new() })
 }
 
-/// Binds what a view gives.
+/// Binds a view's query as a plan.
 pub(crate) fn bind_view(
     view: &Arc<TableDescriptor>,
     environment: &Environment<'_>,
@@ -128,7 +129,8 @@ pub(crate) fn bind_view(
     binder.finish(root, Vec::new())
 }
 
-/// Only the columns that the view has: `*` in its query may give others by now, and give them elsewhere.
+/// Projects the view's declared columns and types, since `*` in its query may now expand
+/// differently.
 fn as_declared(node: Node, columns: &[OutputColumn], view: &TableDescriptor) -> Node {
     let visible: Vec<_> = view.columns.iter().filter(|column| !column.hidden).collect();
     let is_same = columns.len() == visible.len()
@@ -147,11 +149,11 @@ fn as_declared(node: Node, columns: &[OutputColumn], view: &TableDescriptor) -> 
     Node::Project(node::Project { exprs: exprs.collect(), input: Box::new(node) })
 }
 
-/// A query as something that gets a name: its columns, and what its names mean.
+/// The result columns and resolved table names of a query that defines a relation.
 pub struct Described {
-    /// Its columns.
+    /// The result columns.
     pub columns: Vec<OutputColumn>,
-    /// Its tables.
+    /// The referenced tables.
     pub names: Vec<ViewName>,
 }
 

@@ -1,4 +1,4 @@
-//! Window functions: their calls, the windows through which they look, and where in a SELECT they are computed.
+//! Binds window calls and definitions, and places them in a SELECT's plan.
 
 use sql_catalog::function::{Body, CastContext, ParamType};
 use sql_parse::{Excluded, name};
@@ -53,7 +53,7 @@ impl Binder<'_> {
         })
     }
 
-    /// A call with OVER: noted with its query, and read as a slot.
+    /// Registers a call with OVER and returns its placeholder slot.
     pub(crate) fn window_call(
         &mut self,
         callee: &Callee,
@@ -132,7 +132,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Binds a definition; with it, whether it has a frame.
+    /// Binds a window definition and returns whether it has a frame clause.
     fn window(&mut self, spec: &ast::WindowSpec) -> SqlResult<(Window, bool)> {
         let clause = self.levels.last().map_or(Clause::Select, |level| level.clause);
         self.clause(Clause::Window);
@@ -282,7 +282,7 @@ impl Binder<'_> {
         }
     }
 
-    /// The distance between values of what the window is ordered by.
+    /// Binds a RANGE offset for the window's sort key.
     fn range_offset(
         &mut self,
         value: Expr,
@@ -336,8 +336,8 @@ impl Binder<'_> {
     }
 }
 
-/// Puts the windows between the groups' rows and the expressions above them. Those that take their rows in the same order
-/// are computed one after the other; as in PostgreSQL, the one that is written first tends to come last, and its order stays.
+/// Adds Window nodes above the aggregation. Windows with the same order share a sort. As in
+/// PostgreSQL, the first one written usually runs last and so determines the output order.
 pub(crate) fn look(mut node: Node, parts: &mut Parts, level: &mut Level) -> Node {
     if level.windows.is_empty() {
         return node;

@@ -1,7 +1,8 @@
-//! WITH.
+//! Common table expressions (WITH).
 //!
-//! A WITH query that can refer to no outer row is run once and read by name. One that may, also to the rows of a recursion, is
-//! bound anew wherever it is used, with the names that stood where it was written. A recursive one is [`super::recursion`]'s.
+//! A CTE that cannot reference outer rows is bound once and scanned by name. One that can,
+//! including a recursion's work table, is rebound at each reference in the scope of its definition.
+//! [`super::recursion`] handles recursive CTEs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -16,7 +17,7 @@ use sqlparser::ast::{self, CteAsMaterialized};
 
 use super::Binder;
 
-/// A WITH query in view.
+/// A CTE in scope.
 #[derive(Clone)]
 pub(crate) struct With {
     pub(super) name: String,
@@ -25,21 +26,21 @@ pub(crate) struct With {
 
 #[derive(Clone)]
 pub(super) enum Kind {
-    /// Run once: its number, its columns, and what the client says about that.
+    /// Bound once: its index, its columns and its MATERIALIZED option.
     Once(usize, Vec<OutputColumn>, Option<bool>),
-    /// It writes, and gives nothing.
+    /// A data-modifying CTE without RETURNING.
     Silent,
-    /// Bound where it is used, with so many levels and WITH queries in view.
+    /// Rebound at each reference, with the first `levels` levels and `withs` CTEs in scope.
     Anew { cte: Arc<Tree<ast::Cte>>, recursive: bool, levels: usize, withs: usize },
-    /// The recursive query that is being bound: its number, its columns, and how many of them `*` does not give.
+    /// The recursive CTE being bound: its ID, its columns, and the number hidden from `*`.
     Recursion(usize, Vec<OutputColumn>, usize),
 }
 
-/// The rows of a WITH query by its name.
+/// A bound CTE reference.
 pub(crate) struct Named {
     pub(crate) node: Node,
     pub(crate) columns: Vec<OutputColumn>,
-    /// How many of the columns, the last ones, `*` does not give.
+    /// The number of trailing columns hidden from `*`.
     pub(crate) hidden: usize,
 }
 
@@ -53,7 +54,7 @@ fn writes(query: &ast::Query) -> bool {
 }
 
 impl Binder<'_> {
-    /// Brings WITH queries into view; how many there were before.
+    /// Brings CTEs into scope. Returns the previous count, for `pop_with`.
     pub(crate) fn push_with(&mut self, with: Option<&ast::With>) -> SqlResult<usize> {
         let before = self.withs.len();
         let Some(with) = with else { return Ok(before) };
@@ -99,7 +100,7 @@ impl Binder<'_> {
         Ok(before)
     }
 
-    /// Takes WITH queries out of view.
+    /// Removes CTEs from scope.
     pub(crate) fn pop_with(&mut self, before: usize) {
         self.withs.truncate(before);
     }
@@ -119,7 +120,7 @@ impl Binder<'_> {
         Ok((node, columns))
     }
 
-    /// The WITH query of a name.
+    /// Resolves a CTE by name.
     pub(crate) fn with_query(&mut self, name: &str) -> SqlResult<Option<Named>> {
         let Some(with) = self.withs.iter().rev().find(|with| with.name == name).cloned() else {
             return Ok(None);
@@ -140,7 +141,8 @@ impl Binder<'_> {
                 (Node::WorkTableScan(node::WorkTableScan { number, types }), columns, hidden)
             }
             Kind::Anew { cte, recursive, levels, withs } => {
-                // Names of the queries between it and here are not its own; their rows still lie in between.
+                // Hide the names of the levels between definition and reference. They still count
+                // as correlation levels.
                 let hidden = self.withs.split_off(withs);
                 let mut closed = Vec::new();
                 for (index, level) in self.levels.iter_mut().enumerate().skip(levels) {
@@ -163,7 +165,7 @@ impl Binder<'_> {
     }
 }
 
-/// Gives the columns of a WITH query the names that stand behind its own.
+/// Applies a CTE's column aliases.
 pub(super) fn rename(outputs: &mut [OutputColumn], cte: &ast::Cte, with: &str) -> SqlResult<()> {
     let names = &cte.alias.columns;
     if names.len() > outputs.len() {
@@ -190,7 +192,7 @@ pub(super) fn unqualified(name: &ast::ObjectName) -> Option<String> {
     }
 }
 
-/// True iff a query reads a table of this name, whichever that is.
+/// Returns whether a query contains this unqualified table name, ignoring scope.
 pub(super) fn refers(query: &ast::Query, name: &str) -> bool {
     names_table(query, name)
 }
@@ -203,7 +205,7 @@ fn names_table<V: ast::Visit>(tree: &V, name: &str) -> bool {
     grow_stack(|| ast::visit_relations(tree, is_it).is_break())
 }
 
-/// The queries of a WITH, each after those that it reads: with RECURSIVE they may stand behind it.
+/// Sorts CTEs in dependency order, since RECURSIVE allows forward references.
 pub(super) fn order<'w>(with: &'w ast::With, places: &Places) -> SqlResult<Vec<&'w ast::Cte>> {
     let all = &with.cte_tables;
     if !with.recursive {
@@ -226,7 +228,7 @@ pub(super) fn order<'w>(with: &'w ast::With, places: &Places) -> SqlResult<Vec<&
     let mut begun = vec![false; all.len()];
     let mut done = vec![false; all.len()];
     for at in 0..all.len() {
-        // Queries whose own ones are being looked at, with those that are left.
+        // The depth-first search stack: each CTE with its unvisited dependencies.
         let mut under_way = vec![(at, BTreeSet::from([at]))];
         while let Some((_, rest)) = under_way.last_mut() {
             let Some(next) = rest.pop_first() else {

@@ -1,9 +1,9 @@
-//! Functions that users wrote: how calls find them, and how their statements are bound.
+//! Lookup of user-defined functions, and binding of their bodies.
 //!
-//! - W1. A call is bound by what the function takes and gives; its statements are bound when it is run, as others are, with the
-//!   arguments as parameters. So functions may call themselves, and see what tables are then.
-//! - W2. Within its statements an argument has its name, or `function.name`, where no column has it.
-//!   In PL/pgSQL, [`VariableConflict`] decides between a variable and a column of the same name.
+//! - W1. A call binds against the signature. The body is bound at execution, with the arguments as
+//!   parameters, so functions can recurse and see the current table definitions.
+//! - W2. The body can refer to an argument as `name` or `function.name`, unless a column has that
+//!   name. In PL/pgSQL, [`VariableConflict`] decides between a variable and a column.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,17 +24,17 @@ use super::level::{Clause, Level};
 use super::scope::Scope;
 use super::{Binder, Environment};
 
-/// What is called, as it is written.
+/// A function name as written in a call.
 #[derive(Clone, Debug)]
 pub(crate) struct Callee {
-    /// The schema, unless it is one of the system's.
+    /// The schema, unless it is a system schema.
     pub(crate) schema: Option<String>,
     /// The name.
     pub(crate) name: String,
 }
 
 impl Callee {
-    /// It is said to be where no function is that is built in.
+    /// Returns whether the schema qualifier rules out built-in functions.
     pub(crate) fn is_elsewhere(&self) -> bool {
         self.schema.as_deref().is_some_and(|schema| schema != "public")
     }
@@ -49,18 +49,18 @@ impl fmt::Display for Callee {
     }
 }
 
-/// By what names the statements of a function may use its parameters.
+/// The names by which a function body refers to its parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Arguments {
     /// The function's name.
     pub function: String,
-    /// Theirs, in their order; empty for one that has none.
+    /// Parameter names in order; empty for an unnamed one.
     pub names: Vec<String>,
     /// The label of the block that declares each name. Without an entry, the function's name.
     pub labels: Vec<String>,
     /// Transition tables, each with the parameter that holds its rows as an array.
     pub tables: Vec<(String, usize)>,
-    /// How a name resolves that is also a column. None in SQL functions, where the column wins.
+    /// Resolves conflicts with column names. `None` in SQL functions, where the column wins.
     pub conflict: Option<VariableConflict>,
 }
 
@@ -71,7 +71,7 @@ impl Arguments {
     }
 
     fn place(&self, name: &str) -> Option<usize> {
-        // Of variables in PL/pgSQL a later one hides an earlier one.
+        // In PL/pgSQL, a later variable shadows an earlier one.
         self.names.iter().rposition(|known| !known.is_empty() && known == name)
     }
 }
@@ -80,7 +80,7 @@ impl Arguments {
 type Columns = Vec<(String, SqlType)>;
 
 impl Binder<'_> {
-    /// The functions of a name that users wrote. The plan depends on there being no others.
+    /// Returns the user-defined overloads of a name. The plan depends on the whole set.
     pub(crate) fn written_functions(
         &mut self,
         callee: &Callee,
@@ -98,7 +98,7 @@ impl Binder<'_> {
         if let (true, Some(schema)) = (all.is_empty() && callee.is_elsewhere(), &callee.schema)
             && ObjectRef::parse(schema).is_none()
         {
-            // Which schemas there are is known when what they have is.
+            // Loading a schema's tables also loads the schema list.
             self.catalog.tables(schema)?;
             if !self.catalog.schemas().iter().any(|(known, _)| known == schema) {
                 let text = format!("schema \"{schema}\" does not exist");
@@ -108,8 +108,8 @@ impl Binder<'_> {
         Ok(all)
     }
 
-    /// Functions with the name of a type of ranges that a user made, or of their multiranges: they make values as `int4range` and
-    /// `int4multirange` do.
+    /// Returns the constructors of a user-defined range or multirange type, modelled on `int4range`
+    /// and `int4multirange`.
     fn constructors(&mut self, callee: &Callee) -> SqlResult<Vec<&'static Function>> {
         let found = self.catalog.type_descriptor(callee.schema.as_deref(), &callee.name)?;
         let (like, ty, first) = match found.as_ref().and_then(|found| found.user_type()) {
@@ -138,7 +138,7 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// What an argument is that a call leaves out.
+    /// Binds the default of an omitted argument.
     pub(crate) fn written_default(&mut self, function: &Function, at: usize) -> SqlResult<Expr> {
         let text = match function.body {
             Body::Written(written) => {
@@ -155,9 +155,9 @@ impl Binder<'_> {
         }
     }
 
-    /// An expression that reads nothing, of whatever type it is.
+    /// Binds an expression of any type with no columns in scope.
     fn free_expression(&mut self, expression: &Expression) -> SqlResult<Expr> {
-        // The places of the statement do not fit the text of a descriptor.
+        // The statement's source map does not apply to stored text.
         let places = std::mem::replace(&mut self.places, expression.places.clone());
         let result = self.within(Level::new(Scope::default(), Clause::Default), |binder| {
             let expr = binder.expr(&expression.ast)?;
@@ -167,7 +167,8 @@ impl Binder<'_> {
         Ok(result?.0)
     }
 
-    /// Notes what a call of such a function means for the statement; 42809 for a procedure outside of CALL, and for a function in it.
+    /// Records a user-defined call's writes and EXECUTE privilege. Fails with 42809 for a procedure
+    /// outside CALL or a function in CALL.
     pub(crate) fn enter_written(
         &mut self,
         function: &Function,
@@ -192,7 +193,7 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text).hint(hint).at_if(position))
     }
 
-    /// The columns of its rows in FROM. `said`: what the statement says of them.
+    /// Returns a user-defined function's columns in FROM. `said` is the column definition list.
     pub(crate) fn columns_of_written(
         &mut self,
         function: &Function,
@@ -226,7 +227,7 @@ impl Binder<'_> {
         }
     }
 
-    /// A type as it is now: the rows of a table may have become others since a function was made that names them.
+    /// Refreshes a table's row type, which may have changed since the function was created.
     pub(crate) fn present_type(&mut self, ty: SqlType) -> SqlResult<SqlType> {
         let SqlType::Composite(composite) = ty else { return Ok(ty) };
         let Some((table, _)) = system::table_of_row_type(composite.identity.oid) else {
@@ -238,7 +239,7 @@ impl Binder<'_> {
         system::type_of_rows(&table)
     }
 
-    /// An argument by its name, or a field of one, in a statement of a function (W2).
+    /// Resolves a name in a function body as an argument or one of its fields (W2).
     pub(crate) fn argument(
         &mut self,
         table: Option<&str>,
@@ -310,7 +311,8 @@ impl Binder<'_> {
         }
     }
 
-    /// `new.*` for a variable of a row: its fields, by their names. None if it is no variable.
+    /// Expands a row variable such as `new.*` into field references. Returns `None` for other
+    /// names.
     pub(crate) fn fields_of_argument(
         &mut self,
         table: &ast::ObjectName,
@@ -327,7 +329,7 @@ impl Binder<'_> {
         Ok(self.fields(&row).map(|fields| fields.into_iter().map(field).collect()))
     }
 
-    /// The columns of a query as what a function gives; 42P13 if they cannot be that.
+    /// Coerces a query's columns to a function's result types, or fails with 42P13.
     fn gives(
         &mut self,
         root: Node,
@@ -374,7 +376,7 @@ impl Binder<'_> {
             !matches!(root, Node::Insert(_) | Node::Update(_) | Node::Delete(_) | Node::Merge(_));
         let input = match is_query {
             true => root,
-            // What is written, is written whoever reads it.
+            // Run DML as a materialized CTE, so it completes even if its rows are not read.
             false => {
                 let types = root.types();
                 self.ctes.push(root);
@@ -386,12 +388,12 @@ impl Binder<'_> {
     }
 }
 
-/// Binds the default of a function's argument, which may be of several types.
+/// Binds the default of a polymorphic parameter.
 pub fn bind_free(expression: &Expression, environment: &Environment<'_>) -> SqlResult<Expr> {
     Binder::new(environment, expression.places.clone()).free_expression(expression)
 }
 
-/// Binds the last statement of a function, whose rows are what it gives.
+/// Binds a function's final statement, which produces its result.
 pub(crate) fn bind_as(
     query: &Query,
     types: &[SqlType],
@@ -404,7 +406,7 @@ pub(crate) fn bind_as(
 }
 
 impl Binder<'_> {
-    /// A value as one of any other type: as an assignment has it, or else by its text.
+    /// Converts a value by assignment cast, or else through text.
     fn as_type(&mut self, value: Expr, ty: SqlType) -> SqlResult<Expr> {
         if let Some(cast) = self.try_coerce(value.clone(), ty, CastContext::Assignment, None)? {
             return Ok(cast);
@@ -414,13 +416,13 @@ impl Binder<'_> {
     }
 }
 
-/// Binds a value as one of another type.
+/// Binds a conversion to `ty`, through text if necessary.
 pub fn bind_cast(value: Expr, ty: SqlType, environment: &Environment<'_>) -> SqlResult<Expr> {
     let mut binder = Binder::new(environment, Arc::new(Places::none()));
     Ok(binder.within(Level::new(Scope::default(), Clause::Default), |b| b.as_type(value, ty))?.0)
 }
 
-/// Binds an expression whose value becomes one of this type.
+/// Binds a single-column query and converts its result to `ty`.
 pub(crate) fn bind_typed(
     query: &Query,
     ty: SqlType,

@@ -1,6 +1,5 @@
-//! Expressions that ask sequences are evaluated last: after rows are put in order, and only for those that LIMIT leaves. So
-//! values are taken in the order of the rows that are seen, and none for rows that nobody wants.
-//! Other calls with side effects are treated alike. As in PostgreSQL, they do run for the rows that
+//! Postpones `nextval` and other side effects until after Sort and Limit, so that they run in
+//! output order and not for rows beyond the limit. As in PostgreSQL, they do run for rows that
 //! OFFSET skips.
 
 use sql_plan::{Expr, Node, SortKey, node};
@@ -31,13 +30,13 @@ fn is_postponed(expr: &Expr) -> bool {
     expr.asks_sequence() || expr.has_effects()
 }
 
-/// True iff the expressions ask, or those of a projection right below.
+/// Returns whether these expressions, or the projections directly below, have postponed calls.
 fn asks(exprs: &[Expr], input: &Node) -> bool {
     exprs.iter().any(is_postponed)
         || matches!(input, Node::Project(below) if asks(&below.exprs, &below.input))
 }
 
-/// A sort whose input's expressions are evaluated before it, as far as it needs them.
+/// Builds a Sort, moving its input's postponed expressions above it unless the keys need them.
 fn sorted(input: Node, mut keys: Vec<SortKey>, limit: Option<Expr>) -> Node {
     let (input, exprs) = match input {
         Node::Project(node::Project { input, exprs })

@@ -1,5 +1,5 @@
-//! What an index is over is there already: an expression that an index has, and what the condition of a partial one says, are
-//! hidden columns of the table. So a query that has the expression reads the column, and an index can narrow or order its rows.
+//! Matches expression and partial indexes. Their expressions and predicates are stored as hidden
+//! columns, so replacing an expression with its column lets the index filter or order the scan.
 
 use std::sync::Arc;
 
@@ -10,16 +10,17 @@ use sql_values::types::{Datum, SqlType};
 use super::facts::{Facts, conjuncts};
 use crate::bind::{self, Environment};
 
-/// What hidden columns are read for.
+/// The use of a hidden column.
 #[derive(Clone, Copy, PartialEq)]
 enum Purpose {
     /// To find rows.
     Search,
-    /// To show values. A function that a user wrote may have been replaced since the column was computed: it is called.
+    /// To output values. User-defined functions are still called, since they may have been replaced
+    /// after the column was computed.
     Show,
 }
 
-/// Hidden columns of a scan's table, as slots, with what they are over the scan's other slots.
+/// Returns the slots of a scan's hidden columns, with their expressions over its other slots.
 fn computed(
     table: &Arc<TableDescriptor>,
     columns: &[ColumnId],
@@ -29,7 +30,7 @@ fn computed(
     let mut found = Vec::new();
     for (slot, id) in columns.iter().enumerate() {
         let column = table.position(*id).map(|at| &table.columns[at]);
-        // Not all rows have it before an index over it is there.
+        // The column is incomplete until its index has been built.
         let is_due = !table.indexes.iter().any(|index| index.key.iter().any(|(key, _)| key == id));
         if is_due || !column.is_some_and(|column| column.hidden && column.generated.is_some()) {
             continue;
@@ -46,7 +47,7 @@ fn computed(
         if is_users && purpose == Purpose::Show {
             continue;
         }
-        // As a query's expressions are by now.
+        // Drop redundant collation labels, as `simplify` did for the query.
         expr.change(0, &mut |part, _| {
             while let Expr::Checked { input, rule: None, ty: ty @ SqlType::Collated(_) } = part
                 && input.ty().orders_like(*ty)
@@ -94,7 +95,8 @@ fn is_filled(
     holding.iter().any(|held| matches!(held, Expr::Slot(at, _) if columns[*at] == *predicate))
 }
 
-/// Reads columns where the plan has what they are computed by: in a scan's condition, and in what is made of its rows.
+/// Replaces indexed expressions with their hidden columns, in scan filters and the projections
+/// above.
 pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = super::over_inputs(node, &mut |input| read_columns(input, facts));
     match &mut node {
@@ -124,7 +126,7 @@ pub(crate) fn read_columns(node: Node, facts: &Facts<'_>) -> Node {
     node
 }
 
-/// What follows from a scan's conditions about partial indexes: their last columns are true.
+/// Returns the predicate columns of the partial indexes that a scan's conditions imply.
 pub(super) fn implied(
     table: &Arc<TableDescriptor>,
     columns: &[ColumnId],

@@ -1,16 +1,17 @@
-//! `min` and `max` of a column that comes in order by an index read the first entry or the last, and not all rows.
+//! Computes `min` and `max` of an indexed column from the first or last index entry.
 //!
 //! ```text
-//!  Aggregate max(v)          Aggregate max(v)
-//!    Scan t (v)       ──▶      Limit 1
-//!                                Sort v descending            dropped by `limit`: the index is read backwards
-//!                                  Scan t (v), v not null
+//!  Aggregate max(v)        Aggregate max(v)
+//!    Scan t (v)     ──▶      Limit 1
+//!                              Sort v descending    (`limit` turns it into a reverse scan)
+//!                                Scan t (v), v not null
 //! ```
 //!
-//! - E1. The aggregate stays: of no row it makes NULL, of one row that row's value, so nothing is to be proved about it.
-//! - E2. Several aggregates are several scans, which read at one time as all of a transaction does. Each must have its
-//!   index, or the table is read once for all of them as before.
-//! - E3. NULLs are left out, by the span where they could come first.
+//! - E1. The aggregate stays. It yields NULL for no row and the value for one row, so neither needs
+//!   a special case.
+//! - E2. Each aggregate gets its own scan, all at the transaction's read timestamp. If any lacks an
+//!   index, the rule does not apply.
+//! - E3. NULLs are excluded, by the span if they could sort first.
 
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SortKey, node};
@@ -62,7 +63,7 @@ fn is_plain(node: &Node) -> bool {
     })
 }
 
-/// One aggregate over the one row that counts; none if no index gives that row first.
+/// Rewrites one aggregate to read a single row. Returns `None` if no index provides the order.
 fn extreme(input: &Node, call: &AggregateCall, facts: &Facts<'_>) -> Option<Node> {
     let descending = match (call.function.name, &call.function.body) {
         ("min", Body::Aggregate(_)) => false,

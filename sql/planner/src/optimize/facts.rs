@@ -1,4 +1,4 @@
-//! What rules ask about expressions.
+//! Expression analysis shared by the optimizer rules.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -12,7 +12,7 @@ use sql_values::types::SqlType;
 
 use crate::bind::Functions;
 
-/// Where answers come from.
+/// The function registry and catalog that analysis consults.
 pub(crate) struct Facts<'a> {
     pub(crate) functions: &'static Functions,
     pub(crate) catalog: &'a dyn CatalogView,
@@ -29,7 +29,7 @@ pub(crate) enum Comparison {
 }
 
 impl Comparison {
-    /// With the sides exchanged.
+    /// Returns the commuted comparison.
     pub(crate) fn reversed(self) -> Self {
         match self {
             Comparison::Equal => Comparison::Equal,
@@ -41,11 +41,11 @@ impl Comparison {
     }
 }
 
-/// Functions of comparison operators: the tables are the same for the whole process.
+/// Comparison functions by OID. Cached globally, because the registry is the same process-wide.
 static COMPARISONS: OnceLock<BTreeMap<u32, Comparison>> = OnceLock::new();
 
 impl Facts<'_> {
-    /// The comparison that a function is.
+    /// Returns the comparison that `function` implements.
     pub(crate) fn comparison(&self, function: &Function) -> Option<Comparison> {
         let all = COMPARISONS.get_or_init(|| {
             let mut all = BTreeMap::new();
@@ -77,7 +77,7 @@ impl Facts<'_> {
         }
     }
 
-    /// The function that compares two types.
+    /// Returns a type's equality function.
     pub(crate) fn equality(&self, ty: SqlType) -> Option<&'static Function> {
         let exact = ParamType::Exact(ty.base());
         let operators = self.functions.operators("=");
@@ -85,7 +85,7 @@ impl Facts<'_> {
         self.functions.function_of(found?).ok()
     }
 
-    /// True iff NULLs in these slots make the condition NULL or false: a row of NULLs does not pass.
+    /// Returns whether NULLs in `slots` make the condition NULL or false.
     pub(crate) fn rejects_nulls(&self, expr: &Expr, slots: &dyn Fn(usize) -> bool) -> bool {
         grow_stack(|| match expr {
             Expr::And(parts) => parts.iter().any(|part| self.rejects_nulls(part, slots)),
@@ -111,7 +111,7 @@ impl Facts<'_> {
         })
     }
 
-    /// True iff the expression over a plan's rows is never NULL, as far as can be seen.
+    /// Returns whether the expression is provably non-NULL over `node`'s rows.
     pub(crate) fn never_null(&self, expr: &Expr, node: &Node) -> bool {
         match expr {
             Expr::Const(value, _) => !value.is_null(),
@@ -120,7 +120,7 @@ impl Facts<'_> {
         }
     }
 
-    /// True iff its evaluation never ends in an error, whatever the row, as far as can be seen.
+    /// Returns whether the expression provably cannot raise an error.
     pub(crate) fn never_fails(&self, expr: &Expr) -> bool {
         let all = |parts: &[Expr]| parts.iter().all(|part| self.never_fails(part));
         grow_stack(|| match expr {
@@ -151,7 +151,7 @@ impl Facts<'_> {
         self.comparison(function).is_some() || differs()
     }
 
-    /// A cast to a type that holds all values of the other.
+    /// Returns whether the call is a lossless integer widening cast.
     fn widens(&self, function: &Function, args: &[Expr]) -> bool {
         let [arg] = args else { return false };
         let from = arg.ty().base();
@@ -168,7 +168,7 @@ impl Facts<'_> {
         })
     }
 
-    /// The expression as one of another type, for values that fit both.
+    /// Casts with a cast function, if one exists. The values must fit both types.
     pub(crate) fn cast(&self, expr: Expr, to: SqlType) -> Option<Expr> {
         use sql_catalog::function::CastMethod;
         if expr.ty().base() == to.base() {
@@ -209,7 +209,7 @@ fn slot_never_null(slot: usize, node: &Node) -> bool {
     })
 }
 
-/// Integers by width.
+/// Returns an integer type's width in bytes.
 pub(crate) fn rank(ty: SqlType) -> Option<u8> {
     match ty {
         SqlType::Int2 => Some(2),
@@ -227,7 +227,7 @@ pub(crate) fn conjuncts_of(condition: &Expr) -> &[Expr] {
     }
 }
 
-/// All of them as one condition.
+/// Combines conditions with AND.
 pub(crate) fn conjunction(mut parts: Vec<Expr>) -> Option<Expr> {
     match parts.len() {
         0 => None,
@@ -236,7 +236,7 @@ pub(crate) fn conjunction(mut parts: Vec<Expr>) -> Option<Expr> {
     }
 }
 
-/// Rows for which all conditions hold.
+/// Adds a Filter if there are conditions.
 pub(crate) fn filtered(node: Node, parts: Vec<Expr>) -> Node {
     match conjunction(parts) {
         None => node,
@@ -244,7 +244,7 @@ pub(crate) fn filtered(node: Node, parts: Vec<Expr>) -> Node {
     }
 }
 
-/// Whether all slots of an expression are left of a border, all right of it, or neither.
+/// The sides of a join that an expression reads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Side {
     /// It reads no slot.
@@ -254,7 +254,7 @@ pub(crate) enum Side {
     Both,
 }
 
-/// On which side of a join an expression lies.
+/// Classifies an expression, given the left side's width.
 pub(crate) fn side(expr: &Expr, width: usize) -> Side {
     let slots = expr.slots();
     let left = slots.iter().any(|slot| *slot < width);
@@ -267,15 +267,15 @@ pub(crate) fn side(expr: &Expr, width: usize) -> Side {
     }
 }
 
-/// An expression over a join's right slots as one over the right input's.
+/// Renumbers a join's right-side slots as slots of the right input.
 pub(crate) fn to_right(mut expr: Expr, width: usize) -> Expr {
     expr.map_slots(&mut |slot, ty| Expr::Slot(slot.saturating_sub(width), ty));
     expr
 }
 
-/// An expression over both sides of an Apply as one inside its inner plan.
+/// Rewrites an expression over both sides of an Apply for use in its inner plan.
 pub(crate) fn to_inner(mut expr: Expr, width: usize) -> Expr {
-    // Everything is one row further out, but the right side's slots, which are the inner plan's own.
+    // Lift every reference, then turn the right side's back into the inner plan's slots.
     expr.lift(1);
     expr.change(0, &mut |part, depth| {
         if let Expr::Outer { level, slot, ty } = part

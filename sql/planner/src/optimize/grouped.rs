@@ -1,6 +1,6 @@
-//! A subquery that makes one value of the rows that match an outer row, `(SELECT count(*) FROM i WHERE i.k = o.k)`, is
-//! computed for all keys at once: the inner rows are grouped by what they are compared by, and the groups are joined to
-//! the outer rows. One pass over each side, where the subquery was run for every row.
+//! Decorrelates scalar aggregate subqueries such as `(SELECT count(*) FROM i WHERE i.k = o.k)`. The
+//! inner rows are grouped by the correlation keys and joined to the outer rows, so each side is
+//! read once.
 //!
 //! ```text
 //!  Project o.a, (Aggregate count(*)        Project o.a, coalesce(n, 0)
@@ -10,13 +10,13 @@
 //!                                                Scan i
 //! ```
 //!
-//! - G1. Only equalities tie the subquery to the outer row, and only they are taken out of it. A NULL on either side
-//!   matches nothing: the outer row has no group, as its subquery had no row.
-//! - G2. An outer row without a group has what the aggregates make of nothing: NULL, but zero for a count, which is never
-//!   NULL otherwise. What the subquery computes from its aggregates is computed above the join, for the outer rows alone.
-//! - G3. Groups that no outer row asks for are computed as well, so nothing in them may fail.
-//! - G4. Where few outer rows look up their inner rows by an index, the subquery stays as it is: most groups would be
-//!   computed for nothing.
+//! - G1. The correlation must consist only of equalities, and only they are pulled out. A NULL key
+//!   matches no group, just as it matched no inner row.
+//! - G2. An unmatched outer row gets the empty-input result: NULL, or zero for `count`, which is
+//!   otherwise never NULL. Expressions over the aggregates run above the join, only for outer rows.
+//! - G3. Unreferenced groups are computed too, so no expression in them may fail.
+//! - G4. The subquery stays if a few outer rows can look up their inner rows by index, since most
+//!   groups would be unused.
 
 use sql_catalog::function::Body;
 use sql_plan::{AggregateCall, Expr, JoinKind, Node, SubqueryKind, node};
@@ -26,7 +26,7 @@ use sql_values::types::{Datum, SqlType};
 use super::facts::{Facts, conjuncts};
 use super::subquery::{beside, free, refers_out};
 
-/// Rewrites what computes from its input's rows, from the inputs up.
+/// Applies the rule from the inputs up.
 pub(crate) fn join_groups(node: Node, facts: &Facts<'_>) -> Node {
     let mut node = super::over_inputs(node, &mut |input| join_groups(input, facts));
     let adds_slots = match &node {
@@ -58,7 +58,7 @@ fn is_subquery(expr: &Expr) -> bool {
     matches!(expr, Expr::Subquery { .. })
 }
 
-/// The input with the groups of the expressions' subqueries beside its rows; the subqueries become slots.
+/// Joins `input` to each eligible subquery's groups and replaces the subquery with their slots.
 fn joined(mut input: Node, exprs: Vec<&mut Expr>, rows: &Node, facts: &Facts<'_>) -> Node {
     for expr in exprs {
         replace(expr, &mut |subquery| {
@@ -92,7 +92,7 @@ fn replace(expr: &mut Expr, by: &mut dyn FnMut(&Expr) -> Option<Expr>) {
     grow_stack(|| expr.parts_mut().into_iter().for_each(|part| replace(part, by)));
 }
 
-/// Few outer rows, each of which finds its inner rows by an index.
+/// Returns whether there are few outer rows and an index finds their inner rows.
 fn is_looked_up(subquery: &Expr, rows: &Node, facts: &Facts<'_>) -> bool {
     let Expr::Subquery { plan, .. } = subquery else { return false };
     let mut inner =
@@ -100,7 +100,7 @@ fn is_looked_up(subquery: &Expr, rows: &Node, facts: &Facts<'_>) -> bool {
     super::lookup::is_narrow(rows) && has_lookup(&mut inner)
 }
 
-/// True iff a scan within reads by an index what equals something outside.
+/// Returns whether a scan uses an outer value as an index key.
 fn has_lookup(node: &mut Node) -> bool {
     if let Node::Scan(node::Scan { spans, .. }) = node {
         return spans
@@ -112,13 +112,13 @@ fn has_lookup(node: &mut Node) -> bool {
     grow_stack(|| node.inputs_mut().into_iter().any(|(input, _)| has_lookup(input)))
 }
 
-/// A subquery as groups.
+/// A subquery rewritten as a grouped aggregation.
 struct Groups {
     /// Keys, then aggregates.
     node: Node,
-    /// What the outer row and a group have in common.
+    /// The join keys: outer expression and group key.
     equal: Vec<(Expr, Expr)>,
-    /// The subquery's value, over an outer row of some width with its group beside it.
+    /// The subquery's value, over the outer row followed by its group.
     value: Expr,
 }
 
@@ -147,13 +147,13 @@ impl Groups {
         if conditions.is_empty() || !is_safe(&inner, facts) {
             return None;
         }
-        // Conditions as over a pair of an outer and an inner row.
+        // Rewrite the conditions over the joined row.
         let pairs = conditions.into_iter().map(|part| equality(beside(part, width), width, facts));
         let (outer, keys): (Vec<Expr>, Vec<Expr>) =
             pairs.collect::<Option<Vec<_>>>()?.into_iter().unzip();
         let of_keys = keys.iter().enumerate().map(|(slot, key)| Expr::Slot(slot, key.ty()));
         let equal = outer.into_iter().zip(of_keys).collect();
-        // The aggregates' slots lie behind the keys; the outer row's are its own.
+        // Aggregates follow the keys, and outer references become plain slots.
         let first = width + keys.len();
         value.change(0, &mut |part, _| {
             match part {
@@ -179,13 +179,13 @@ impl Groups {
     }
 }
 
-/// The sides of an equality of two values of one type: over the outer row, and over the inner one.
+/// Splits an equality that cannot fail into its outer and inner operands.
 fn equality(part: Expr, width: usize, facts: &Facts<'_>) -> Option<(Expr, Expr)> {
     let (outer, inner) = super::pushdown::equality(&part, width, facts)?;
     (facts.never_fails(&inner) && facts.never_fails(&outer)).then_some((outer, inner))
 }
 
-/// An aggregate of the inner rows alone that cannot fail.
+/// Returns whether the aggregate reads only inner rows and cannot fail.
 fn is_closed(call: &AggregateCall, facts: &Facts<'_>) -> bool {
     let function = call.function;
     let is_float = |arg: &Expr| matches!(arg.ty().base(), SqlType::Float4 | SqlType::Float8);
@@ -205,7 +205,7 @@ fn is_count(call: &AggregateCall) -> bool {
     call.function.name == "count"
 }
 
-/// Nothing in the plan can fail for a row, nor depends on how often it is run.
+/// Returns whether the plan cannot fail on any row and is safe to run any number of times.
 fn is_safe(node: &Node, facts: &Facts<'_>) -> bool {
     let mut node = node.clone();
     is_safe_here(&mut node, facts)

@@ -1,4 +1,4 @@
-//! Rows that `FOR UPDATE SKIP LOCKED` locks where LIMIT wants the first few of a table's.
+//! Late locking for single-table `FOR UPDATE SKIP LOCKED` with LIMIT.
 //!
 //! ```text
 //!  Limit 1                              Limit 1
@@ -8,13 +8,13 @@
 //!                                               Scan … where …
 //! ```
 //!
-//! A scan locks what it reads. If rows are sorted or tested behind it, those are more than the client gets, and others who take from
-//! the same queue leave them out. So they are found without locks, and then locked in their order as far as they are wanted; each is read
-//! again under its lock, and must still satisfy the conditions.
+//! A locking scan locks every row it reads. Under a sort or filter, that includes rows the client
+//! never gets, which other queue consumers would then skip. This rule finds rows without locks and
+//! locks them in order up to the limit, rereading and rechecking each.
 //!
-//! - A scan of the table itself that reads no row but those is better as it is.
-//! - Who waits for locks (FOR UPDATE alone), or fails for them (NOWAIT), locks with the scan. What it had read without a lock could have
-//!   changed when it gets the lock, and a transaction that only has to wait now would fail then.
+//! - A primary index scan that reads only the requested rows is left unchanged.
+//! - Plain FOR UPDATE and NOWAIT lock in the scan. A row read earlier could change before the lock
+//!   is acquired, failing a transaction that would otherwise only wait.
 //!
 //! `lock_sources` handles joins, and tables with partitions or children.
 
@@ -26,7 +26,7 @@ use super::facts::Facts;
 use super::limit::total;
 use super::pushdown::{MAX_SUBSTITUTED, substitute};
 
-/// A sort keeps at least so many rows of which the first that are free are wanted, and twice as many as those.
+/// Minimum number of lock candidates that a sort keeps. It keeps twice the limit if that is more.
 const FIRST: u64 = 1_000;
 
 /// Applies the rule, from the bottom up.
@@ -56,8 +56,8 @@ fn scan(node: &Node) -> Option<&node::Scan> {
     })
 }
 
-/// True iff whoever meets another's lock there leaves the row out. A condition that says something else each time cannot be tested
-/// twice.
+/// Returns whether the scan uses SKIP LOCKED and has no volatile filter, which could not be
+/// rechecked.
 fn is_locked(node: &Node) -> bool {
     scan(node).is_some_and(|scan| {
         scan.lock.is_some_and(|lock| lock.policy == WaitPolicy::Skip)
@@ -65,8 +65,8 @@ fn is_locked(node: &Node) -> bool {
     })
 }
 
-/// True iff the table gives these rows as they lie, so that no more are read than wanted. Another index's entries are read without their
-/// locks, and whoever is writing some would be waited for.
+/// Returns whether a primary index scan reads only the requested rows. A secondary index does not
+/// qualify: its entries are read without locking, which would wait for concurrent writers.
 fn is_exact(limit: &Node, facts: &Facts<'_>) -> bool {
     let node = super::limit::bound(super::spans::choose(limit.clone(), facts));
     let mut node = &node;
@@ -97,8 +97,8 @@ fn unlocked(node: &Node) -> Node {
     }
 }
 
-/// Separates a node into its sorts over `base` of what lies below them, and the expressions that it
-/// yields over those slots. None if the projections cannot be moved.
+/// Pulls projections above sorts. Returns the sorts over `base` of their input, and the output
+/// expressions over those slots, or `None` if the projections cannot move.
 pub(super) fn below_projections(
     node: &Node,
     base: &dyn Fn(&Node) -> Node,
@@ -118,7 +118,7 @@ pub(super) fn below_projections(
                 ..key.clone()
             };
             let keys: Vec<SortKey> = keys.iter().map(key).collect();
-            // What rows are sorted by is what the client sees of them.
+            // A volatile sort key must have the same value in the output.
             let volatile = keys.iter().any(|key| key.expr.is_volatile());
             if volatile && below.iter().any(Expr::is_volatile) {
                 return None;
@@ -133,7 +133,7 @@ pub(super) fn below_projections(
     })
 }
 
-/// What locks the rows that were found.
+/// Builds the node that locks the rows of `found`.
 fn locked(found: Node, wanted: &node::Limit, first: Option<u64>) -> Option<node::LockRows> {
     let before = scan(&wanted.input)?;
     let types = before.types();

@@ -1,12 +1,12 @@
-//! LIMIT is told to what lies below it: a scan stops early, a sort keeps only the first rows, and rows that an index
-//! gives in order are not sorted at all.
+//! Limit pushdown and sort elimination: scans stop early, sorts keep only the top N rows, and a
+//! sort is removed if an index provides its order.
 
 use sql_catalog::descriptor::{ColumnId, IndexDescriptor, TableDescriptor};
 use sql_plan::{Expr, IndexSpan, KeyValues, Node, SortKey, node};
 use sql_values::stack::grow_stack;
 use sql_values::types::{Datum, SqlType};
 
-/// Applies the rule from the top down: an order is dropped before a limit goes through where it was.
+/// Applies the rule from the top down, removing sorts before pushing limits.
 pub(crate) fn bound(node: Node) -> Node {
     let node = match node {
         Node::Sort(node::Sort { mut input, keys, limit }) => {
@@ -28,7 +28,7 @@ pub(crate) fn bound(node: Node) -> Node {
     node
 }
 
-/// How many rows are wanted in all, if it is known.
+/// Returns LIMIT plus OFFSET, if both are constant.
 pub(super) fn total(limit: &Expr, offset: Option<&Expr>) -> Option<u64> {
     let number = |expr: &Expr| match expr {
         Expr::Const(value, _) => u64::try_from(value.as_i64()?).ok(),
@@ -41,7 +41,7 @@ pub(super) fn total(limit: &Expr, offset: Option<&Expr>) -> Option<u64> {
     number(limit)?.checked_add(offset)
 }
 
-/// Only so many rows are wanted.
+/// Pushes a row limit into a node.
 fn tell(node: &mut Node, rows: u64) {
     grow_stack(|| match node {
         Node::Project(node::Project { input, .. }) => tell(input, rows),
@@ -59,7 +59,7 @@ fn tell(node: &mut Node, rows: u64) {
     });
 }
 
-/// True iff the rows come in this order, which may turn a scan around.
+/// Returns whether the node can provide this order, reversing its scan if needed.
 fn ordered(node: &mut Node, keys: &[SortKey]) -> bool {
     grow_stack(|| ordered_here(node, keys))
 }
@@ -80,7 +80,7 @@ fn ordered_here(node: &mut Node, keys: &[SortKey]) -> bool {
     }
 }
 
-/// The order before a projection, if it has all that the order goes by.
+/// Maps sort keys to a projection's input, if all are plain columns.
 pub(super) fn through(exprs: &[Expr], keys: &[SortKey]) -> Option<Vec<SortKey>> {
     let before = |key: &SortKey| {
         let Expr::Slot(slot, _) = key.expr else { return None };
@@ -90,7 +90,8 @@ pub(super) fn through(exprs: &[Expr], keys: &[SortKey]) -> Option<Vec<SortKey>> 
     keys.iter().map(before).collect()
 }
 
-/// Whether these parts of an index have to be read backwards to give the order; none if they cannot give it.
+/// Returns whether the spans must be scanned in reverse for this order, or `None` if the index
+/// cannot provide it.
 pub(super) fn direction(
     table: &TableDescriptor,
     index: &IndexDescriptor,
@@ -111,9 +112,9 @@ pub(super) fn direction(
     let never_null = |column: &ColumnId| {
         table.position(*column).is_some_and(|position| table.columns[position].not_null)
     };
-    // Columns with a given value do not matter, wherever they stand in the order; nor do those that were there before.
+    // Constant and repeated columns do not affect the order.
     let mut decided: Vec<ColumnId> = index.key.iter().take(given).map(|(id, _)| *id).collect();
-    // Entries with equal keys lie in the order of their rows.
+    // Entries with equal keys are in primary key order.
     let rows = table.primary().map(|primary| primary.key.as_slice()).unwrap_or_default();
     let mut rest = index.key.iter().skip(given).chain(rows);
     let is_unique = index.unique && index.key.iter().all(|(column, _)| never_null(column));
@@ -132,7 +133,7 @@ pub(super) fn direction(
         let Some((next, descending)) = rest.find(|(next, _)| !decided.contains(next)) else {
             break;
         };
-        // NULLs lie behind all values, and before them where the index or the scan goes down.
+        // NULLs come last in ascending order and first in descending order.
         let without_nulls =
             never_null(column) || first && !spans.is_empty() && spans.iter().all(excludes_null);
         let is_alike = table

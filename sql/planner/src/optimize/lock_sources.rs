@@ -1,4 +1,4 @@
-//! Moves row locks from scans to above the joins and filters that decide which rows are wanted.
+//! Moves row locks from scans to above the joins and filters that select the rows.
 //!
 //! ```text
 //!  Limit 1                          Limit 1
@@ -9,9 +9,10 @@
 //!                                           Scan queue
 //! ```
 //!
-//! The rule applies to SKIP LOCKED, and to the target of UPDATE, DELETE and MERGE. A query that waits
-//! for locks keeps them in its scans: a row that changes during the wait restarts the statement,
-//! which is impossible once rows have been sent. So does a scan whose columns a view or subquery hides.
+//! The rule applies to SKIP LOCKED, and to the target of UPDATE, DELETE and MERGE. A query that
+//! waits for locks keeps them in its scans: a row that changes during the wait restarts the
+//! statement, which is impossible once rows have been sent. A scan also keeps its lock if a view or
+//! subquery hides its columns.
 
 use sql_plan::node::{self, LockSource};
 use sql_plan::{Expr, JoinKind, Node, WaitPolicy};
@@ -21,7 +22,7 @@ use sql_values::types::Datum;
 use super::late::{below_projections, bound_sort};
 use super::{over_inputs, take};
 
-/// What takes the locked rows.
+/// The consumer of the locked rows.
 #[derive(Clone, Copy, PartialEq)]
 enum Consumer {
     Query,
@@ -137,7 +138,7 @@ fn trace(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
 }
 
 fn trace_here(node: &mut Node, policy: WaitPolicy) -> Vec<Traced<'_>> {
-    // A row that is looked up by key is better locked at once: after a wait, nothing has to restart.
+    // Lock point lookups in the scan, so that a wait needs no restart.
     let waits = policy == WaitPolicy::Block;
     if waits && matches!(node, Node::Scan(_)) && super::lookup::few(node).is_some() {
         return Vec::new();

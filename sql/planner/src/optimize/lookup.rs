@@ -1,5 +1,5 @@
-//! A join whose left side is a row or a few looks up its right side by an index, row by row, where hashing would read
-//! all of the right side first.
+//! Index nested-loop joins. If one side has few rows, each looks up the other side by index, which
+//! a hash join would read in full.
 
 use sql_plan::{Expr, IndexSpan, JoinKind, KeyValues, Node, node};
 use sql_values::stack::grow_stack;
@@ -7,10 +7,10 @@ use sql_values::types::{Datum, SqlType};
 
 use super::facts::{Facts, conjuncts, to_inner};
 
-/// Left sides of at most this many rows are few.
+/// Maximum row count of a small join input.
 const FEW: usize = 32;
 
-/// Turns such joins into an Apply. The final choice of indexes must follow.
+/// Turns eligible joins into an Apply. Final index selection must follow.
 pub(crate) fn join_by_index(node: Node, facts: &Facts<'_>) -> Node {
     match node {
         Node::Join(_) => rewrite(super::spans::choose_tentatively(node, facts), facts),
@@ -51,7 +51,7 @@ fn rewrite(node: Node, facts: &Facts<'_>) -> Node {
     Node::Join(node::Join { kind, left, right, equal, condition })
 }
 
-/// The right side, scanned by its index for every left row.
+/// Builds an Apply that looks up the right side by index for each left row.
 fn looked_up(
     kind: JoinKind,
     left: &Node,
@@ -64,7 +64,7 @@ fn looked_up(
         return None;
     }
     let mut inner = right.clone();
-    // The left row lies between it and the rows around the join now.
+    // The left row adds a correlation level.
     inner.change(0, &mut |expr, depth| {
         if let Expr::Outer { level, .. } = expr
             && *level >= depth
@@ -99,7 +99,7 @@ fn is_table(node: &Node) -> bool {
     grow_stack(|| match node {
         Node::Scan(_) | Node::VirtualScan(_) => true,
         Node::Append(append) => append.choice.is_some() && append.inputs.iter().all(is_table),
-        // A partition's rows as the table's.
+        // The projection from a partition's layout to its parent's.
         Node::Project(node::Project { input, .. }) => {
             matches!(**input, Node::Scan(_) | Node::Append(_) | Node::Project(_)) && is_table(input)
         }
@@ -150,7 +150,7 @@ fn points(span: &IndexSpan, columns: usize) -> Option<usize> {
     count.filter(|count| span.prefix.len() == columns && *count <= FEW)
 }
 
-/// A semi join by equalities alone: every distinct right key looks up its left rows.
+/// Reverses an equality-only semi join: each distinct right key looks up its left rows.
 fn semi_exchanged(
     left: &Node,
     right: &Node,
@@ -171,7 +171,7 @@ fn semi_exchanged(
     Some(Node::Project(node::Project { input: Box::new(node), exprs }))
 }
 
-/// The same with the sides exchanged, and the slots put back in order.
+/// Like `looked_up`, with the sides swapped and the slot order restored.
 fn exchanged(
     left: &Node,
     right: &Node,
@@ -196,7 +196,7 @@ fn exchanged(
     Some(Node::Project(node::Project { input: Box::new(node), exprs }))
 }
 
-/// True iff the rows are few, or are found by values of an index: then they are not all of a table.
+/// Returns whether the rows are few or are selected by index equalities.
 pub(super) fn is_narrow(node: &Node) -> bool {
     grow_stack(|| match node {
         node if few(node).is_some() => true,
@@ -215,7 +215,7 @@ pub(super) fn is_narrow(node: &Node) -> bool {
     })
 }
 
-/// How many rows there are at most, if they are few.
+/// Estimates the maximum row count, if it is at most `FEW`.
 pub(super) fn few(node: &Node) -> Option<usize> {
     grow_stack(|| few_here(node))
 }
@@ -255,7 +255,7 @@ fn few_here(node: &Node) -> Option<usize> {
             _ => few(input)?,
         },
         Node::Aggregate(node::Aggregate { keys, sets, .. }) if keys.is_empty() => sets.len().max(1),
-        // A round of a recursion: there may be many rows, but then there are many rounds, too.
+        // Assume a small work table: a large result usually also means many iterations.
         Node::WorkTableScan(_) => 1,
         Node::Apply(node::Apply { kind: JoinKind::Semi | JoinKind::Anti, input, .. }) => {
             few(input)?

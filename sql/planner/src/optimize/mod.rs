@@ -1,4 +1,5 @@
-//! Rules that make plans cheaper without changing what they mean. Each is a file with its reason.
+//! The rule-based optimizer. Each rule preserves the plan's meaning and is explained in its own
+//! file.
 
 mod access_path;
 mod asking;
@@ -53,7 +54,7 @@ pub(crate) fn optimize(plan: &mut Plan, environment: &Environment<'_>) -> SqlRes
     plan.ctes.iter_mut().chain([&mut plan.root]).try_for_each(unmapped::check)
 }
 
-/// All rules over one plan.
+/// Applies the rewrite rules to one plan tree.
 fn whole(node: Node, facts: &Facts<'_>) -> Node {
     let node = subquery::decorrelate(node, facts);
     let node = grouped::join_groups(node, facts);
@@ -71,7 +72,7 @@ fn whole(node: Node, facts: &Facts<'_>) -> Node {
     tidy::projections(prune::columns(node))
 }
 
-/// Plans of subqueries in expressions.
+/// Optimizes the subqueries in expressions.
 fn inner_plans(node: &mut Node, facts: &Facts<'_>) {
     grow_stack(|| {
         for expr in node.exprs_mut() {
@@ -94,12 +95,12 @@ fn in_expr(expr: &mut Expr, facts: &Facts<'_>) {
     });
 }
 
-/// A copy of the node as it will read its tables, with conditions over its rows.
+/// Returns a copy of `node` with `parts` pushed down and indexes tentatively chosen.
 fn narrowed(node: &Node, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
     spans::choose_tentatively(pushdown::push(node.clone(), parts, facts), facts)
 }
 
-/// The node, leaving nothing in its place for the moment.
+/// Takes the node, leaving an empty placeholder.
 pub(crate) fn take(node: &mut Node) -> Node {
     std::mem::replace(node, Node::Values(node::Values { rows: Vec::new(), types: Vec::new() }))
 }

@@ -1,5 +1,5 @@
-//! The order of inner joins: no product of two inputs while there is a condition that joins them to others, and what
-//! is known to be a few rows comes first, so that the rest can be looked up.
+//! Inner join ordering. Avoids cross products where a join condition exists, and puts small inputs
+//! first so that the rest can be looked up by index.
 //!
 //! ```text
 //!  FROM a, c, b WHERE a.x = b.x AND b.y = c.y          Inner join on b.y = c.y
@@ -9,15 +9,15 @@
 //!                                                        Scan c
 //! ```
 //!
-//! A tree of inner joins is taken apart into its inputs and its conditions. Inputs that equalities tie together are
-//! joined one by one, in the order in which they were written as far as that goes; then the groups that nothing ties.
-//! Every condition is tested at the first join that has all it needs. Outer, semi and anti joins, and whatever else is
-//! below, are inputs as they stand.
+//! A tree of inner joins is flattened into inputs and conditions. Inputs connected by equalities
+//! are joined first, in written order where possible, then the unconnected groups. Each condition
+//! goes to the first join that has all its columns. Outer, semi and anti joins and other nodes are
+//! opaque inputs.
 //!
-//! - J1. The rows are the same, slot by slot, in another order.
-//! - J2. A tree whose order is good stays as it is.
+//! - J1. The rows and slot layout are preserved; the row order may change.
+//! - J2. A tree that is already well ordered is unchanged.
 //!
-//! Not done: sizes are not known, so among orders without a product, the one that was written is the best there is.
+//! There are no size statistics, so the written order decides among orders without a cross product.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ use sql_values::types::SqlType;
 use super::facts::{Facts, conjunction, conjuncts};
 use super::lookup::few;
 
-/// Applies the rule to every tree of inner joins, after conditions have gone down.
+/// Applies the rule to every tree of inner joins, after predicate pushdown.
 pub(crate) fn inner_joins(node: Node, facts: &Facts<'_>) -> Node {
     sql_values::stack::grow_stack(|| {
         if !is_inner(&node) {
@@ -49,26 +49,27 @@ fn is_inner(node: &Node) -> bool {
     matches!(node, Node::Join(node::Join { kind: JoinKind::Inner, .. }))
 }
 
-/// A tree of inner joins, taken apart. Slots are those of the whole tree's rows.
+/// A flattened tree of inner joins. Slots refer to the whole tree's row.
 #[derive(Default)]
 struct Tree {
     inputs: Vec<Part>,
     conditions: Vec<Condition>,
     width: usize,
-    /// There is an equality of a type without an equality function of its own (arrays): it can be nothing but hashed by.
+    /// Prevents reordering: a join key's type, such as an array, has no equality function of its
+    /// own and can only be hashed.
     is_fixed: bool,
 }
 
-/// Inputs that are joined already, or one.
+/// One input, or several already joined.
 struct Part {
     node: Node,
-    /// The tree's slot of each of its own.
+    /// The tree slot for each of the node's slots.
     slots: Vec<usize>,
 }
 
-/// What must hold of a row.
+/// A join condition.
 enum Condition {
-    /// Of two values of one type, with its equality function.
+    /// An equality of two same-typed values, with its function.
     Equal(Expr, Expr, &'static Function),
     Other(Expr),
 }
@@ -97,7 +98,7 @@ impl Part {
         slots.iter().all(|slot| self.slots.contains(slot))
     }
 
-    /// An expression over the tree's rows as one over its own.
+    /// Renumbers an expression from tree slots to this part's slots.
     fn own(&self, expr: &Expr) -> Expr {
         let mut expr = expr.clone();
         let place = |slot: usize| self.slots.iter().position(|own| *own == slot);
@@ -240,7 +241,7 @@ impl Tree {
     }
 }
 
-/// A few rows of a table, found by their keys: whoever begins with them looks the others up.
+/// Returns whether the input is a key lookup of a few rows, and so a good start for lookup joins.
 fn is_small(part: &Part, facts: &Facts<'_>) -> bool {
     let mut node = &part.node;
     while let Node::Filter(node::Filter { input, .. })

@@ -1,5 +1,4 @@
-//! Partitions that cannot have what is asked for are not read: those that constants leave out are no part of the plan, those
-//! that parameters or outer rows do are left out when the rows are asked for.
+//! Partition pruning: at plan time for constants, and at run time for parameters and outer rows.
 
 use std::cell::Cell;
 
@@ -12,10 +11,10 @@ use super::constraint::KeyColumn;
 use super::facts::Facts;
 use crate::bind::{self, Environment};
 
-/// Slots that stand for parts of the key which are expressions.
+/// The first placeholder slot for partition key expressions.
 const EXPRESSIONS: usize = 1 << 30;
 
-/// Chooses among an Append's inputs by conditions over its rows, which go down to them as well.
+/// Prunes an Append's inputs by `parts`, which the caller also pushes into them.
 pub(super) fn choose(mut append: node::Append, parts: &[Expr], facts: &Facts<'_>) -> node::Append {
     let Some(choice) = append.choice.as_mut().filter(|choice| choice.spans.is_empty()) else {
         return append;
@@ -39,11 +38,11 @@ pub(super) fn choose(mut append: node::Append, parts: &[Expr], facts: &Facts<'_>
     append
 }
 
-/// An Append as it is left: of one input that input, of none no rows.
+/// Simplifies an Append with zero inputs or one.
 pub(super) fn tidy(mut append: node::Append, types: Vec<SqlType>) -> Node {
     match (append.inputs.len(), &append.choice) {
         (0, _) => Node::Values(node::Values { rows: Vec::new(), types }),
-        // What an only input has to be asked for is asked there too.
+        // The remaining input checks the conditions itself.
         (1, Some(_)) => super::take(&mut append.inputs[0]),
         _ => Node::Append(append),
     }
@@ -68,11 +67,11 @@ fn constant(spans: &[IndexSpan], key: &[SqlType]) -> Option<Vec<Asked>> {
     (!needs_zone.get()).then_some(asked)
 }
 
-/// What the conditions say of the partition key; none if nothing.
+/// Returns the partition key spans, or `None` if the conditions do not restrict the key.
 fn spans_of(choice: &Choice, parts: &[Expr], facts: &Facts<'_>) -> Option<Vec<IndexSpan>> {
     let table = &choice.table;
     let key = &table.family.partitioning.as_ref()?.key;
-    // Their subqueries have not been optimized yet.
+    // Skip conditions with subqueries, which are not optimized yet.
     let mut parts: Vec<Expr> = parts.iter().filter(|part| !part.has_subquery()).cloned().collect();
     let mut slots = Vec::with_capacity(key.len());
     for (number, part) in key.iter().enumerate() {

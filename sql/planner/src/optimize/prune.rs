@@ -1,4 +1,4 @@
-//! Columns that nobody reads are not fetched, joined or carried along.
+//! Column pruning: unused columns are not fetched, joined or passed on.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,10 @@ use sql_plan::{Expr, JoinKind, MORE_SLOTS, Node, node};
 
 use super::unmapped;
 
-/// Where the slots of a node went: by old number, the new one.
+/// Maps a node's old slot numbers to new ones.
 type Moved = Vec<Option<usize>>;
 
-/// Prunes a plan whose result is wanted as it is.
+/// Prunes a plan, keeping all its output columns.
 pub(crate) fn columns(node: Node) -> Node {
     let width = node.types().len();
     exactly(node, &(0..width).collect())
@@ -54,12 +54,12 @@ fn renumber(expr: &mut Expr, moved: &Moved) {
     expr.map_slots(&mut |slot, ty| unmapped::slot(moved.get(slot).copied().flatten(), ty));
 }
 
-/// It does something for every row, whether somebody reads what it gives or not: of a call that may write.
+/// Returns whether the expression may write, and so must run even if its result is unused.
 fn has_effects(expr: &Expr) -> bool {
     expr.asks_sequence() && expr.is_volatile()
 }
 
-/// Keeps what is wanted, and perhaps more.
+/// Prunes a node to a superset of `wanted`.
 fn prune(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
     sql_values::stack::grow_stack(|| prune_here(node, wanted))
 }
@@ -115,7 +115,7 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
             let (columns, moved) = keep(rows.columns, &needed);
             rows.columns = columns;
             rows.filter.iter_mut().for_each(|filter| renumber(filter, &moved));
-            // What else was found there is read again.
+            // Only the key is needed; other columns are reread under the lock.
             let mut found = BTreeSet::new();
             rows.key.iter().for_each(|part| add(part, &mut found));
             let (input, below) = prune(*rows.input, &found);
@@ -261,7 +261,8 @@ fn prune_here(node: Node, wanted: &BTreeSet<usize>) -> (Node, Moved) {
     }
 }
 
-/// What a write's input holds beyond the table's columns may be pruned; all else needs its whole input.
+/// Prunes below a node that keeps its output. UPDATE, DELETE and MERGE can drop input slots after
+/// the table's columns; other nodes need all.
 fn whole(node: Node) -> Node {
     let table_width = match &node {
         Node::Update(node::Update { table, leaves, .. })
@@ -367,7 +368,7 @@ fn apply(
     condition.iter().for_each(|condition| add(condition, &mut needed));
     let (mut of_left, of_right) = halves(&needed, width);
     let (mut inner, inner_moved) = prune(inner, &of_right);
-    // What the inner plan reads of the outer row.
+    // Keep the outer slots that the inner plan reads.
     inner.change(1, &mut |expr, depth| {
         if let Some((slot, _)) = own_slot(expr, depth) {
             of_left.insert(slot);

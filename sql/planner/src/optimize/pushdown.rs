@@ -1,6 +1,6 @@
-//! Conditions go down to where their rows come from: rows that do not count are dropped before they are joined,
-//! grouped or sorted, and scans can make spans of what reaches them. On the way, equalities between the sides of a
-//! join become what it can hash by, and outer joins whose padded rows would be dropped become inner ones.
+//! Predicate pushdown. Rows are filtered before joins, grouping and sorting, and scans can turn the
+//! conditions into spans. The rule also extracts hash join keys, and converts outer joins to inner
+//! joins when a condition rejects NULL-padded rows.
 
 use sql_plan::walk::own_slot;
 use sql_plan::{Expr, JoinKind, Node, node};
@@ -29,7 +29,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
         Node::Apply(node::Apply { kind, input, inner, condition }) => {
             apply(kind, *input, *inner, condition, parts, facts)
         }
-        // A key that a grouping set does not have is NULL above.
+        // Not with grouping sets, which replace omitted keys with NULL.
         Node::Aggregate(node::Aggregate { input, keys, sets, aggregates }) if sets.is_empty() => {
             let (down, up): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| {
                 let slots = part.slots();
@@ -42,7 +42,7 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
             filtered(Node::Aggregate(node::Aggregate { input, keys, sets, aggregates }), up)
         }
         Node::Window(mut window) => {
-            // What the rows of a partition have in common leaves them out together.
+            // A condition on partition keys removes whole partitions.
             let is_key = |slot: &usize| {
                 window.partition.iter().any(|key| matches!(key, Expr::Slot(s, _) if s == slot))
             };
@@ -80,7 +80,8 @@ fn push_here(node: Node, mut parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
         }
         Node::SetOp(node::SetOp { left, right, except, all }) => {
             let (down, up) = steady(parts);
-            // What is equal may look different: 1.0 on one side takes 1.00 of the other along, whatever the condition says of that.
+            // Push only to the left. A condition may distinguish equal values, such as 1.0 and
+            // 1.00, that must still match.
             let left = Box::new(push(*left, down, facts));
             let right = Box::new(push(*right, Vec::new(), facts));
             filtered(Node::SetOp(node::SetOp { left, right, except, all }), up)
@@ -142,16 +143,15 @@ fn is_leakproof(condition: &Expr, facts: &Facts<'_>) -> bool {
     !condition.is_volatile() && !condition.any(&mut may_leak)
 }
 
-/// Conditions that may be evaluated elsewhere and for other rows, and those that may not.
+/// Splits conditions into movable and volatile ones.
 fn steady(parts: Vec<Expr>) -> (Vec<Expr>, Vec<Expr>) {
     parts.into_iter().partition(|part| !part.is_volatile())
 }
 
-/// How large a condition may become on its way down. One that reads a column twice doubles with every projection of
-/// such a kind below it.
+/// Maximum size of a pushed condition. It doubles at each projection that reads a column twice.
 pub(super) const MAX_SUBSTITUTED: usize = 1_000;
 
-/// How large a condition is with expressions in place of its slots.
+/// Returns a condition's size after substituting `exprs` for its slots.
 fn size_over(part: &Expr, exprs: &[Expr]) -> usize {
     let mut size: usize = 0;
     part.look(&mut |part, depth| {
@@ -169,7 +169,7 @@ pub(super) fn substitute(mut part: Expr, exprs: &[Expr]) -> Expr {
 }
 
 fn project(input: Node, exprs: Vec<Expr>, parts: Vec<Expr>, facts: &Facts<'_>) -> Node {
-    // What is costly or volatile is not computed twice.
+    // Do not duplicate subqueries or volatile expressions.
     let movable = |expr: &Expr| !expr.is_volatile() && !expr.has_subquery();
     let (down, up): (Vec<_>, Vec<_>) = parts.into_iter().partition(|part| {
         !part.is_volatile()
@@ -226,7 +226,7 @@ fn join(
             _ => kept.push(part),
         }
     }
-    // Conditions above an outer, semi or anti join: those on the left's rows alone.
+    // From above a left, semi or anti join, only left-side conditions can be pushed.
     for part in parts {
         let of_left = matches!(side(&part, width), Side::Left | Side::Neither);
         if of_left && kind != JoinKind::Full && kind != JoinKind::Inner {
@@ -275,7 +275,8 @@ fn rejects_right(parts: &[Expr], width: usize, facts: &Facts<'_>) -> bool {
     parts.iter().any(|part| facts.rejects_nulls(part, &|slot| slot >= width))
 }
 
-/// `left = right` over the two sides: of one type, or of integers, which are widened to be one.
+/// Extracts an equijoin key pair. The operands must have one type, or be integers, which are
+/// widened.
 pub(super) fn equality(part: &Expr, width: usize, facts: &Facts<'_>) -> Option<(Expr, Expr)> {
     let Expr::Call { function, args, .. } = part else { return None };
     if facts.comparison(function) != Some(Comparison::Equal) || part.is_volatile() {
@@ -322,7 +323,7 @@ fn apply(
             _ => above.push(part),
         }
     }
-    // What must hold of a pair is a condition on the inner rows of an outer row.
+    // The join condition becomes a filter in the inner plan.
     let inside = conditions.into_iter().map(|part| to_inner(part, width)).collect();
     let input = Box::new(push(input, down, facts));
     let inner = Box::new(push(inner, inside, facts));

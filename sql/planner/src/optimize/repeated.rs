@@ -1,4 +1,4 @@
-//! What is run again and again with the same outcome is run once.
+//! Memoizes subplans that run repeatedly with the same result.
 //!
 //! ```text
 //!  Project (subquery)                        Project (subquery)
@@ -10,12 +10,12 @@
 //!                                              Scan a
 //! ```
 //!
-//! A subquery is run for every row, so is the inner plan of an Apply, and a recursion's step for every round. A part of these that takes
-//! less from outside than what stands above it gives the same rows more often than that, and so does the whole for rows that agree in
-//! what it takes of them. This rule is the last: no other knows [`node::Materialize`].
+//! A subquery or an Apply's inner plan runs for each row, and a recursive term for each iteration.
+//! The rule caches such a plan by its outer values, and also any part that depends on fewer of them
+//! than its parent. It runs last, because no other rule handles [`node::Materialize`].
 //!
-//! - R1. What locks, writes, or counts its evaluations is run as often as before.
-//! - R2. So is what only looks rows up by what it takes from outside: mostly each time by something else.
+//! - R1. Plans that lock, write or call volatile functions are not cached.
+//! - R2. Plain index lookups by outer values are not cached, since the values usually differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,21 +27,21 @@ use sql_values::types::SqlType;
 use super::subquery::refers_out;
 use super::take;
 
-/// What the rows of a plan follow from.
+/// The dependencies of a plan's result.
 #[derive(Default)]
 struct Source {
     /// Values of outer rows, by level and slot.
     outer: BTreeMap<(usize, usize), SqlType>,
-    /// The last rounds of recursions around it.
+    /// The work tables of enclosing recursions that it reads.
     rounds: BTreeSet<usize>,
-    /// By R1.
+    /// True if it locks, writes or is volatile (R1).
     has_effects: bool,
-    /// It does more than R2 says.
+    /// True if it costs more than an index lookup (R2).
     is_dear: bool,
 }
 
 impl Source {
-    /// And of a plan that lies so many rows further in.
+    /// Merges the dependencies of a plan `further` correlation levels deeper.
     fn add(&mut self, inner: &Source, further: usize) {
         let outside = inner.outer.iter().filter(|((level, _), _)| *level >= further);
         self.outer.extend(outside.map(|((level, slot), ty)| ((level - further, *slot), *ty)));
@@ -50,7 +50,7 @@ impl Source {
         self.is_dear |= inner.is_dear;
     }
 
-    /// Keeps the rows of the plan that it is about, if that is right and worth it.
+    /// Wraps `plan` in a Materialize if that is safe and worthwhile.
     fn keep(&self, plan: &mut Node) {
         if self.is_dear && !self.has_effects && self.rounds.is_empty() {
             let outer = |((level, slot), ty): (&(usize, usize), &SqlType)| Expr::Outer {
@@ -106,7 +106,7 @@ fn in_expr(expr: &mut Expr, all: &mut Source) {
         }
         Expr::Subquery { plan, .. } => {
             let source = within(plan);
-            // Any other is run once as it is.
+            // An uncorrelated subquery already runs only once.
             if !source.outer.is_empty() {
                 source.keep(plan);
             }
@@ -120,7 +120,7 @@ fn in_expr(expr: &mut Expr, all: &mut Source) {
     }
 }
 
-/// What a node does, apart from its inputs and expressions.
+/// Classifies a node, ignoring its inputs and expressions.
 fn of_itself(node: &Node) -> Source {
     let (has_effects, is_dear) = match node {
         Node::Scan(scan) => (scan.lock.is_some() || scan.looks.is_some(), !is_lookup(scan)),
@@ -140,19 +140,19 @@ fn of_itself(node: &Node) -> Source {
     Source { has_effects, is_dear, ..Source::default() }
 }
 
-/// True iff outer rows say which part of an index is read.
+/// Returns whether the scan's spans depend on outer rows.
 fn is_lookup(scan: &node::Scan) -> bool {
     scan.spans.iter().flat_map(|span| span.exprs()).any(refers_out)
 }
 
-/// Of a scan that reads the same rows each time, and wants other ones of them: the condition stands above it.
+/// Moves a correlated filter out of an otherwise uncorrelated scan, so that the scan can be cached.
 fn filter_apart(node: &mut Node) {
     let Node::Scan(scan) = node else { return };
     if scan.lock.is_some() || scan.looks.is_some() || is_lookup(scan) {
         return;
     }
     if let Some(predicate) = scan.filter.take_if(|filter| refers_out(filter)) {
-        // It has counted those that are wanted.
+        // The limit counted filtered rows.
         scan.limit = None;
         *node = Node::Filter(node::Filter { input: Box::new(take(node)), predicate });
     }

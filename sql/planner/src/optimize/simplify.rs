@@ -1,11 +1,12 @@
-//! Constant parts are computed once, by PostgreSQL's rules of what that may raise or hide.
+//! Constant folding, with PostgreSQL's rules for which errors it raises or hides.
 //!
-//! Expressions are read from the outside in. What is never reached is not looked at: what follows `false AND`, `true
-//! OR`, the branches of a CASE that constants decide, what follows a constant in COALESCE. Everything else that consists
-//! of constants is computed now, and its errors are the statement's, even if no row comes to it: `SELECT 1 / 0 FROM t
-//! WHERE false` fails. A strict function of a NULL is NULL whatever its other arguments are, if none of these fails here.
+//! Folding proceeds from the outside in and skips unreachable parts: operands after `false AND` or
+//! `true OR`, CASE branches excluded by constants, and COALESCE arguments after a constant. Other
+//! constant expressions are evaluated now, and their errors fail the statement even without rows:
+//! `SELECT 1 / 0 FROM t WHERE false` fails. A strict call with a NULL argument becomes NULL, unless
+//! folding another argument fails.
 //!
-//! A subquery's plan is simplified where it stands, after its surroundings, so that one that is dropped raises nothing.
+//! A subquery is simplified after its enclosing expression, so an eliminated one raises no error.
 
 use sql_catalog::function::Function;
 use sql_plan::{Expr, Node, SubqueryKind, node};
@@ -34,7 +35,7 @@ pub(crate) fn constants(node: &mut Node, facts: &Facts<'_>) -> SqlResult<()> {
     Ok(())
 }
 
-/// The plans of the subqueries that are left.
+/// Simplifies the plans of the remaining subqueries.
 fn subqueries(expr: &mut Expr, facts: &Facts<'_>) -> SqlResult<()> {
     if let Expr::Subquery { kind, plan, .. } = expr {
         let exists = matches!(kind, SubqueryKind::Exists);
@@ -42,13 +43,13 @@ fn subqueries(expr: &mut Expr, facts: &Facts<'_>) -> SqlResult<()> {
             Node::Project(node::Project { input, .. }) => input,
             plan => plan,
         };
-        // Its first row answers it: to order them would take all.
+        // EXISTS needs only one row, whereas a sort would read all.
         if exists && !std::ptr::eq(rows_only(below), below) {
             let input = Box::new(rows_only(below).clone());
             **plan = Node::Project(node::Project { input, exprs: Vec::new() });
         }
         match &mut **plan {
-            // Nobody reads the columns of EXISTS.
+            // EXISTS ignores the select list.
             Node::Project(node::Project { input, .. }) if exists => {
                 grow_stack(|| constants(input, facts))?
             }
@@ -61,7 +62,7 @@ fn subqueries(expr: &mut Expr, facts: &Facts<'_>) -> SqlResult<()> {
     Ok(())
 }
 
-/// A condition that rows must satisfy: a NULL among its conjuncts is as good as false.
+/// Simplifies a filter condition, in which a NULL conjunct is equivalent to false.
 fn condition_of(condition: Expr) -> Expr {
     let is_null = |part: &Expr| matches!(part, Expr::Const(Datum::Null, _));
     match &condition {
@@ -125,7 +126,8 @@ fn simplify_here(expr: Expr, facts: &Facts<'_>) -> SqlResult<Expr> {
     })
 }
 
-/// A value with a collation. The binder is done with those: one that orders as the value's own does says nothing any more.
+/// Applies a collation label, or drops it if it does not change the order. Only the binder needs
+/// such labels.
 fn relabelled(value: Expr, ty: SqlType) -> Expr {
     match value {
         Expr::Const(value, _) => Expr::Const(value, ty),
@@ -134,7 +136,7 @@ fn relabelled(value: Expr, ty: SqlType) -> Expr {
     }
 }
 
-/// Among constants the winner is known.
+/// Folds GREATEST or LEAST over constants.
 fn extreme(
     args: Vec<Expr>,
     beats: &'static Function,
@@ -166,7 +168,7 @@ fn all(exprs: Vec<Expr>, facts: &Facts<'_>) -> SqlResult<Vec<Expr>> {
     exprs.into_iter().map(|expr| simplify(expr, facts)).collect()
 }
 
-/// AND, which `false` decides, or OR, which `true` decides.
+/// Simplifies an OR if `decides` is true, and an AND otherwise.
 fn connected(parts: Vec<Expr>, decides: bool, facts: &Facts<'_>) -> SqlResult<Expr> {
     let mut left = Vec::with_capacity(parts.len());
     for part in parts {

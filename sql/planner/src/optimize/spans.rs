@@ -1,16 +1,16 @@
-//! Scans read only the parts of an index that can hold what is asked for, and by the index that narrows it best. A
-//! point read is one key then, and not a table. Where only the first rows of an order are wanted, an index that gives
-//! them in this order is better than one that does not narrow the scan: the scan ends after those rows.
+//! Index selection. Each scan reads only the matching spans of its most selective index. For ORDER
+//! BY with a small LIMIT, an index in that order beats one that does not restrict the scan, because
+//! the scan can stop early.
 
 use sql_plan::{Expr, Node, SortKey, node};
 
 use super::access_path;
 use super::facts::Facts;
 
-/// Rows of a LIMIT that are few enough to be read one by one.
+/// The largest LIMIT for which fetching rows individually is worthwhile.
 const FEW_ROWS: i64 = 10_000;
 
-/// What is wanted of a node's rows.
+/// The rows that a node's parent needs.
 #[derive(Clone)]
 enum Wanted {
     /// All of them.
@@ -59,7 +59,8 @@ fn choose_for(mut node: Node, wanted: &Wanted, chooser: Chooser, facts: &Facts<'
     }
 }
 
-/// So few rows that an index which gives them in order is worth a second read for each. What is not known is few.
+/// Returns whether the limit is small enough to justify an ordered secondary index scan. An unknown
+/// limit counts as small.
 fn is_few(limit: &Expr) -> bool {
     match limit {
         Expr::Const(value, _) => value.as_i64().is_some_and(|rows| rows <= FEW_ROWS),

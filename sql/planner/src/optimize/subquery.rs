@@ -1,6 +1,6 @@
-//! EXISTS and IN become joins where that is certainly the same: as a condition that must hold, so that NULL and false
-//! are alike; negated, only EXISTS, and IN where neither side can be NULL. A join can hash; a subquery is run for every
-//! row. What has another shape stays as it is.
+//! Turns EXISTS and IN into semi and anti joins, which can hash instead of running once per row.
+//! Applies only to filter conjuncts, where NULL and false are equivalent. NOT IN also requires that
+//! neither side can be NULL.
 
 use sql_plan::{Expr, JoinKind, Node, SubqueryKind, node};
 use sql_values::stack::grow_stack;
@@ -8,7 +8,8 @@ use sql_values::types::SqlType;
 
 use super::facts::{Facts, conjuncts, filtered};
 
-/// How many conditions of a filter become joins: each is a level of the plan, through which every row passes.
+/// Maximum conjuncts per filter that become joins. Each adds a plan level that every row passes
+/// through.
 const MAX_JOINS: usize = 300;
 
 /// Rewrites filters, from the inputs up.
@@ -38,8 +39,8 @@ pub(crate) fn decorrelate(node: Node, facts: &Facts<'_>) -> Node {
     only_first(filtered(compute_once(input, &mut kept, facts), kept), types)
 }
 
-/// A comparison with a subquery that refers to nothing outside: the subquery becomes a row beside the others. It is
-/// computed once then, and an index can be asked for it.
+/// Moves uncorrelated scalar subqueries in comparisons into a one-row join input. They then run
+/// once and can drive an index lookup.
 fn compute_once(input: Node, parts: &mut [Expr], facts: &Facts<'_>) -> Node {
     let types = input.types();
     let mut values = Vec::new();
@@ -79,7 +80,7 @@ pub(super) fn only_first(node: Node, types: Vec<SqlType>) -> Node {
     Node::Project(node::Project { input: Box::new(node), exprs })
 }
 
-/// The join that a condition is: its kind, its right side, and its condition over both.
+/// Converts a condition to a join. Returns its kind, right input and condition.
 fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Node, Option<Expr>)> {
     let (negated, subquery) = match part {
         Expr::Not(inner) => (true, &**inner),
@@ -98,7 +99,8 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
             Some((join, right, condition))
         }
         SubqueryKind::In { input, equals } => {
-            // The input is evaluated for every pair then, and must have no plan of its own.
+            // The left operand would be evaluated for every pair, so it must be non-volatile and
+            // free of subqueries.
             if input.has_subquery() || input.is_volatile() {
                 return None;
             }
@@ -120,7 +122,7 @@ fn as_join(part: &Expr, left: &Node, facts: &Facts<'_>) -> Option<(JoinKind, Nod
     }
 }
 
-/// A plan of which only the number of rows counts, or whether there are any: without projections and orders.
+/// Strips projections, sorts and DISTINCT from a plan that is only tested for emptiness.
 pub(super) fn rows_only(plan: &Node) -> &Node {
     let mut plan = plan;
     while let Node::Project(node::Project { input, .. })
@@ -132,14 +134,15 @@ pub(super) fn rows_only(plan: &Node) -> &Node {
     plan
 }
 
-/// The plan without its conditions on outer rows, and those conditions; none if it refers to outer rows elsewhere.
+/// Splits a plan into its uncorrelated part and its correlated filter conditions. Returns `None` if
+/// it is correlated elsewhere.
 pub(super) fn free(plan: &Node) -> Option<(Node, Vec<Expr>)> {
     grow_stack(|| match plan {
         Node::Filter(node::Filter { input, predicate }) => {
             let (node, mut outer) = free(input)?;
             let (mine, own): (Vec<_>, Vec<_>) =
                 conjuncts(predicate.clone()).into_iter().partition(refers_out);
-            // Inner plans of conditions stay with their rows.
+            // Conditions with subqueries cannot be pulled up.
             if mine.iter().any(Expr::has_subquery) {
                 return None;
             }
@@ -159,7 +162,7 @@ pub(super) fn refers_out(expr: &Expr) -> bool {
     found
 }
 
-/// The same for a plan whose only column counts: its expression over the freed plan's rows.
+/// Like `free`, for a single-column plan. Also returns that column's expression.
 fn only_column(plan: &Node) -> Option<(Node, Vec<Expr>, Expr)> {
     let mut plan = plan;
     loop {
@@ -188,7 +191,7 @@ fn whole_column(plan: &Node) -> Option<(Node, Vec<Expr>, Expr)> {
     Some((plan.clone(), Vec::new(), Expr::Slot(0, ty)))
 }
 
-/// A condition inside of the subquery as one over the left row with the right one beside it.
+/// Rewrites a subquery's condition over the joined row.
 pub(super) fn beside(mut expr: Expr, width: usize) -> Expr {
     expr.change(0, &mut |part, _| {
         match part {
@@ -202,7 +205,7 @@ pub(super) fn beside(mut expr: Expr, width: usize) -> Expr {
     expr
 }
 
-/// Leaves have no parts to walk into; conditions with plans do not come here.
+/// Stops the traversal at column references. These conditions have no subqueries.
 fn false_if_leaf(part: &Expr) -> bool {
     !matches!(part, Expr::Slot(..) | Expr::Outer { .. })
 }

@@ -1,4 +1,4 @@
-//! Projections that only rename are merged into their neighbours: each costs a copy of every row.
+//! Merges adjacent projections and removes identity ones, since each copies every row.
 
 use sql_plan::{Expr, Node, node};
 
@@ -33,7 +33,7 @@ pub(crate) fn projections(node: Node) -> Node {
     }
 }
 
-/// True iff nothing that costs, or counts its evaluations, would be done more or less often.
+/// Returns whether merging neither duplicates a computation nor moves a volatile one.
 fn mergeable(exprs: &[Expr], inner: &[Expr]) -> bool {
     let mut uses = vec![0usize; inner.len()];
     for expr in exprs {

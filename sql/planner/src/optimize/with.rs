@@ -1,28 +1,28 @@
-//! WITH queries that need not be run by themselves: one that is read once is put where it is read, so that conditions and
-//! limits reach it, and one that nobody reads is not there at all.
+//! CTE inlining. A CTE with one reference is inlined so that filters and limits reach it. An
+//! unreferenced CTE is removed.
 //!
-//! - I1. What writes, locks rows or counts its evaluations is run once, by itself, if anybody reads it or it writes. So is what the client
-//!   calls MATERIALIZED.
-//! - I2. What would be run for every row, or in every round of a recursion, stays by itself, too.
-//! - I3. NOT MATERIALIZED puts it wherever it is read.
+//! - I1. A CTE that writes, locks rows, is volatile or is declared MATERIALIZED runs once on its
+//!   own, if it is referenced or writes.
+//! - I2. A CTE is not inlined where it would run for each row or each recursive iteration.
+//! - I3. NOT MATERIALIZED allows inlining at multiple references.
 
 use sql_catalog::function::Volatility;
 use sql_plan::{Expr, Node, Plan, node};
 use sql_values::stack::grow_stack;
 
-/// Where a WITH query is read.
+/// The references to a CTE.
 #[derive(Default)]
 struct Uses {
     count: usize,
-    /// Of these, those where it would be run again and again.
+    /// The number of references in repeatedly executed subplans.
     repeated: usize,
     materialized: Option<bool>,
 }
 
-/// Applies the rule. A query reads only those before it.
+/// Applies the rule. A CTE references only earlier ones.
 pub(crate) fn inline(plan: &mut Plan) {
     let mut kept = vec![true; plan.ctes.len()];
-    // A procedure that gives nothing is called by a query that nobody reads.
+    // CALL of a procedure without output runs as an unreferenced CTE.
     let is_call = matches!(&plan.root, Node::Values(values) if values.rows.is_empty());
     for index in (0..plan.ctes.len()).rev() {
         let is_free = is_free(&plan.ctes[index]);
@@ -36,7 +36,7 @@ pub(crate) fn inline(plan: &mut Plan) {
             }
         });
         let moves = match (uses.count, uses.materialized) {
-            // Nobody would see what it gives, and it writes nothing itself.
+            // Remove an unreferenced CTE unless it writes.
             (0, _) => !is_call && !writes(&plan.ctes[index]),
             _ if !is_free => false,
             (_, Some(true)) => false,
@@ -79,7 +79,7 @@ fn writes(node: &Node) -> bool {
     writes
 }
 
-/// True iff it may be run elsewhere.
+/// Returns whether the plan is free of writes, locks and volatile calls.
 pub(super) fn is_free(node: &Node) -> bool {
     let mut free = !matches!(
         node,
@@ -97,7 +97,7 @@ pub(super) fn is_free(node: &Node) -> bool {
     free && node.subplans().into_iter().all(|plan| grow_stack(|| is_free(plan)))
 }
 
-/// Called for the scans of WITH queries, and whether they are run again and again.
+/// Visits each CTE scan, with a flag for repeated execution.
 type See<'s> = dyn FnMut(&mut Node, bool) + 's;
 
 fn in_plan(plan: &mut Plan, see: &mut See<'_>) {

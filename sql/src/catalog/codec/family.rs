@@ -1,4 +1,4 @@
-//! How it is stored that tables belong together.
+//! The stored form of inheritance and partitioning.
 
 use bytes::Bytes;
 use prost::Message;
@@ -13,7 +13,7 @@ use sql_values::types::{Datum, SqlType};
 use super::types::{AnyType, decode_any, encode_any};
 use super::{column_id, corrupted, number_of, numbered};
 
-/// A table among others.
+/// A table's parents, children and partition key.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Relatives {
     #[prost(uint32, repeated, tag = "1")]
@@ -22,10 +22,10 @@ pub(super) struct Relatives {
     is_partition: bool,
     #[prost(message, repeated, tag = "3")]
     children: Vec<Below>,
-    /// The place in [`STRATEGIES`].
+    /// Index into [`STRATEGIES`].
     #[prost(uint32, tag = "4")]
     strategy: u32,
-    /// Of a table that is partitioned, at least one.
+    /// Non-empty for a partitioned table.
     #[prost(message, repeated, tag = "5")]
     key: Vec<Part>,
 }
@@ -34,14 +34,14 @@ pub(super) struct Relatives {
 struct Below {
     #[prost(uint32, tag = "1")]
     table: u32,
-    /// Of a partition.
+    /// Set for partitions.
     #[prost(message, optional, tag = "2")]
     bound: Option<Holds>,
 }
 
 #[derive(Clone, PartialEq, Message)]
 struct Part {
-    /// None of an expression.
+    /// `None` for an expression.
     #[prost(uint32, optional, tag = "1")]
     column: Option<u32>,
     #[prost(string, tag = "2")]
@@ -50,7 +50,7 @@ struct Part {
     ty: Option<AnyType>,
 }
 
-/// What a partition holds: without any of these what no other does.
+/// A partition bound. All fields are empty for the default partition.
 #[derive(Clone, PartialEq, Message)]
 struct Holds {
     #[prost(bytes = "bytes", repeated, tag = "1")]
@@ -59,14 +59,14 @@ struct Holds {
     from: Vec<End>,
     #[prost(message, repeated, tag = "3")]
     to: Vec<End>,
-    /// Zero of one that is not by hash.
+    /// Zero unless hash-partitioned.
     #[prost(uint32, tag = "4")]
     modulus: u32,
     #[prost(uint32, tag = "5")]
     remainder: u32,
 }
 
-/// A part of a range's end: a datum as in rows, or infinite.
+/// One column of a range bound: a row-encoded datum, or infinity.
 #[derive(Clone, PartialEq, Message)]
 struct End {
     #[prost(bytes = "bytes", optional, tag = "1")]
@@ -106,7 +106,7 @@ fn encode_bound(bound: &Bound) -> Holds {
     }
 }
 
-/// None of a table that is related to no other.
+/// Encodes `family`, or returns `None` for a standalone table.
 pub(super) fn encode_family(family: &Family) -> Option<Relatives> {
     if *family == Family::default() {
         return None;

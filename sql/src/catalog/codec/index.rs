@@ -20,10 +20,10 @@ pub(super) struct Index {
     constraint: bool,
     #[prost(message, repeated, tag = "6")]
     key: Vec<KeyColumn>,
-    /// Since version 4: the place in [`DEFERRALS`].
+    /// Since version 4: index into [`DEFERRALS`].
     #[prost(uint32, tag = "10")]
     deferral: u32,
-    /// Since version 4: the declared primary key, where that is not the order of the rows.
+    /// Since version 4: marks a declared primary key that is not the clustering key.
     #[prost(bool, tag = "11")]
     primary: bool,
     /// Since version 4: the last column is the condition of a partial index.
@@ -32,7 +32,7 @@ pub(super) struct Index {
     /// Since version 4.
     #[prost(uint32, repeated, tag = "13")]
     include: Vec<u32>,
-    /// Since version 6: keys with NULLs are equal as others are.
+    /// Since version 6: NULLS NOT DISTINCT.
     #[prost(bool, tag = "20")]
     nulls_equal: bool,
     /// Since version 8.
@@ -96,7 +96,7 @@ pub(super) fn decode_index(index: Index) -> SqlResult<IndexDescriptor> {
         name: index.name,
         unique: index.unique,
         constraint: index.constraint,
-        // Before version 4 the rows lay in the order of the primary key, if there was one.
+        // Before version 4, a primary key was always the clustering key.
         primary: index.primary || (index.constraint && index.id == FIRST_INDEX.0),
         deferral: numbered(&DEFERRALS, index.deferral)?,
         key: key.collect::<SqlResult<_>>()?,

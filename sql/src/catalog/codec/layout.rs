@@ -1,4 +1,4 @@
-//! How it is stored how a table's rows lie.
+//! The stored form of a table's row layout.
 
 use prost::Message;
 use sql_catalog::descriptor::layout::{Carrier, Layout, Transition};
@@ -6,17 +6,17 @@ use sql_values::error::SqlResult;
 
 use super::{column_id, column_ids, corrupted, numbers};
 
-/// A [`Layout`] that says something.
+/// A non-default [`Layout`].
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct StoredLayout {
-    /// Columns, and the numbers that rows have them under.
+    /// Columns that rows store under another ID, given in `moved_to`.
     #[prost(uint32, repeated, tag = "1")]
     moved: Vec<u32>,
     #[prost(uint32, repeated, tag = "2")]
     moved_to: Vec<u32>,
     #[prost(bool, tag = "3")]
     is_widened: bool,
-    /// Of version 15, which had one carrier at most: that. Tags 5 and 6 said what for.
+    /// Version 15's only shadow column. Tags 5 and 6 held its purpose.
     #[prost(uint32, optional, tag = "4")]
     filled: Option<u32>,
     /// Since version 16.
@@ -128,7 +128,7 @@ mod tests {
     use super::super::{Table, VERSION_17, decode_table, decode_up_to, encode_table};
     use super::*;
 
-    /// Such a build would read the rows wrongly, or not find them, and write them without what the next form needs.
+    /// Older builds would misread or miss rows, and omit data that the new schema needs.
     #[test]
     fn a_layout_comes_back_and_earlier_builds_refuse_it() {
         let plain = TableDescriptor::new(TableId(16_384), "public", "t", TableKind::Stored);

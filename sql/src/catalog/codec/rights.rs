@@ -10,33 +10,33 @@ use sql_values::error::SqlResult;
 
 use super::{number_of, numbered};
 
-/// What somebody has from somebody.
+/// A grant.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Given {
     #[prost(uint32, tag = "1")]
     grantee: u32,
     #[prost(uint32, tag = "2")]
     grantor: u32,
-    /// Bits, as [`Privileges`] has them.
+    /// The bits of [`Privileges`].
     #[prost(uint32, tag = "3")]
     privileges: u32,
     #[prost(uint32, tag = "4")]
     options: u32,
 }
 
-/// Whose something is, and what others may.
+/// An object's owner and ACL.
 #[derive(Clone, PartialEq, Message)]
 struct Owned {
     #[prost(uint32, tag = "1")]
     owner: u32,
-    /// Something was said, if only that nobody may anything.
+    /// The ACL is explicit, even if empty.
     #[prost(bool, tag = "2")]
     is_said: bool,
     #[prost(message, repeated, tag = "3")]
     grants: Vec<Given>,
 }
 
-/// The same of a part, by its number.
+/// The owner and ACL of a numbered subobject.
 #[derive(Clone, PartialEq, Message)]
 struct OwnedPart {
     #[prost(uint32, tag = "1")]
@@ -45,7 +45,7 @@ struct OwnedPart {
     rights: Option<Owned>,
 }
 
-/// The same of a schema.
+/// A schema's owner and ACL.
 #[derive(Clone, PartialEq, Message)]
 struct OwnedSchema {
     #[prost(string, tag = "1")]
@@ -54,7 +54,7 @@ struct OwnedSchema {
     rights: Option<Owned>,
 }
 
-/// Those of a relation.
+/// A relation's owner and ACLs.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct OwnedTable {
     #[prost(message, optional, tag = "1")]
@@ -99,21 +99,21 @@ struct Member {
     admin: bool,
 }
 
-/// What new objects have.
+/// Default privileges for new objects.
 #[derive(Clone, PartialEq, Message)]
 struct Default {
     #[prost(uint32, tag = "1")]
     role: u32,
     #[prost(string, optional, tag = "2")]
     schema: Option<String>,
-    /// The place in [`Securable::ALL`].
+    /// Index into [`Securable::ALL`].
     #[prost(uint32, tag = "3")]
     kind: u32,
     #[prost(message, repeated, tag = "4")]
     grants: Vec<Given>,
 }
 
-/// Who there is.
+/// All roles, with their memberships, privileges and settings.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct People {
     #[prost(message, repeated, tag = "1")]
@@ -126,7 +126,7 @@ pub(super) struct People {
     database: Option<Owned>,
     #[prost(message, repeated, tag = "5")]
     defaults: Vec<Default>,
-    /// Since version 12: of the databases but the first, which the three above are about.
+    /// Since version 12: other databases. The three fields above cover only the first.
     #[prost(message, repeated, tag = "6")]
     elsewhere: Vec<Elsewhere>,
     /// Since version 17.
@@ -155,7 +155,7 @@ fn decode_setting(Setting { database, role, name, value }: Setting) -> StoredSet
     StoredSetting { database: database.map(DatabaseId), role, name, value }
 }
 
-/// What is said of a database.
+/// The privileges of one database.
 #[derive(Clone, PartialEq, Message)]
 struct Elsewhere {
     #[prost(uint32, tag = "1")]
@@ -206,7 +206,7 @@ fn decode_rights(owned: Option<Owned>) -> Rights {
     }
 }
 
-/// None if nobody has said anything.
+/// Encodes `rights`, or returns `None` for the defaults.
 pub(super) fn encode_table_rights(rights: &TableRights) -> Option<OwnedTable> {
     let part = |(number, rights): (&u32, &Rights)| OwnedPart {
         number: *number,

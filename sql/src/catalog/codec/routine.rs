@@ -1,4 +1,4 @@
-//! How functions are stored that users write.
+//! The stored form of user-defined functions.
 
 use prost::Message;
 use sql_catalog::descriptor::routine::{
@@ -22,17 +22,17 @@ pub(super) struct Routine {
     result: Option<ParameterType>,
     #[prost(bool, tag = "5")]
     is_set: bool,
-    /// The place in [`VOLATILITIES`].
+    /// Index into [`VOLATILITIES`].
     #[prost(uint32, tag = "6")]
     volatility: u32,
     #[prost(bool, tag = "7")]
     strict: bool,
     #[prost(string, repeated, tag = "8")]
     options: Vec<String>,
-    /// A name and its value, by turns.
+    /// Alternating names and values.
     #[prost(string, repeated, tag = "9")]
     settings: Vec<String>,
-    /// The place in [`FORMS`].
+    /// Index into [`FORMS`].
     #[prost(uint32, tag = "10")]
     form: u32,
     #[prost(string, tag = "11")]
@@ -41,12 +41,12 @@ pub(super) struct Routine {
     writes: bool,
     #[prost(message, optional, tag = "13")]
     aggregate: Option<Aggregate>,
-    /// The place in [`LANGUAGES`].
+    /// Index into [`LANGUAGES`].
     #[prost(uint32, tag = "14")]
     language: u32,
 }
 
-/// What a text is written in, by its number.
+/// Languages, by stored code.
 const LANGUAGES: [Language; 2] = [Language::Sql, Language::Procedural];
 
 #[derive(Clone, PartialEq, Message)]
@@ -63,7 +63,7 @@ struct Aggregate {
     end_takes_all: bool,
 }
 
-/// A function by its oid, with the descriptor that has it unless it is built in.
+/// A function's OID and, unless it is built in, its descriptor ID.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Called {
     #[prost(uint32, tag = "1")]
@@ -98,7 +98,7 @@ fn decode_aggregate(aggregate: Aggregate) -> SqlResult<AggregateDescriptor> {
 struct RoutineParameter {
     #[prost(string, tag = "1")]
     name: String,
-    /// The place in [`MODES`].
+    /// Index into [`MODES`].
     #[prost(uint32, tag = "2")]
     mode: u32,
     #[prost(message, optional, tag = "3")]
@@ -107,24 +107,24 @@ struct RoutineParameter {
     default: Option<String>,
 }
 
-/// A type, or what stands for several.
+/// A concrete or polymorphic type.
 #[derive(Clone, PartialEq, Message)]
 struct ParameterType {
     #[prost(message, optional, tag = "1")]
     ty: Option<AnyType>,
-    /// The place in [`POLYMORPHIC`], if there is no type.
+    /// Index into [`POLYMORPHIC`], if `ty` is unset.
     #[prost(uint32, tag = "2")]
     polymorphic: u32,
 }
 
-/// How freely calls may be moved, by their numbers.
+/// Volatilities, by stored code.
 const VOLATILITIES: [Volatility; 3] =
     [Volatility::Volatile, Volatility::Stable, Volatility::Immutable];
 
-/// How statements are written, by their numbers.
+/// Body forms, by stored code.
 const FORMS: [BodyForm; 3] = [BodyForm::Text, BodyForm::Atomic, BodyForm::Return];
 
-/// Which way values go, by their numbers.
+/// Parameter modes, by stored code.
 const MODES: [ParameterMode; 5] = [
     ParameterMode::In,
     ParameterMode::Out,
@@ -133,7 +133,7 @@ const MODES: [ParameterMode; 5] = [
     ParameterMode::Table,
 ];
 
-/// What stands for several types, by their numbers.
+/// Polymorphic types, by stored code.
 const POLYMORPHIC: [ParamType; 12] = [
     ParamType::Any,
     ParamType::AnyElement,

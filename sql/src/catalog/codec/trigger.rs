@@ -14,17 +14,17 @@ pub(super) struct Trigger {
     oid: u32,
     #[prost(string, tag = "2")]
     name: String,
-    /// The descriptor that has its function; zero for one that is built in.
+    /// The function's descriptor ID, or zero for a built-in.
     #[prost(uint32, tag = "3")]
     group: u32,
     #[prost(uint32, tag = "4")]
     function: u32,
     #[prost(string, repeated, tag = "5")]
     arguments: Vec<String>,
-    /// The place in [`TIMINGS`].
+    /// Index into [`TIMINGS`].
     #[prost(uint32, tag = "6")]
     timing: u32,
-    /// Bits, as `tgtype` has them.
+    /// Event bits, as in `tgtype`.
     #[prost(uint32, tag = "7")]
     events: u32,
     #[prost(uint32, repeated, tag = "8")]
@@ -37,22 +37,22 @@ pub(super) struct Trigger {
     old_table: Option<String>,
     #[prost(string, optional, tag = "12")]
     new_table: Option<String>,
-    /// It is a constraint: the place in the list of when those are checked.
+    /// For a constraint trigger, an index into `DEFERRALS`.
     #[prost(uint32, optional, tag = "13")]
     constraint: Option<u32>,
     #[prost(uint32, optional, tag = "14")]
     about: Option<u32>,
-    /// The place in [`ENABLED`].
+    /// Index into [`ENABLED`].
     #[prost(uint32, tag = "15")]
     enabled: u32,
     #[prost(uint32, optional, tag = "16")]
     parent: Option<u32>,
 }
 
-/// When triggers fire, by their numbers.
+/// Trigger timings, by stored code.
 const TIMINGS: [Timing; 3] = [Timing::Before, Timing::After, Timing::InsteadOf];
 
-/// Whether they do, by their numbers.
+/// Firing modes, by stored code.
 const ENABLED: [Enabled; 4] =
     [Enabled::Origin, Enabled::Disabled, Enabled::Replica, Enabled::Always];
 

@@ -1,4 +1,4 @@
-//! How types are stored: PostgreSQL's by their oids, those that users made with all that they consist of.
+//! The stored form of types: an OID for built-in types, the full definition for user-defined ones.
 
 use prost::Message;
 use sql_values::error::SqlResult;
@@ -9,7 +9,7 @@ use sql_values::types::{
 
 use super::corrupted;
 
-/// What an enum consists of.
+/// An enum definition.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Enumeration {
     #[prost(uint32, tag = "1")]
@@ -24,7 +24,7 @@ pub(super) struct Enumeration {
     labels: Vec<EnumLabel>,
 }
 
-/// What a type consists of that users made, other than an enum.
+/// A user-defined type other than an enum.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Made {
     #[prost(uint32, tag = "1")]
@@ -38,20 +38,20 @@ pub(super) struct Made {
     /// The fields of a composite type.
     #[prost(message, repeated, tag = "5")]
     fields: Vec<MadeField>,
-    /// It is a domain.
+    /// Set for a domain.
     #[prost(message, optional, boxed, tag = "6")]
     domain: Option<Box<Domain>>,
-    /// It is of ranges, or of their multiranges.
+    /// Set for a range or multirange type.
     #[prost(message, optional, boxed, tag = "7")]
     range: Option<Box<MadeRange>>,
 }
 
-/// What a type of ranges is, or that of their multiranges.
+/// A range or multirange definition.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct MadeRange {
     #[prost(message, optional, tag = "1")]
     subtype: Option<AnyType>,
-    /// It is that of multiranges; what follows is the other one's.
+    /// True for the multirange. The fields below identify the other type of the pair.
     #[prost(bool, tag = "2")]
     is_multirange: bool,
     #[prost(uint32, tag = "3")]
@@ -73,7 +73,7 @@ pub(super) struct MadeField {
     ty: Option<AnyType>,
 }
 
-/// A type, whoever made it.
+/// A built-in or user-defined type.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct AnyType {
     #[prost(message, optional, tag = "1")]
@@ -87,7 +87,7 @@ pub(super) struct AnyType {
     collation: Option<Collation>,
 }
 
-/// All that is said of a collation: whoever has a column of it needs nothing else to make its keys.
+/// A full collation definition, so that encoding a column's keys needs no lookup.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Collation {
     #[prost(uint32, tag = "1")]
@@ -104,7 +104,7 @@ pub(super) struct Collation {
     is_deterministic: bool,
 }
 
-/// What a domain says of another type's values.
+/// A domain's base type, default and constraints.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Domain {
     #[prost(message, optional, tag = "1")]
@@ -133,7 +133,7 @@ pub(super) struct DomainCondition {
 pub(super) struct EnumLabel {
     #[prost(uint32, tag = "1")]
     oid: u32,
-    /// Where it stands among the others: what rows have of it.
+    /// The label's sort key, which rows store.
     #[prost(bytes = "vec", tag = "2")]
     place: Vec<u8>,
     #[prost(string, tag = "3")]
@@ -154,7 +154,7 @@ pub(super) struct Type {
     scale: i32,
 }
 
-/// What an array consists of; any other type itself.
+/// Returns an array's element type, or any other type itself.
 fn element_of(ty: SqlType) -> SqlType {
     match ty.uncollated() {
         SqlType::Array(element) => element.scalar(),
@@ -162,7 +162,7 @@ fn element_of(ty: SqlType) -> SqlType {
     }
 }
 
-/// The enum that a type is, or has arrays of.
+/// Returns the enum definition of `ty` or its element type.
 pub(super) fn enum_of(ty: SqlType) -> Option<&'static EnumType> {
     match element_of(ty) {
         SqlType::Enum(ty) => Some(ty),
@@ -170,7 +170,7 @@ pub(super) fn enum_of(ty: SqlType) -> Option<&'static EnumType> {
     }
 }
 
-/// The type that a type is, or has arrays of, if a user made it and it is no enum.
+/// Encodes `ty` or its element type if it is user-defined and not an enum.
 pub(super) fn made_of(ty: SqlType) -> Option<Made> {
     let made = UserType::of(element_of(ty))?;
     let Identity { oid, array_oid, schema, name } = made.identity();
@@ -244,7 +244,7 @@ pub(super) fn decode_collation(collation: Collation) -> SqlResult<&'static Named
     CollationDef { oid, schema, name, locale, is_icu, is_deterministic }.kept()
 }
 
-/// The collation that a type has of its own.
+/// Encodes the type's own collation, if any.
 pub(super) fn collation_of(ty: SqlType) -> Option<Collation> {
     let SqlType::Collated(ty) = ty else { return None };
     ty.derivation.collation().map(encode_collation)
@@ -255,7 +255,7 @@ pub(super) fn with_collation(ty: SqlType, collation: Option<Collation>) -> SqlRe
     ty.collated(collation.map(decode_collation).transpose()?.map(Derivation::Implicit))
 }
 
-/// A type, with what it consists of if a user made it, or its elements.
+/// Decodes a type, using the accompanying definition if it is user-defined.
 pub(super) fn decode_column_type(
     ty: Type,
     enumeration: Option<Enumeration>,
@@ -348,14 +348,14 @@ pub(super) fn decode_enum(ty: Enumeration) -> SqlResult<&'static EnumType> {
     .kept()
 }
 
-/// A type is persisted by its oid, which PostgreSQL gave for good, and its modifier.
+/// Encodes a type as its stable PostgreSQL OID and its modifier.
 pub(super) fn encode_type(ty: SqlType) -> Type {
     let ty = ty.uncollated();
     if let SqlType::Array(element) = ty {
         return Type { array: true, ..encode_type(element.scalar()) };
     }
     if UserType::of(ty).is_some() {
-        // What it is, is said beside it.
+        // The definition is stored in a separate field.
         return Type { oid: ty.oid(), ..Type::default() };
     }
     let (modifier, scale) = match ty.def().modifier {

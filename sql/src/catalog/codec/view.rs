@@ -7,19 +7,19 @@ use sql_values::error::SqlResult;
 
 use super::{column_ids, number_of, numbered, numbers};
 
-/// What a view is made of.
+/// A view definition.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct View {
     #[prost(string, tag = "1")]
     query: String,
     #[prost(message, repeated, tag = "2")]
     names: Vec<ViewTable>,
-    /// Its rows are kept as a table's.
+    /// The view stores its rows like a table.
     #[prost(bool, tag = "3")]
     pub(super) materialized: bool,
     #[prost(bool, tag = "4")]
     populated: bool,
-    /// The place in [`CHECK_OPTIONS`].
+    /// Index into [`CHECK_OPTIONS`].
     #[prost(uint32, tag = "20")]
     check: u32,
     /// Columns that can be written through it.
@@ -27,7 +27,7 @@ pub(super) struct View {
     written: Vec<u32>,
     #[prost(bool, tag = "22")]
     updatable: bool,
-    /// Options that are switches: their names, and which of them are on.
+    /// Names of Boolean options. `options_on` lists the enabled ones.
     #[prost(string, repeated, tag = "23")]
     options: Vec<String>,
     #[prost(string, repeated, tag = "24")]
@@ -43,10 +43,10 @@ struct ViewTable {
     name: String,
     #[prost(uint32, tag = "3")]
     table: u32,
-    /// Columns that there were.
+    /// The table's columns when the view was defined.
     #[prost(uint32, repeated, tag = "4")]
     columns: Vec<u32>,
-    /// Their names of then.
+    /// The column names at that time.
     #[prost(string, repeated, tag = "5")]
     column_names: Vec<String>,
     #[prost(uint32, repeated, tag = "6")]
@@ -56,7 +56,7 @@ struct ViewTable {
     needs_primary_key: bool,
 }
 
-/// What WITH CHECK OPTION says, by its number.
+/// WITH CHECK OPTION modes, by stored code.
 const CHECK_OPTIONS: [Option<CheckOption>; 3] =
     [None, Some(CheckOption::Local), Some(CheckOption::Cascaded)];
 

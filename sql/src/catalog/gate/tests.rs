@@ -1,4 +1,4 @@
-//! Gates of changes that take long, and of changes that die.
+//! Tests gates under slow and crashed schema changes.
 
 use std::time::Duration;
 
@@ -9,17 +9,17 @@ use super::*;
 use crate::catalog::store::{Gates, TxnCatalog};
 use crate::catalog::testing::World;
 
-/// With a lock timeout.
+/// Returns wait options with a lock timeout.
 fn impatient() -> Patience {
     Patience { limit: Some(Duration::from_secs(1)), ..Patience::default() }
 }
 
-/// As if the change's node had died, as far as others can see.
+/// Simulates a crash by stopping the heartbeats.
 fn die(gate: &mut ClosedGate) {
     gate.life = Arc::default();
 }
 
-/// A change may take its time, as long as its node lives; nobody gets a lease meanwhile, and no other change its turn.
+/// A slow change on a live node blocks new leases and other changes throughout.
 #[tokio::test(start_paused = true)]
 async fn a_long_change_keeps_its_gate_closed() {
     let world = World::new().await;
@@ -36,7 +36,7 @@ async fn a_long_change_keeps_its_gate_closed() {
     world.lease(&world.there).await;
 }
 
-/// A change whose node dies is taken for dead when its last beat is over. Others go on; it can never commit.
+/// Once a crashed change's heartbeat expires, others proceed and it can never commit.
 #[tokio::test(start_paused = true)]
 async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
     let world = World::new().await;
@@ -45,7 +45,7 @@ async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
     txn.put(keys::name(DatabaseId::FIRST, "public", "mark"), Bytes::from_static(b"1")).unwrap();
     die(&mut dead);
     dead.enter(&mut txn).await.unwrap();
-    // Its lock on the gate is nobody's after a while.
+    // Its lock on the gate eventually expires.
     let begin = world.time();
     let (gate, refused) = futures::join!(world.close(&world.there), async {
         world.sleep(ALIVE + BEAT).await;
@@ -62,7 +62,7 @@ async fn a_dead_change_keeps_others_out_for_a_while_and_never_commits() {
     world.change(&gate, Duration::ZERO).await.unwrap();
 }
 
-/// Even if nobody else closed the gate: leases may have been taken since.
+/// This holds even without a competing change, because nodes may have acquired leases.
 #[tokio::test(start_paused = true)]
 async fn a_change_that_was_not_heard_of_does_not_commit() {
     let world = World::new().await;
@@ -73,12 +73,12 @@ async fn a_change_that_was_not_heard_of_does_not_commit() {
         world.lease(&world.there).await;
     });
     late.unwrap_err();
-    // Nor does a beat bring it back.
+    // A late heartbeat cannot revive it.
     let beat = Beat { owner: dead.owner, until: u64::MAX };
     assert_eq!(renew(&world.here, &keys::beat(world.id()), beat).await, Ok(false));
 }
 
-/// B5: a gate that a build without beats has closed, and how such a build reads one of ours.
+/// B5: gates are compatible in both directions with builds that lack heartbeats.
 #[tokio::test(start_paused = true)]
 async fn gates_of_builds_without_beats_are_kept() {
     let world = World::new().await;
@@ -102,7 +102,7 @@ async fn gates_of_builds_without_beats_are_kept() {
     world.change(&ours, Duration::ZERO).await.unwrap();
 }
 
-/// A transaction that uses a lease is waited for, on whichever node and for however long, and no new one begins to use it.
+/// A change waits indefinitely for a lease in use on any node, and admits no new users.
 #[tokio::test(start_paused = true)]
 async fn a_change_waits_for_who_uses_a_lease() {
     let world = World::new().await;
@@ -119,7 +119,7 @@ async fn a_change_waits_for_who_uses_a_lease() {
     world.change(&gate, Duration::ZERO).await.unwrap();
 }
 
-/// Nodes that have used the table, and do not now, give their leases back when they are asked.
+/// Nodes release idle leases on request.
 #[tokio::test(start_paused = true)]
 async fn leases_that_nobody_uses_are_given_back_at_once() {
     let world = World::new().await;
@@ -128,7 +128,7 @@ async fn leases_that_nobody_uses_are_given_back_at_once() {
     let begin = world.time();
     let gate = world.close(&world.here).await;
     assert!(world.time() - begin < Duration::from_secs(1), "{:?}", world.time() - begin);
-    // Whoever holds one shuts nobody out: it is not renewed behind a shut gate.
+    // A shut gate refuses even a queue-jumping lease.
     assert!(world.there.jump_queue(world.table.place(), Level::Structure).await.is_none());
     world.change(&gate, Duration::ZERO).await.unwrap();
 }
@@ -145,7 +145,7 @@ async fn a_change_waits_no_longer_than_its_lock_timeout() {
     drop(used);
 }
 
-/// Who holds something and waits for a gate whose owner waits, too, does not wait for ever: it might be for each other.
+/// A possibly mutual wait between a transaction and a gate's owner is bounded.
 #[tokio::test(start_paused = true)]
 async fn a_standoff_ends() {
     let world = World::new().await;
@@ -164,7 +164,7 @@ async fn a_standoff_ends() {
         let patient = Patience { limit: Some(Duration::from_secs(30)), ..holds() };
         let refused = world.try_close(&world.here, patient).await.err().unwrap();
         assert_eq!(refused.state, SqlState::LOCK_NOT_AVAILABLE);
-        // Who holds nothing waits for the end of the change.
+        // A transaction that holds nothing waits until the change ends.
         assert_eq!(
             pass(&world.here, world.id(), Level::Structure, impatient()).await.unwrap_err().state.0,
             "55P03"
@@ -173,8 +173,8 @@ async fn a_standoff_ends() {
     });
 }
 
-/// The gates of a change outlive an attempt that fails, and the next one looks the table up anew: nobody but itself keeps
-/// that gate closed, and it would wait for ever, while its beats kept all others out. Through the simulator: seed 3.
+/// Gates outlive a failed attempt. If the retry waited at its own gate, it would hang while its
+/// heartbeats blocked all other transactions.
 #[tokio::test(start_paused = true)]
 async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     let world = World::new().await;
@@ -200,14 +200,14 @@ async fn a_change_that_is_run_again_does_not_wait_for_itself() {
     assert!(world.time() - begin < ALIVE);
     gates.clear();
     world.sleep(Duration::from_millis(50)).await;
-    // Others go on at once, with what the last attempt made of it.
+    // Other nodes immediately see the last attempt's result.
     let mut txn = world.db.begin(TxnOptions::default());
     let mut catalog = TxnCatalog::new(world.there.clone(), DatabaseId::FIRST);
     let table = catalog.table(&mut txn, &world.table.schema, "t3").await.unwrap().unwrap();
     assert_eq!(table.version, Level::Structure.next_version(world.table.version));
 }
 
-/// B7: the fence that a dead owner has left keeps nobody out, also behind the next owner's gate.
+/// B7: a dead owner's fence is invalid, even while the next owner holds the gate.
 #[tokio::test(start_paused = true)]
 async fn a_fence_counts_while_its_owner_has_the_gate() {
     let world = World::new().await;

@@ -1,4 +1,4 @@
-//! Leases where they are tight: answers that come late, changes that follow one another.
+//! Tests lease races: late responses and consecutive schema changes.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use super::*;
 use crate::catalog::lease_state::MAX_KEPT;
 use crate::catalog::testing::World;
 
-/// A lease was taken, then a change of this very node asks for it back; only then does the answer come. Its row is there,
-/// so the change waits for it; and when that has ended, the late answer counts for nothing.
+/// A local change revokes a lease before its acquisition returns. The change waits for the row to
+/// expire, and the late response has no effect.
 #[tokio::test(start_paused = true)]
 async fn a_lease_whose_answer_comes_late_is_waited_for() {
     let world = World::new().await;
@@ -26,7 +26,7 @@ async fn a_lease_whose_answer_comes_late_is_waited_for() {
     world.lease(&world.here).await;
 }
 
-/// A node gives back what it knows of. A row that was written anew meanwhile stays.
+/// Releasing a lease keeps a row that was rewritten concurrently.
 #[tokio::test(start_paused = true)]
 async fn a_row_that_was_written_again_is_not_given_back() {
     let world = World::new().await;
@@ -43,7 +43,7 @@ async fn a_row_that_was_written_again_is_not_given_back() {
     assert_eq!(txn.get(keys::lease(world.id(), world.here.holder)).await.unwrap(), None);
 }
 
-/// Of two requests of a node the earlier is written later: others must see the later end.
+/// If a node's requests are reordered, the row keeps the later expiration.
 #[tokio::test(start_paused = true)]
 async fn a_lease_row_never_goes_back() {
     let world = World::new().await;
@@ -59,7 +59,7 @@ async fn a_lease_row_never_goes_back() {
     assert_eq!(found.end, later);
 }
 
-/// A transaction is waited for also by the second of two changes, whose predecessor asked for its lease and was given up.
+/// A change also waits for a lease that an earlier, abandoned change revoked.
 #[tokio::test(start_paused = true)]
 async fn a_change_waits_for_transactions_whose_lease_another_one_asked_for() {
     let world = World::new().await;
@@ -75,7 +75,7 @@ async fn a_change_waits_for_transactions_whose_lease_another_one_asked_for() {
     world.change(&gate, Duration::ZERO).await.unwrap();
 }
 
-/// A commit becomes doubtful while a change waits for its transaction.
+/// A commit becomes ambiguous while a change waits for its transaction.
 #[tokio::test(start_paused = true)]
 async fn a_change_waits_for_a_commit_that_ends_in_doubt_meanwhile() {
     let world = World::new().await;
@@ -90,14 +90,14 @@ async fn a_change_waits_for_a_commit_that_ends_in_doubt_meanwhile() {
     assert!(clock.now() >= end);
 }
 
-/// A transaction outlived its lease, and then extends it: it counts as long as it lives.
+/// A transaction that extends an expired lease blocks changes until it ends.
 #[tokio::test(start_paused = true)]
 async fn a_change_waits_for_a_transaction_that_extended_its_lease() {
     let world = World::new().await;
     let used = world.used_here().await;
     let clock = world.here.env().clock.clone();
     world.sleep(DURATION * 2).await;
-    // What does not matter any more is forgotten.
+    // Evict expired entries.
     world.here.state().held.forget(clock.now());
     let end = world.here.extended(&used).await.unwrap();
     assert!(end > clock.now());
@@ -111,7 +111,7 @@ async fn a_change_waits_for_a_transaction_that_extended_its_lease() {
     assert!(world.time() > DURATION * 4);
 }
 
-/// Tables come and go on other nodes: what is kept of them here has a bound, and what is still in use stays.
+/// The cache stays bounded as other nodes create and drop tables, and retains leases in use.
 #[tokio::test(start_paused = true)]
 async fn leases_that_ended_are_forgotten() {
     let world = World::new().await;
@@ -141,7 +141,7 @@ async fn leases_that_ended_are_forgotten() {
     drop(used);
 }
 
-/// What is used is renewed for as long as it is; what is not, is not, and then nothing is looked for any more.
+/// Only leases in use are renewed. Polling stops when none remain.
 #[tokio::test(start_paused = true)]
 async fn a_lease_is_kept_while_it_is_used() {
     let world = World::new().await;

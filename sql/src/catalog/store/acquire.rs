@@ -1,12 +1,12 @@
 //! How a transaction obtains the descriptor of a table that it reads or writes.
 //!
-//! - U1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes` lease on
-//!   each table of a statement that writes. Where it gets no lease, it reads the descriptor.
-//! - U2. A lease that starts after the transaction's snapshot is used only if the table had the same
-//!   structure at the snapshot, or did not exist and so has no rows there. Writes that obey newer
-//!   rules than the snapshot had commit after the lease's start.
-//! - U3. Each statement checks the privileges that are committed when it first uses the table. It
-//!   takes them from the node's cache or, during a change, from a read outside the transaction.
+//! - U1. A transaction holds a `Structure` lease on each table that it uses, and a `Writes` lease
+//!   on each table of a writing statement. Without a lease, it reads the descriptor.
+//! - U2. A lease that starts after the snapshot is used only if the table had the same structure at
+//!   the snapshot, or did not exist and so has no rows there. Writes that obey newer rules than the
+//!   snapshot's commit after the lease's start.
+//! - U3. Each statement checks the privileges committed when it first uses the table. They come
+//!   from the node's cache or, during a change, from a read outside the transaction.
 //! - U4. Only a schema change holds a lease on the roles, so that DROP ROLE waits for it.
 
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::catalog::lease_state::Lease;
 use crate::catalog::level::Level;
 use crate::catalog::{codec, keys};
 
-/// How often a name is looked up whose table was changed meanwhile.
+/// Maximum lookups of a name whose table changes concurrently.
 const MAX_NAMESAKES: usize = 10;
 /// How often a transaction at READ COMMITTED asks for a lease.
 const LEASE_ATTEMPTS: u32 = 5;
@@ -53,7 +53,7 @@ impl TxnCatalog {
                 },
             };
             let table = self.table_by_id(txn, id).await?;
-            // The change that it waited for may have dropped the table, or given its name to another.
+            // The awaited change may have dropped the table or reassigned its name.
             if table.as_ref().is_some_and(|table| table.schema == schema && table.name == name) {
                 return Ok(table);
             }
@@ -61,8 +61,8 @@ impl TxnCatalog {
         Ok(None)
     }
 
-    /// The object with this name in the snapshot or, failing that, one committed since. A transaction
-    /// that can begin later skips the snapshot, unless that `has_failed` to give it a usable table.
+    /// Resolves a name in the snapshot, or else in the current catalog. A transaction that can
+    /// advance its snapshot skips it, unless that approach `has_failed`.
     async fn resolve(
         &self,
         txn: &mut Txn,
@@ -100,8 +100,8 @@ impl TxnCatalog {
         find_name(txn, self.database, schema, name).await
     }
 
-    /// Whether a name that the statement wants for a new object is taken. READ COMMITTED locks a free
-    /// name, so that a second creator waits instead of failing at its commit.
+    /// Returns whether a new object's name is taken. READ COMMITTED locks a free name, so that a
+    /// second creator waits instead of failing at commit.
     pub(crate) async fn is_taken(
         &self,
         txn: &mut Txn,
@@ -218,8 +218,8 @@ impl TxnCatalog {
     async fn fetch_with_lease(&mut self, txn: &mut Txn, id: TableId) -> SqlResult<bool> {
         let key = keys::descriptor(self.database, id);
         let is_free = self.may_begin_later(txn);
-        // No change can invalidate the snapshot of a read-only transaction, and a dump would have to
-        // renew a lease for each table.
+        // Skip the lease: no change can invalidate a read-only snapshot, and a dump would have to
+        // renew one lease per table.
         let keeps_snapshot = self.statement.is_read_only && !is_free;
         if keeps_snapshot && txn.peek(key.clone()).await.or_sql()?.is_some() {
             gate::pass(&self.leases, id, Level::Structure, self.patience(txn)).await?;
@@ -236,7 +236,8 @@ impl TxnCatalog {
             let earlier = decoded(txn.peek(key).await)?;
             let is_usable = match &earlier {
                 Some(table) => Level::Structure.agrees(table, &lease.table),
-                // A cached plan may lead here although the name means another table in the snapshot.
+                // A cached plan may lead here although the name means another table in the
+                // snapshot.
                 None => {
                     self.peek_name(txn, &lease.table.schema, &lease.table.name).await?.is_none()
                 }
@@ -388,7 +389,7 @@ impl TxnCatalog {
         Ok(table)
     }
 
-    /// The descriptor that has the roles; none as long as there is only the first.
+    /// Returns the roles descriptor, or `None` if only the bootstrap role exists.
     pub(crate) async fn roles(&mut self, txn: &mut Txn) -> Found {
         self.table_by_id(txn, ROLES).await
     }
@@ -414,9 +415,9 @@ impl TxnCatalog {
         Ok(self.known_by_id(ROLES).cloned())
     }
 
-    /// A statement is about to write by these versions of its tables: those that are not leased must hold at the commit, at
-    /// every level (C1 of `catalog::store`). 40001 if somebody has locked one of them, who could not wait for this
-    /// transaction (B7 of `gate`).
+    /// Makes the commit depend on the unleased table versions that a statement writes with, at
+    /// every isolation level (C1 of `catalog::store`). Fails with 40001 if LOCK TABLE has fenced
+    /// one (B7 of `gate`).
     pub async fn rely_on(&mut self, txn: &mut Txn, tables: &[(TableId, u64)]) -> SqlResult<()> {
         for &(id, version) in tables.iter().filter(|(id, _)| *id != ROLES) {
             if self
@@ -436,7 +437,7 @@ impl TxnCatalog {
                 continue;
             }
             txn.rely_on(&keys::descriptor(self.database, id));
-            // Behind the session's own gate there is nobody else's fence.
+            // No other fence is valid while this session holds the gate.
             if self.gated.contains(&id) {
                 continue;
             }

@@ -96,7 +96,7 @@ impl TxnCatalog {
         Ok(())
     }
 
-    /// Reads all descriptors, and the schemas, at the read timestamp that the transaction has on return.
+    /// Reads all descriptors and schemas at one timestamp: the read timestamp on return.
     pub(super) async fn peek_descriptors(
         &mut self,
         txn: &mut Txn,

@@ -68,7 +68,7 @@ impl Searches {
 }
 
 impl TxnCatalog {
-    /// Loads all descriptors, for a change that looks for the dependents of an object that it changes.
+    /// Loads all descriptors to search for a changed object's dependents.
     pub(crate) async fn search_dependents(&mut self, txn: &mut Txn) -> SqlResult<()> {
         if self.searches.seen.is_none() && self.loaded == Loaded::Browsed {
             // An earlier query may have browsed an older snapshot.

@@ -1,4 +1,4 @@
-//! What LOCK TABLE needs of the catalog (`work::table_locks`).
+//! Catalog support for LOCK TABLE (`work::table_locks`).
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::catalog::level::Level;
 use crate::catalog::{codec, keys};
 
 impl TxnCatalog {
-    /// A transaction to read the catalog in without binding this one to it, unless only this one knows what is there.
+    /// Starts a separate transaction for catalog reads, unless this one has uncommitted changes.
     fn beside(&self) -> Option<Txn> {
         let mut txn =
             (!self.is_changing()).then(|| self.leases.db().begin(TxnOptions::default()))?;
@@ -20,7 +20,7 @@ impl TxnCatalog {
         Some(txn)
     }
 
-    /// What has a name for now.
+    /// Resolves a name in the current catalog.
     pub(crate) async fn glance_at_name(
         &self,
         txn: &mut Txn,
@@ -30,7 +30,7 @@ impl TxnCatalog {
         find_name(self.beside().as_mut().unwrap_or(txn), self.database, schema, name).await
     }
 
-    /// What a table is for now. Neither is its gate waited for, nor a lease taken that its owner would wait for.
+    /// Reads the current descriptor without waiting at the gate or acquiring a lease.
     pub(crate) async fn glance_at(
         &self,
         txn: &mut Txn,
@@ -41,7 +41,7 @@ impl TxnCatalog {
         bytes.map(|bytes| codec::decode_table(&bytes).map(Arc::new)).transpose()
     }
 
-    /// Gives back the lease on a table, if there is one. What was written by its descriptor needs that to be the same at the commit (C1).
+    /// Releases any lease on a table. If writes used it, the commit checks the descriptor (C1).
     pub(crate) fn do_without_lease(&mut self, txn: &mut Txn, id: TableId) {
         if self.used.get(&id).is_some_and(|used| used.lease.is_some()) {
             // Up to here the lease vouches for the descriptor, from here on the commit checks it.
@@ -51,8 +51,8 @@ impl TxnCatalog {
         }
     }
 
-    /// Keeps all others away from a table until the transaction ends. Who uses it by a lease is waited for; who has written to it
-    /// without one cannot commit any more ([`TxnCatalog::rely_on`]).
+    /// Locks a table exclusively until the transaction ends. Waits for leased users; unleased
+    /// writers can no longer commit ([`TxnCatalog::rely_on`]).
     pub(crate) async fn keep_others_from(
         &mut self,
         txn: &mut Txn,

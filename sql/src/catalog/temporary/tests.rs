@@ -1,4 +1,4 @@
-//! Sessions that end, and nodes that die with them.
+//! Tests temporary schema cleanup after session ends and node crashes.
 
 use std::mem;
 
@@ -44,7 +44,7 @@ async fn what_is_temporary_goes_with_its_session() {
 async fn the_schema_of_a_dead_node_is_removed_by_others() {
     let world = World::new().await;
     let mut schema = world.temporary().await;
-    // Nobody says any more that it lives, and nobody removes it.
+    // Simulate a crash: stop heartbeats and skip cleanup.
     schema.life = Arc::default();
     let mut late = world.db.begin(TxnOptions::default());
     schema.enter(&mut late).await.unwrap();

@@ -1,4 +1,4 @@
-//! SHOW CLUSTER: who is in the cluster, and what they have.
+//! SHOW CLUSTER: nodes with their replica and lease counts.
 
 use sql_exec::sink::ResultSink;
 use sql_parse::ShowCluster;

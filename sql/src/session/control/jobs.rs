@@ -1,4 +1,4 @@
-//! SHOW JOBS: what changes of the schema are doing to rows, and have done.
+//! SHOW JOBS: active and finished schema change jobs.
 
 use sql_exec::sink::ResultSink;
 use sql_parse::ShowJobs;

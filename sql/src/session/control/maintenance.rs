@@ -9,7 +9,7 @@ use crate::session::Session;
 
 impl Run for Vacuum {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        // Nothing is ever written over: there is nothing to clean, and no statistics yet.
+        // There is nothing to vacuum, and there are no statistics yet.
         session.forbid_transaction("VACUUM")?;
         session.check_tables(&self.tables).await?;
         Ok("VACUUM".into())
@@ -25,7 +25,7 @@ impl Run for Analyze {
 
 impl Run for Reindex {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        // An index has what its table has.
+        // Indexes always match their table, so nothing is rebuilt.
         match &self.name {
             Some(name) if self.index => {
                 let found = session.work()?.index_or_primary(name, true).await;
@@ -65,7 +65,7 @@ impl Run for Cluster {
 impl Run for Checkpoint {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
         as_current_role(session).await?.check_superuser("do CHECKPOINT")?;
-        // What was committed is durable already.
+        // Commits are already durable.
         Ok("CHECKPOINT".into())
     }
 }

@@ -1,5 +1,5 @@
-//! Statements that only concern the session: transaction control, settings, prepared statements. Each is an `impl Run`, in
-//! the file of its family; which there are, [`sql_parse::controls`] lists: one that nobody runs does not compile.
+//! Session control statements: transactions, settings and prepared statements. Each statement in
+//! [`sql_parse::controls`] must implement `Run`, or the crate does not compile.
 
 mod cluster;
 mod jobs;
@@ -22,25 +22,25 @@ use sql_values::types::{Datum, SqlType};
 use super::Session;
 use crate::work::transaction::{OpenTxn, State};
 
-/// What a client is told of a statement that is done.
+/// A command tag.
 pub(super) type Tag = Cow<'static, str>;
 
 /// A statement that only concerns the session.
 trait Run {
-    /// Runs it.
+    /// Runs the statement.
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag>;
 
-    /// It ends a block that has failed, or goes back in it (T2 of `work::transaction`).
+    /// Returns whether the statement ends or rewinds a failed block (T2 of `work::transaction`).
     fn ends_failed_block(&self) -> bool {
         false
     }
 
-    /// A transaction that only ran this may begin anew.
+    /// Returns whether a transaction that ran only this statement can restart.
     fn leaves_no_trace(&self) -> bool {
         false
     }
 
-    /// The columns of its rows, if it gives such.
+    /// Returns the result columns, if any.
     fn columns(&self) -> Option<Vec<OutputColumn>> {
         None
     }
@@ -49,7 +49,7 @@ trait Run {
 macro_rules! dispatch {
     ($($statement:ident: $($word:literal)|+;)*) => {
         impl Session {
-            /// Statements that only concern the session.
+            /// Runs a control statement.
             pub(super) async fn control(
                 &mut self,
                 control: &Control,
@@ -93,12 +93,12 @@ impl Session {
         }
     }
 
-    /// 25P01 outside of a block; a text of several statements is one.
+    /// Fails with 25P01 outside a block or multi-statement query.
     pub(in crate::session) fn require_transaction(&self, what: &str) -> SqlResult<()> {
         if self.in_block() || self.in_text { Ok(()) } else { Err(only_in_blocks(what)) }
     }
 
-    /// 25001 within a block, a text of several statements, or a batch of the extended protocol that has begun.
+    /// Fails with 25001 in a block, a multi-statement query or a started pipeline.
     pub(in crate::session) fn forbid_transaction(&self, what: &str) -> SqlResult<()> {
         let is_begun = matches!(&self.state, State::Open(open) if open.statements > 0);
         let text = if self.in_block() || self.in_text {
@@ -111,7 +111,7 @@ impl Session {
         Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text))
     }
 
-    /// Tells a notice, if the client wants to hear it (`client_min_messages`).
+    /// Sends a notice if `client_min_messages` allows it.
     pub(in crate::session) fn notify(
         &self,
         notice: SqlError,
@@ -129,13 +129,13 @@ fn only_in_blocks(what: &str) -> SqlError {
     SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, text)
 }
 
-/// The columns of an answer, by names and types.
+/// Builds result columns from names and types.
 fn output(columns: &[(&str, SqlType)]) -> Vec<OutputColumn> {
     let column = |(name, ty): &(&str, SqlType)| OutputColumn::new(*name, *ty);
     columns.iter().map(column).collect()
 }
 
-/// A count as SQL has it.
+/// Converts a count to `bigint`.
 fn number(number: u64) -> Datum {
     Datum::Int8(i64::try_from(number).unwrap_or(i64::MAX))
 }

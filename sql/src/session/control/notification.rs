@@ -1,4 +1,4 @@
-//! LISTEN, UNLISTEN, NOTIFY: they count when their transaction commits.
+//! LISTEN, UNLISTEN and NOTIFY, which take effect at commit.
 
 use sql_exec::sink::ResultSink;
 use sql_parse::{Listen, Notify, Unlisten};

@@ -1,4 +1,4 @@
-//! SHOW RANGES: how a table, an index or the database is divided, and who serves what of it.
+//! SHOW RANGES: the ranges and leaseholders of a table, index or database.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +44,7 @@ impl Run for ShowRanges {
         all.iter().chain(zone.table.as_deref()).for_each(|table| tables.add(table));
         sink.columns(&output(&COLUMNS))?;
         for range in ranges {
-            // Of a boundary in another table nothing is said.
+            // Show boundaries outside the span as NULL.
             let text = |key: &[u8]| {
                 let is_within = zone.span.start[..] < *key && *key < zone.span.end[..];
                 if is_within { Datum::text(tables.boundary(key)) } else { Datum::Null }
@@ -67,13 +67,13 @@ impl Run for ShowRanges {
     }
 }
 
-/// Nodes, written as an array is.
+/// Formats node IDs as an array.
 fn list(nodes: &[u64]) -> Datum {
     let nodes: Vec<String> = nodes.iter().map(u64::to_string).collect();
     Datum::text(format!("{{{}}}", nodes.join(",")))
 }
 
-/// Tables by what their keys begin with.
+/// Tables by key prefix.
 #[derive(Default)]
 struct Tables<'t>(BTreeMap<Vec<u8>, &'t TableDescriptor>);
 
@@ -82,8 +82,7 @@ impl<'t> Tables<'t> {
         self.0.insert(row::table_prefix(table.place()), table);
     }
 
-    /// A boundary as the table, the index and the key columns that it has: `t`, `t_pkey (10, x)`, `t (end)`. It need not be the
-    /// key of a row.
+    /// Formats a boundary as `t`, `t_pkey (10, x)` or `t (end)`. It need not be a row's key.
     fn boundary(&self, key: &[u8]) -> String {
         let named = || {
             let (prefix, table) = self.0.range(..=key.to_vec()).next_back()?;
@@ -96,12 +95,12 @@ impl<'t> Tables<'t> {
                 }
             }
         };
-        // Others are those of a table that was dropped.
+        // Other boundaries belong to dropped tables.
         named().unwrap_or_else(|| key.escape_ascii().to_string())
     }
 }
 
-/// A boundary in the midst of a table.
+/// Formats a boundary inside a table.
 fn within(table: &TableDescriptor, key: &[u8]) -> Option<String> {
     let of_index = table.maintained().find_map(|index| {
         Some((index, key.strip_prefix(&row::index_prefix(table.place(), index.id)[..])?))

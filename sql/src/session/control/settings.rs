@@ -85,7 +85,7 @@ impl Run for Show {
 const OF_ALL: [&str; 3] = ["name", "setting", "description"];
 
 impl Session {
-    /// SET ROLE, SET SESSION AUTHORIZATION: if that is not allowed, everything stays as it is.
+    /// Runs SET ROLE or SET SESSION AUTHORIZATION. A denied request changes nothing.
     pub(super) async fn become_role(
         &mut self,
         key: &str,
@@ -99,7 +99,7 @@ impl Session {
         Ok(())
     }
 
-    /// Settings that are the present transaction's, not the session's. False if it is none of these.
+    /// Sets a transaction characteristic. Returns false for any other setting.
     fn set_of_transaction(&mut self, name: &str, value: Option<&str>) -> SqlResult<bool> {
         if !Settings::is_of_transaction(name) {
             return Ok(false);

@@ -1,4 +1,4 @@
-//! Transactions' beginnings, ends and savepoints.
+//! Transaction control and savepoint statements.
 
 use sql_exec::sink::ResultSink;
 use sql_parse::{
@@ -30,7 +30,7 @@ impl Run for Begin {
 
 impl Run for SetTransaction {
     async fn run(&self, session: &mut Session, _: &mut dyn ResultSink) -> SqlResult<Tag> {
-        // What is set stays when this is committed.
+        // The settings persist if this transaction commits.
         session.ensure_open();
         if let Some(as_of) = &self.as_of {
             session.look_back(as_of).await?;
@@ -81,7 +81,7 @@ impl Run for Commit {
         Ok(session.end_block(true, self.chain, sink).await?.into())
     }
 
-    /// What AND CHAIN begins has run nothing.
+    /// A transaction started by AND CHAIN has run nothing yet.
     fn leaves_no_trace(&self) -> bool {
         true
     }
@@ -96,7 +96,7 @@ impl Run for Rollback {
         Ok(session.end_block(false, self.chain, sink).await?.into())
     }
 
-    /// What AND CHAIN begins has run nothing.
+    /// A transaction started by AND CHAIN has run nothing yet.
     fn leaves_no_trace(&self) -> bool {
         true
     }
@@ -106,7 +106,7 @@ impl Run for Rollback {
     }
 }
 
-/// Transactions that outlive their sessions are off, as PostgreSQL has them unless `max_prepared_transactions` is set.
+/// Prepared transactions are disabled, as in PostgreSQL without `max_prepared_transactions`.
 impl Run for PrepareTransaction {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let uses_temporary = match &session.state {
@@ -273,7 +273,7 @@ impl Session {
                 }
                 savepoint
             }
-            // The transaction is dead (it could not be serialized, say): no savepoint brings it back.
+            // No savepoint can recover an aborted transaction, as after a serialization failure.
             State::Failed(None) => {
                 let text = "the transaction has ended and cannot go back to a savepoint";
                 return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));

@@ -1,4 +1,4 @@
-//! SHOW ZONE CONFIGURATION: what is asked of the ranges of some keys, and what of it the cluster cannot give.
+//! SHOW ZONE CONFIGURATION, including requirements that the cluster cannot satisfy.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ impl Run for ShowZone {
                 let names = work.zone_names().await?;
                 let all = Bytes::new()..Bytes::from_static(&[0xff]);
                 for (span, rule) in work.open.txn.rules(all).await.or_sql()? {
-                    // What was dropped has one until its rows have gone.
+                    // A dropped object keeps its configuration until its rows are deleted.
                     let Some(name) = names.get(&span.start) else { continue };
                     rows.push((name.clone(), rule, None));
                 }
@@ -58,7 +58,7 @@ impl Run for ShowZone {
     }
 }
 
-/// What says this of it.
+/// Formats a configuration as an ALTER statement.
 fn statement(name: &str, rule: &Rule) -> String {
     let said = PARAMETERS.iter().filter_map(|parameter| {
         Some(format!("    {} = {}", parameter.name, (parameter.show)(rule)?))
@@ -67,7 +67,7 @@ fn statement(name: &str, rule: &Rule) -> String {
 }
 
 impl Work<'_> {
-    /// What can have a rule, by its first key.
+    /// Returns the names of all possible zones by start key.
     async fn zone_names(&mut self) -> SqlResult<BTreeMap<Bytes, String>> {
         let mut names = BTreeMap::new();
         let all = self.zone(&RangesOf::All).await?;

@@ -17,12 +17,12 @@ use crate::session::copy_binary::{self, Next};
 /// Longest line.
 const MAX_LINE: usize = 16 << 20;
 
-/// Lines that are inserted together, and their bytes: the last one may go beyond.
+/// Batch limits in lines and bytes. The last line may exceed the byte limit.
 const PORTION_LINES: usize = 1_000;
 const PORTION_BYTES: usize = 1 << 20;
 
 impl CopyIn {
-    /// Counts the buffer, to which so many bytes are added.
+    /// Accounts for `more` bytes in the buffer.
     pub(super) fn count(&mut self, more: usize) -> SqlResult<()> {
         let bytes = self.buffer.len() + more;
         self.held.resize(self.counted, bytes)?;
@@ -30,8 +30,7 @@ impl CopyIn {
         Ok(())
     }
 
-    /// Reads whole lines of the buffer, at the end the rest as a line too, until there are enough to insert: true iff
-    /// they are enough.
+    /// Decodes complete lines, and the remainder if `end`. Returns true when a batch is full.
     pub(super) fn read_lines(&mut self, end: bool) -> SqlResult<bool> {
         let mut start = 0;
         let mut enough = Ok(false);
@@ -66,7 +65,7 @@ impl CopyIn {
         enough
     }
 
-    /// The same of rows in binary form. Their header counts as the line before the first.
+    /// Like `read_lines`, for binary rows. The header counts as the line before the first.
     pub(super) fn read_rows(&mut self, end: bool) -> SqlResult<bool> {
         let mut start = 0;
         let mut enough = Ok(false);
@@ -192,7 +191,7 @@ impl CopyIn {
         Ok(())
     }
 
-    /// A value as the options that force it one way or the other have it.
+    /// Applies FORCE_NOT_NULL and FORCE_NULL.
     fn forced(&self, value: Option<String>, column: usize) -> Option<String> {
         let is = |flags: &[bool]| flags.get(column).copied().unwrap_or_default();
         match value {

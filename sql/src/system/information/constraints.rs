@@ -58,13 +58,14 @@ pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<(
     Ok(())
 }
 
-/// Whose a constraint is: its own names, then its table's.
+/// Returns the qualified names of a constraint and its table.
 fn constraint(ctx: &EvalContext<'_>, table: &TableDescriptor, name: &str) -> Values {
     [named!("constraint", ctx, table.schema, name), named!("table", ctx, table.schema, table.name)]
         .concat()
 }
 
-/// To the standard NOT NULL is a check: the names that PostgreSQL makes up for those, and their conditions.
+/// Returns NOT NULL constraints as checks, as the standard requires, with PostgreSQL's generated
+/// names.
 fn not_null(rows: &Builder<'_>, table: &TableDescriptor) -> Vec<(String, String)> {
     let schema = rows.schemas.get(&table.schema).copied().unwrap_or_default();
     let columns = visible(table).filter(|column| column.not_null);
@@ -101,7 +102,7 @@ fn constraints(rows: &mut Builder<'_>, ctx: &EvalContext<'_>, table: &TableDescr
     }
 }
 
-/// `key_column_usage`: the columns of keys, and those that refer to others.
+/// Fills `key_column_usage` with primary, unique and foreign key columns.
 fn key_columns(
     rows: &mut Builder<'_>,
     ctx: &EvalContext<'_>,
@@ -136,7 +137,7 @@ fn key_columns(
     }
 }
 
-/// `constraint_column_usage`: the columns that constraints are about, of foreign keys those that they refer to.
+/// Fills `constraint_column_usage`. Foreign keys list their referenced columns.
 fn used_columns(
     rows: &mut Builder<'_>,
     ctx: &EvalContext<'_>,

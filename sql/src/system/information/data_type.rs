@@ -1,4 +1,4 @@
-//! How the views describe a type, wherever one stands.
+//! Type description columns shared by several views.
 
 use sql_catalog::function::{EvalContext, ParamType};
 use sql_functions::Sizes;
@@ -7,7 +7,7 @@ use sql_values::types::{DEFAULT_COLLATION, Datum, SqlType, UserType};
 use super::{Values, named};
 use crate::system::text;
 
-/// `data_type`, and the name of the type itself under each of the words that views have for it.
+/// Returns `data_type` and the type's name under each column prefix that the views use.
 pub(super) fn described(ctx: &EvalContext<'_>, ty: SqlType) -> Values {
     let ty = ty.uncollated();
     let made = UserType::of(ty.element().filter(|_| matches!(ty, SqlType::Array(_))).unwrap_or(ty));
@@ -19,7 +19,7 @@ pub(super) fn described(ctx: &EvalContext<'_>, ty: SqlType) -> Values {
     described_as(ctx, &kind, made.map_or("pg_catalog", UserType::schema), &ty.typname())
 }
 
-/// The same of what a function takes or gives.
+/// Describes a parameter or result type.
 pub(super) fn described_param(ctx: &EvalContext<'_>, ty: ParamType) -> Values {
     match ty {
         ParamType::Exact(ty) => described(ctx, ty),

@@ -1,4 +1,4 @@
-//! `information_schema`: the standard's views. A role sees in them what it has something to do with.
+//! The `information_schema` views. A role sees objects that it owns or has privileges on.
 
 mod constraints;
 mod data_type;
@@ -21,7 +21,8 @@ use super::{Builder, all_tables, text};
 /// Columns of a row, by their names.
 type Values = Vec<(&'static str, Datum)>;
 
-/// Rows of a view; none if it is about what is not here, or not noted: foreign tables, or which functions a check calls.
+/// Fills a view. Views of unsupported or untracked things (foreign tables, a check's function
+/// calls) stay empty.
 pub(super) fn rows(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let add = match rows.table.name.as_str() {
         "information_schema_catalog_name" | "character_sets" => database,
@@ -63,7 +64,7 @@ fn yes(value: bool) -> Datum {
     text(if value { "YES" } else { "NO" })
 }
 
-/// A thing's name in full, in the three columns that begin with a word.
+/// Builds the catalog, schema and name columns with a given prefix.
 macro_rules! named {
     ($word:literal, $ctx:expr, $schema:expr, $name:expr) => {
         vec![
@@ -75,7 +76,7 @@ macro_rules! named {
 }
 use named;
 
-/// The role that asks owns a thing, or may do something with it.
+/// Returns whether the current role owns an object or has a privilege on it.
 fn concerns(rows: &Builder<'_>, rights: &Rights, kind: Securable) -> bool {
     rows.known.own.owns(rights) || !rows.known.own.privileges(rights, kind).is_empty()
 }
@@ -103,7 +104,7 @@ fn may_modify(rows: &Builder<'_>, table: &TableDescriptor) -> bool {
     role.owns(&table.rights.own) || held.and(Privileges::SELECT) != Privileges::SELECT
 }
 
-/// The tables and views that the role may know of.
+/// Returns the tables and views visible to the role.
 fn relations(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Arc<TableDescriptor>>> {
     Ok(visible_among(all_tables(ctx)?, rows))
 }
@@ -116,14 +117,14 @@ fn visible_among(
         let is_known = is_virtual_schema(&table.schema)
             || concerns(rows, &table.rights.own, Securable::Table)
             || table.rights.parts.values().any(|part| concerns(rows, part, Securable::Column));
-        // Materialized views are none of the standard's.
+        // The standard has no materialized views.
         is_known
             && !matches!(table.object_kind(), ObjectKind::Sequence | ObjectKind::MaterializedView)
     });
     all
 }
 
-/// The same, as far as a query may want them that names one.
+/// Returns the visible relations that match the query's name filters.
 fn named_relations(
     rows: &Builder<'_>,
     ctx: &EvalContext<'_>,

@@ -1,4 +1,5 @@
-//! Who may do what. Each view `role_…_grants` is its `…_privileges` without what the role has only because everybody has it.
+//! Privilege views. Each `role_…_grants` view is `…_privileges` without those held only through
+//! PUBLIC.
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::rights::{
@@ -38,7 +39,7 @@ pub(super) fn memberships(rows: &mut Builder<'_>, _: &EvalContext<'_>) -> SqlRes
     Ok(())
 }
 
-/// A row for each of these privileges that the role has on a thing, or has given.
+/// Adds a row per privilege granted to or by the current role.
 fn add(rows: &mut Builder<'_>, thing: &Values, owner: u32, grants: &[Grant], shown: Privileges) {
     for grant in grants {
         let is_public = grant.grantee == EVERYBODY;
@@ -65,7 +66,7 @@ fn add_all(rows: &mut Builder<'_>, thing: &Values, rights: &Rights, kind: Secura
     add(rows, thing, rights.owner, &rights.present(kind), kind.all());
 }
 
-/// Of what everybody may use, and nobody says otherwise.
+/// Adds implicit USAGE grants.
 fn add_usage(rows: &mut Builder<'_>, thing: &Values, owner: u32, grantees: &[u32]) {
     let (privileges, options) = (Privileges::USAGE, Privileges::NONE);
     let grant = |grantee: &u32| Grant { grantee: *grantee, grantor: owner, privileges, options };
@@ -84,7 +85,7 @@ pub(super) fn on_tables(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRes
     Ok(())
 }
 
-/// What is said of a column, together with what is said of its table.
+/// Adds column privileges, including those granted on the table.
 pub(super) fn on_columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for table in named_relations(rows, ctx)? {
         for column in visible(&table) {
@@ -140,7 +141,7 @@ pub(super) fn to_use(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult
     Ok(())
 }
 
-/// The same of types of rows.
+/// Adds USAGE privileges on row types.
 pub(super) fn on_types(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let mut all = Vec::new();
     for table in relations(rows, ctx)? {

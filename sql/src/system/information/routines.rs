@@ -11,16 +11,16 @@ use super::{Values, concerns, named, yes};
 use crate::system::objects::schema_of_built_in;
 use crate::system::{Builder, routines, text};
 
-/// One that is built in, or that a user wrote.
+/// A built-in or user-defined routine.
 pub(super) struct Routine {
     pub(super) schema: String,
     name: String,
     oid: u32,
-    /// None of aggregates and window functions, which the standard has no word for.
+    /// `None` for aggregates and window functions, which the standard does not classify.
     kind: Option<&'static str>,
     pub(super) parameters: Vec<Parameter>,
     result: ParamType,
-    /// With its text.
+    /// A user-defined routine's language and body.
     written: Option<(Language, String)>,
     volatility: Volatility,
     strict: bool,
@@ -33,19 +33,19 @@ impl Routine {
         sql_functions::specific_name(&self.name, self.oid)
     }
 
-    /// Both of its names.
+    /// Returns the specific name and routine name columns.
     pub(super) fn named(&self, ctx: &EvalContext<'_>) -> Values {
         let specific = named!("specific", ctx, self.schema, self.specific_name());
         [specific, named!("routine", ctx, self.schema, self.name)].concat()
     }
 
-    /// None of a procedure.
+    /// Returns the result type, or `None` for a procedure.
     pub(super) fn result(&self) -> Option<ParamType> {
         (self.kind != Some("PROCEDURE")).then_some(self.result)
     }
 }
 
-/// All that the role may know of.
+/// Returns the routines visible to the role.
 pub(super) fn all(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Routine>> {
     let mut all = Vec::new();
     for function in ctx.functions.all_functions() {
@@ -94,7 +94,7 @@ pub(super) fn all(rows: &Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<Vec<Ro
 pub(super) fn routines(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for routine in all(rows, ctx)? {
         let mut values = routine.named(ctx);
-        // Those are of a type that it would belong to.
+        // These columns would name the type that a method belongs to.
         values.extend(["udt_catalog", "udt_schema", "udt_name"].map(|name| (name, Datum::Null)));
         if let Some(result) = routine.result() {
             values.extend(described_param(ctx, result));

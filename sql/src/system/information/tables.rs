@@ -96,7 +96,7 @@ pub(super) fn columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResul
     Ok(())
 }
 
-/// Which columns others are generated from.
+/// Adds the dependencies of generated columns.
 pub(super) fn computed_columns(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for table in named_relations(rows, ctx)? {
         for computed in visible(&table) {
@@ -166,7 +166,7 @@ pub(super) fn triggers(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResu
     relations(rows, ctx)?.iter().try_for_each(|table| triggers_of(rows, ctx, table))
 }
 
-/// What says which trigger a row is about.
+/// Returns the columns that identify a trigger.
 fn trigger_named(
     ctx: &EvalContext<'_>,
     table: &TableDescriptor,

@@ -1,4 +1,4 @@
-//! The types that users made, the places that have a type, and collations.
+//! Views of user-defined types, type usage and collations.
 
 use sql_catalog::function::{EvalContext, ParamType};
 use sql_values::error::SqlResult;
@@ -40,7 +40,7 @@ pub(super) fn domain_checks(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> Sq
     Ok(())
 }
 
-/// Types of rows, or their attributes.
+/// Adds composite types or their attributes.
 pub(super) fn composites(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     for ty in all_types(ctx)? {
         let UserType::Composite(composite) = ty else { continue };
@@ -72,7 +72,7 @@ pub(super) fn composites(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlRe
     Ok(())
 }
 
-/// Every place that has a type; in `element_types`, what those have that are arrays.
+/// Adds every use of a type or, for `element_types`, the element types of arrays.
 pub(super) fn places(rows: &mut Builder<'_>, ctx: &EvalContext<'_>) -> SqlResult<()> {
     let tables = relations(rows, ctx)?;
     let functions = routines::all(rows, ctx)?;

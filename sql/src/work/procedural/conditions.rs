@@ -1,6 +1,6 @@
 //! The names that PL/pgSQL has for SQLSTATEs.
 
-/// By name.
+/// Condition names and SQLSTATEs, sorted by name.
 #[rustfmt::skip]
 const CONDITIONS: &[(&str, &str)] = &[
     ("active_sql_transaction", "25001"),
@@ -260,7 +260,7 @@ pub(super) fn state_of(condition: &str) -> Option<String> {
     Some(CONDITIONS[at].1.to_owned())
 }
 
-/// What a handler catches: the condition, its class, or everything but a cancel and a failed ASSERT.
+/// Matches a SQLSTATE by condition or class. OTHERS excludes cancellation and failed ASSERTs.
 pub(super) fn catches(condition: &str, state: &str) -> bool {
     if condition == "others" {
         return !["57014", "P0004"].contains(&state);

@@ -8,7 +8,7 @@ use super::values::Variable;
 use super::{Flow, Machine};
 use crate::work::engine::Shape;
 
-/// What a loop does after its steps have ended so: go on, or end as a whole.
+/// Whether a loop continues after an iteration.
 pub(super) enum Turn {
     Again,
     Over(Flow),
@@ -25,7 +25,7 @@ pub(super) fn turn(flow: Flow, label: Option<&str>) -> Turn {
 }
 
 impl Machine<'_, '_> {
-    /// A condition; NULL is no.
+    /// Evaluates a condition, treating NULL as false.
     pub(super) async fn holds(&mut self, condition: &str) -> SqlResult<bool> {
         Ok(self.value(condition, Some(SqlType::Bool)).await?.0 == Datum::Bool(true))
     }
@@ -43,7 +43,7 @@ impl Machine<'_, '_> {
         branches: &[(Vec<String>, Vec<Step>)],
         otherwise: Option<&[Step]>,
     ) -> SqlResult<Flow> {
-        /// What the value is called in the comparisons.
+        /// The internal variable that holds the CASE operand.
         const VALUE: &str = "__Case__Variable__";
         let before = self.variables.len();
         if let Some(value) = value {
@@ -88,7 +88,7 @@ impl Machine<'_, '_> {
         Ok(Flow::Next)
     }
 
-    /// A number that a loop counts with.
+    /// Evaluates a loop bound or step.
     async fn bound(&mut self, text: &str, what: &str) -> SqlResult<i64> {
         match self.value(text, Some(SqlType::Int4)).await?.0 {
             Datum::Int4(number) => Ok(number.into()),

@@ -1,11 +1,12 @@
-//! Functions in PL/pgSQL, step by step.
+//! The PL/pgSQL interpreter.
 //!
-//! - M1. A variable is a parameter of every statement of its function, by its name (W2 of `sql_planner::bind::written`). So each statement
-//!   is planned as others are, and its plan is kept as long as the variables have the same types.
-//! - M2. A handler's block is a savepoint: what it has written is gone when the handler begins.
-//! - M3. Whatever asks for another attempt of the transaction is no handler's affair.
-//! - M4. WHEN OTHERS does not catch the refusal of a feature that Meridian lacks: the function
-//!   would report success without having done what it does on PostgreSQL.
+//! - M1. Variables are named parameters of every statement in the function
+//!   (W2 of `sql_planner::bind::written`). Statements are planned normally, and plans are reused
+//!   while the variable types match.
+//! - M2. A block with handlers takes a savepoint, and its writes roll back before a handler runs.
+//! - M3. Handlers cannot catch transaction retry errors.
+//! - M4. WHEN OTHERS does not catch unsupported-feature errors, or the function would report
+//!   success without having done what it does on PostgreSQL.
 
 mod conditions;
 mod cursors;
@@ -40,10 +41,10 @@ use values::Variable;
 /// How a list of statements has ended.
 enum Flow {
     Next,
-    /// The loop with this label, or the nearest one.
+    /// EXIT from the labelled or innermost loop.
     Exit(Option<String>),
     Continue(Option<String>),
-    /// With the value that RETURN gives.
+    /// RETURN, with its value.
     Return(Option<Datum>),
 }
 
@@ -61,23 +62,23 @@ pub(super) struct Machine<'m, 'w> {
     names: Arc<Arguments>,
     /// Statements that have been parsed, by their texts.
     parsed: BTreeMap<String, Arc<Parsed>>,
-    /// What RETURN NEXT and RETURN QUERY have given.
+    /// Rows from RETURN NEXT and RETURN QUERY.
     rows: Vec<Datum>,
-    /// The types of the columns of a row of its result; none if it gives values.
+    /// Result column types, or `None` for a scalar result.
     columns: Option<Vec<SqlType>>,
     result: SqlType,
-    /// Why RETURN may have no value, if so.
+    /// The reason that RETURN must not have a value, if any.
     returns_nothing: Option<&'static str>,
-    /// Rows that the last statement was about.
+    /// The last statement's row count.
     count: u64,
-    /// The error that a handler is about.
+    /// The error being handled.
     caught: Option<SqlError>,
 }
 
-/// The variable that says whether the last statement was about any row.
+/// The variable that records whether the last statement processed a row.
 const FOUND: &str = "found";
 
-/// What a step is called in an error's context.
+/// Returns a statement's name for error contexts.
 fn name_of(action: &Action) -> &'static str {
     match action {
         Action::Block(_) => "statement block",
@@ -112,7 +113,7 @@ fn name_of(action: &Action) -> &'static str {
 }
 
 impl Work<'_> {
-    /// The values that a call of such a function gives.
+    /// Runs a PL/pgSQL function and returns its results.
     pub(super) async fn run_procedural(
         &mut self,
         routine: &RoutineDescriptor,
@@ -156,7 +157,7 @@ impl Work<'_> {
             machine.returns_nothing = Some("with OUT parameters");
         }
         let values = machine.run(&block, routine).await?;
-        // Whoever calls takes rows for what they consist of, or for what they are.
+        // Unwrap a record if the caller expects a single scalar column.
         let is_wanted_whole = matches!(call.result.as_slice(), [ty] if !is_row(*ty));
         let value = |value: Datum| match value {
             Datum::Record(fields) if is_wanted_whole => {
@@ -322,7 +323,7 @@ impl<'m, 'w> Machine<'m, 'w> {
         Ok(Flow::Next)
     }
 
-    /// A block: its variables end with it.
+    /// Runs a block in its own variable scope.
     async fn block(&mut self, block: &Block) -> SqlResult<Flow> {
         let before = self.variables.len();
         self.label = block.label.clone().unwrap_or_default();
@@ -343,9 +344,9 @@ impl<'m, 'w> Machine<'m, 'w> {
         }
     }
 
-    /// A block with handlers (M2).
+    /// Runs a block with handlers under a savepoint (M2).
     async fn guarded(&mut self, block: &Block) -> SqlResult<Flow> {
-        /// No client can name it.
+        /// A savepoint name that no client can use.
         const NAME: &str = "\0";
         let before = self.variables.len();
         self.work.open.savepoint(NAME, self.work.settings.save())?;

@@ -1,4 +1,4 @@
-//! RAISE and GET DIAGNOSTICS: what is said of errors.
+//! RAISE and GET DIAGNOSTICS.
 
 use sql_parse::procedural::Raise;
 use sql_values::error::{SqlError, SqlResult, SqlState};
@@ -97,7 +97,7 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// A message with its arguments where `%` stands.
+    /// Substitutes arguments for `%` in a message.
     async fn formatted(&mut self, format: &str, args: &[String]) -> SqlResult<String> {
         let (mut message, mut args, mut chars) =
             (String::new(), args.iter(), format.chars().peekable());
@@ -120,7 +120,7 @@ impl Machine<'_, '_> {
         Ok(message)
     }
 
-    /// A value as clients see it.
+    /// Evaluates an expression to its text output.
     async fn shown(&mut self, text: &str) -> SqlResult<String> {
         let (value, ty) = self.value(text, None).await?;
         let (value, ty) = match ty.holds_names() {

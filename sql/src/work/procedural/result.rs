@@ -1,4 +1,4 @@
-//! What a function gives.
+//! PL/pgSQL function results.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(super) fn columns_of(call: &WrittenCall, result: SqlType) -> Option<Vec<SqlT
 }
 
 impl Machine<'_, '_> {
-    /// Runs the function's block, and gives what has come of it.
+    /// Runs the function body and returns its results.
     pub(super) async fn run(
         &mut self,
         block: &Block,
@@ -48,7 +48,7 @@ impl Machine<'_, '_> {
         Ok(vec![value])
     }
 
-    /// The values of the variables that are the result.
+    /// Builds the result from the output parameters.
     fn of_outputs(&self, is_procedure: bool) -> Datum {
         if let ([only], false) = (self.outputs.as_slice(), is_procedure) {
             return self.variables[*only].value.clone();
@@ -59,7 +59,7 @@ impl Machine<'_, '_> {
         Datum::Record(Arc::new(Record::named(values, Some(names))))
     }
 
-    /// An expression as a value of the function's.
+    /// Evaluates an expression as the function's result type.
     pub(super) async fn returned(&mut self, text: &str) -> SqlResult<Datum> {
         let is_trigger = self.result == SqlType::Trigger;
         let Some(columns) = self.columns.clone() else {

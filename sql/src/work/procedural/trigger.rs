@@ -1,4 +1,4 @@
-//! Functions of triggers: what they are told, and what they give.
+//! Variables and results of PL/pgSQL trigger functions.
 
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::trigger::{Event, Timing};
@@ -27,7 +27,7 @@ fn arguments(firing: &Firing<'_>) -> SqlResult<Datum> {
 /// NEW or OLD: the visible columns of a row.
 fn record(firing: &Firing<'_>, ty: &CompositeType, row: Option<&[Datum]>, is_new: bool) -> Datum {
     let Some(row) = row else { return Datum::Null };
-    // What is computed is so when all triggers before it have been called.
+    // Generated columns are computed after all BEFORE triggers.
     let is_early = is_new && firing.trigger.timing == Timing::Before;
     let visible = firing.table.columns.iter().zip(row).filter(|(column, _)| !column.hidden);
     let values = visible.map(|(column, value)| match is_early && column.generated.is_some() {
@@ -80,7 +80,7 @@ fn variables(firing: &Firing<'_>, row: &'static CompositeType) -> SqlResult<Vec<
 }
 
 impl Work<'_> {
-    /// What a function gives that a trigger calls: a row, or NULL.
+    /// Runs a trigger function, which returns a row or NULL.
     pub(in crate::work) async fn run_for_trigger(
         &mut self,
         routine: &RoutineDescriptor,

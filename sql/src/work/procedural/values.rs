@@ -1,4 +1,4 @@
-//! Variables, and what SQL makes of them.
+//! PL/pgSQL variables, assignment and expression evaluation.
 
 use std::sync::Arc;
 
@@ -18,10 +18,10 @@ pub(super) struct Variable {
     pub(super) value: Datum,
     is_constant: bool,
     not_null: bool,
-    /// It takes any row, and has that one's type then.
+    /// A RECORD variable, which adopts the type of each assigned row.
     is_record: bool,
     pub(super) cursor: Option<BoundCursor>,
-    /// Its elements are rows that can be read as those of a table.
+    /// A transition table, stored as an array of rows.
     pub(super) is_table: bool,
     /// The label of the declaring block or loop.
     label: String,
@@ -87,7 +87,7 @@ pub(super) fn as_row(value: Datum, ty: SqlType) -> SqlResult<(Datum, SqlType)> {
 
 impl Machine<'_, '_> {
     pub(super) fn declare(&mut self, variable: Variable) -> SqlResult<()> {
-        /// More would be more than a statement has parameters.
+        /// Variables must fit in a statement's parameters.
         const MAX: usize = 10_000;
         if self.variables.len() >= MAX {
             let text = format!("a function may have {MAX} variables at most");
@@ -98,14 +98,14 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// Those that a function begins with.
+    /// Declares a function's initial variables.
     pub(super) fn declare_all(&mut self, variables: Vec<Variable>) {
         let labelled = |variable| Variable { label: self.label.clone(), ..variable };
         self.variables.extend(variables.into_iter().map(labelled));
         self.rename();
     }
 
-    /// Those that were declared since are gone.
+    /// Drops all but the first `before` variables.
     pub(super) fn forget(&mut self, before: usize) {
         if self.variables.len() > before {
             self.variables.truncate(before);
@@ -189,7 +189,7 @@ impl Machine<'_, '_> {
         self.declare(variable)
     }
 
-    /// A type by its name, or that of a table's rows.
+    /// Resolves a type name or table row type.
     pub(super) async fn type_of(&mut self, text: &str) -> SqlResult<SqlType> {
         // The cast must not be evaluated: a domain may forbid NULL.
         let text = format!("NULL::{text} LIMIT 0");
@@ -327,7 +327,7 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// The value of an expression that is only a variable, or a field of one: nobody has to be asked for it.
+    /// Evaluates a bare variable or field reference without running a query.
     fn known(&self, text: &str) -> Option<(Datum, SqlType)> {
         let is_plain = |part: &str| {
             part.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
@@ -352,7 +352,7 @@ impl Machine<'_, '_> {
         Some((value, row.fields[at].ty))
     }
 
-    /// The value of an expression, as one of a type if that is said.
+    /// Evaluates an expression, cast to `ty` if given.
     pub(super) async fn value(
         &mut self,
         text: &str,
@@ -388,7 +388,7 @@ impl Machine<'_, '_> {
         })
     }
 
-    /// The last statement was about so many rows.
+    /// Sets ROW_COUNT and FOUND.
     pub(super) fn note(&mut self, count: u64) -> SqlResult<()> {
         self.count = count;
         self.set_found(count > 0)
@@ -405,7 +405,7 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// A row into variables; NULL into each if there is none.
+    /// Assigns a row to the targets, or NULLs if there is none.
     pub(super) async fn put(
         &mut self,
         targets: &[String],
@@ -456,7 +456,7 @@ pub(super) fn constant_refused(name: &str) -> SqlError {
     SqlError::new(SqlState("22005"), format!("variable \"{name}\" is declared CONSTANT"))
 }
 
-/// A name as SQL has it.
+/// Formats a qualified name.
 fn joined(parts: &[String]) -> String {
     let quoted = parts.iter().map(|part| sql_values::identifier::quoted_identifier(part));
     quoted.collect::<Vec<_>>().join(".")

@@ -1,4 +1,4 @@
-//! Arrays of up to six dimensions, and the vectors of the catalog, which count from 0.
+//! Arrays of up to six dimensions, and the catalog's zero-based vector types.
 
 mod access;
 mod layout;
@@ -15,10 +15,10 @@ pub use access::Bounds;
 pub use layout::{ARRAY_DIMENSIONS_MAX, Array, Dimension, too_many_dimensions};
 pub(super) use text::write_quoted;
 
-/// Elements that an array has at most: what PostgreSQL's size bound of arrays comes to.
+/// Maximum number of elements, as in PostgreSQL.
 pub const ARRAY_LEN_MAX: usize = 134_217_727;
 
-/// What arrays have in common. Their oids and names follow from their elements'.
+/// The definition shared by all array types. Oids and names derive from the element type.
 pub(super) static ARRAY: TypeDef = TypeDef {
     category: 'A',
     functions: ARRAY_FUNCTIONS,
@@ -132,7 +132,7 @@ fn receive(ty: SqlType, mut bytes: &[u8], depth: u8) -> SqlResult<Array> {
         dimensions.push(Dimension { len, lower });
     }
     let count = layout::count(&dimensions)?;
-    // Each element has at least its length: a count that cannot be is refused before anything is reserved.
+    // Each element has a four-byte length, so reject an impossible count before allocating.
     if count > bytes.len() / 4 {
         return Err(too_short());
     }

@@ -1,7 +1,8 @@
-//! `bit` and `bit varying`: strings of bits, `101`.
+//! The `bit` and `bit varying` types.
 //!
-//! A value is packed as groups of eight bytes, the last one filled up with zeros; behind each is how many bits of it count, or
-//! [`MORE`] if another follows. So the order of the bytes is PostgreSQL's: bit by bit, and of two that begin alike the shorter first.
+//! A value is packed in groups of eight bytes, the last padded with zeros. Each group is followed
+//! by its number of valid bits, or [`MORE`] if another group follows. Byte order then matches
+//! PostgreSQL's order: bit by bit, with a prefix sorting first.
 
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use super::wire::{invalid, too_short};
 use super::{Datum, SqlType, TextFormat, TypeId};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Bits of the longest type that may be declared.
+/// Maximum declared length in bits.
 pub const BITS_MAX: u32 = 83_886_080;
 
 const GROUP: usize = 8;
@@ -103,7 +104,7 @@ pub(super) static VARBIT: TypeDef = TypeDef {
     ..TypeDef::base(SqlType::Varbit(None), 1562, "varbit", Form::Packed, CODEC)
 };
 
-/// What modifiers that are a length have in common.
+/// The shared part of the length modifiers.
 const LENGTH: Modifier = Modifier {
     typmod: |ty| length(ty).map_or(-1, |length| length as i32),
     with_typmod: |_| SqlType::Unknown,
@@ -163,22 +164,22 @@ fn length_of(typmod: i32) -> Option<u32> {
     u32::try_from(typmod).ok().filter(|length| *length > 0)
 }
 
-/// A string of bits, as it is computed with.
+/// An unpacked bit string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bits {
-    /// The first bit is the greatest of the first byte. What is left of the last one is zero.
+    /// The bits, most significant first. Unused bits of the last byte are zero.
     pub bytes: Vec<u8>,
     /// How many bits there are.
     pub len: usize,
 }
 
 impl Bits {
-    /// So many zeros.
+    /// Creates a string of `len` zero bits.
     pub fn zeros(len: usize) -> Bits {
         Bits { bytes: vec![0; len.div_ceil(8)], len }
     }
 
-    /// Reads zeros and ones, or hexadecimal digits behind an `x`.
+    /// Parses binary digits, or hexadecimal digits after an `x`.
     pub fn parse(text: &str) -> SqlResult<Bits> {
         let (digits, base) = match text.as_bytes().first() {
             Some(b'b' | b'B') => (&text[1..], 1),
@@ -200,7 +201,7 @@ impl Bits {
         Ok(bits)
     }
 
-    /// That of a value; none if it is no string of bits.
+    /// Unpacks a datum, or returns `None` if it is not a bit string.
     pub fn of(value: &Datum) -> Option<Bits> {
         match value {
             Datum::Packed(TypeId::Bit | TypeId::Varbit, packed) => Some(Bits::unpack(packed)),
@@ -208,18 +209,18 @@ impl Bits {
         }
     }
 
-    /// As a value of a type.
+    /// Packs the bits into a datum of type `ty`.
     pub fn datum(&self, ty: SqlType) -> Datum {
         let id = if matches!(ty, SqlType::Varbit(_)) { TypeId::Varbit } else { TypeId::Bit };
         Datum::Packed(id, self.pack())
     }
 
-    /// A bit.
+    /// Returns the bit at `at`.
     pub fn get(&self, at: usize) -> bool {
         self.bytes.get(at / 8).is_some_and(|byte| byte >> (7 - at % 8) & 1 == 1)
     }
 
-    /// Sets a bit that is there.
+    /// Sets the bit at `at`, which must be in bounds.
     pub fn set(&mut self, at: usize, bit: bool) {
         let mask = 0x80 >> (at % 8);
         match bit {
@@ -228,7 +229,7 @@ impl Bits {
         }
     }
 
-    /// So many bits from one on; what it does not have is not there.
+    /// Returns bits `from..to`, clamped to the length.
     pub fn part(&self, from: usize, to: usize) -> Bits {
         let to = to.min(self.len);
         let mut part = Bits::zeros(to.saturating_sub(from));
@@ -238,7 +239,7 @@ impl Bits {
         part
     }
 
-    /// Two strings, one after the other.
+    /// Concatenates two bit strings.
     pub fn with(&self, other: &Bits) -> Bits {
         let mut all = Bits::zeros(self.len + other.len);
         all.bytes[..self.bytes.len()].copy_from_slice(&self.bytes);
@@ -248,14 +249,14 @@ impl Bits {
         all
     }
 
-    /// Cut at the end, or filled up with zeros there.
+    /// Truncates or zero-pads on the right.
     pub fn resize(&mut self, len: usize) {
         self.bytes.resize(len.div_ceil(8), 0);
         self.len = len;
         self.clear_rest();
     }
 
-    /// Makes zeros of what is left of the last byte.
+    /// Clears the unused bits of the last byte.
     pub fn clear_rest(&mut self) {
         if let (Some(last), rest @ 1..) = (self.bytes.last_mut(), self.len % 8) {
             *last &= 0xff << (8 - rest);

@@ -1,5 +1,5 @@
-//! Texts that the catalog has types of their own for: `pg_node_tree`, an expression, which is SQL here; `aclitem`, what a role has
-//! from another, `ann=r*w/bob`.
+//! Catalog types stored as text: `pg_node_tree` (an expression, as SQL) and `aclitem` (a grant,
+//! such as `ann=r*w/bob`).
 
 use super::definition::{Codec, Collation, Form, TypeDef};
 use super::text::invalid_syntax;
@@ -40,16 +40,16 @@ fn checked(text: &str) -> SqlResult<Datum> {
 /// The parts of an `aclitem`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AclItem {
-    /// Who has it; empty for everybody.
+    /// The role that holds the privileges. Empty for PUBLIC.
     pub grantee: String,
-    /// From whom.
+    /// The role that granted them.
     pub grantor: String,
-    /// Letters of privileges, and whether they may be given on.
+    /// Privilege letters, each with its grant option.
     pub privileges: Vec<(char, bool)>,
 }
 
 impl AclItem {
-    /// None if the text is not one.
+    /// Parses an `aclitem`, or returns `None` if it is invalid.
     pub fn of(text: &str) -> Option<AclItem> {
         let (grantee, rest) = role(text)?;
         let (letters, rest) = rest.strip_prefix('=')?.split_once('/')?;
@@ -66,7 +66,7 @@ impl AclItem {
     }
 }
 
-/// A name, in quotes or not, and what follows it.
+/// Parses an optionally quoted role name and returns it with the remaining text.
 fn role(text: &str) -> Option<(String, &str)> {
     let Some(mut rest) = text.strip_prefix('"') else {
         let (name, rest) = text.split_at(text.find(['=', '/']).unwrap_or(text.len()));

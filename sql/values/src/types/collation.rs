@@ -1,10 +1,10 @@
-//! Collations: orders of texts. A value does not know its own; its type does ([`SqlType::Collated`]).
+//! Collations. A collation belongs to the type ([`SqlType::Collated`]), not to the value.
 //!
-//! - C1. A type with a collation is, for all but the order of its values, the type that it is over. Whoever compares, hashes or makes keys
-//!   by a type so does it by the collation.
-//! - C2. A type without one has the database's, which orders by bytes like "C".
-//! - C3. Functions see values and no types. So the binder, which derives what collation an operation has as PostgreSQL does, tells those
-//!   that depend on it, or has them compare sort keys.
+//! - C1. A collated type behaves like its base type except for ordering. Comparing, hashing and key
+//!   encoding through the type use the collation.
+//! - C2. Other types use the database collation, which is bytewise like "C".
+//! - C3. Functions see values, not types. The binder derives an operation's collation as PostgreSQL
+//!   does, and either passes it to the function or makes the function compare sort keys.
 
 mod icu;
 
@@ -20,10 +20,10 @@ use crate::identifier::quoted_identifier;
 
 /// The oid of the database's collation.
 pub const DEFAULT_COLLATION: u32 = 100;
-/// That of "C".
+/// The oid of the "C" collation.
 pub const C_COLLATION: u32 = 950;
 
-/// Those that order by bytes: oid, name, locale.
+/// Bytewise collations: oid, name, locale.
 const BYTEWISE: [(u32, &str, &str); 5] = [
     (DEFAULT_COLLATION, "default", ""),
     (C_COLLATION, "C", "C"),
@@ -31,38 +31,39 @@ const BYTEWISE: [(u32, &str, &str); 5] = [
     (12_340, "ucs_basic", "C"),
     (12_341, "C.utf8", "C.utf8"),
 ];
-/// The locales that PostgreSQL 15 has ICU's collations of. Their oids follow from their places, and are stored: new ones go to the end.
+/// Locales of PostgreSQL 15's ICU collations. Oids derive from list positions and are persisted, so
+/// only append.
 const LOCALES: &str = include_str!("collation/locales.txt");
 const FIRST_ICU_OID: u32 = 12_342;
 const ICU_SUFFIX: &str = "-x-icu";
 
-/// What is said of a collation.
+/// A collation definition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CollationDef {
-    /// Its oid.
+    /// The oid in `pg_collation`.
     pub oid: u32,
-    /// Its schema.
+    /// The schema name.
     pub schema: String,
-    /// Its name.
+    /// The collation name.
     pub name: String,
-    /// Its locale, as it was written.
+    /// The locale, as declared.
     pub locale: String,
-    /// That is one of ICU's; otherwise it orders by bytes.
+    /// True for an ICU collation, false for a bytewise one.
     pub is_icu: bool,
-    /// Only the same texts are equal.
+    /// True if only identical strings compare equal.
     pub is_deterministic: bool,
 }
 
-/// A collation that can be used.
+/// A collation with its collator loaded.
 pub struct NamedCollation {
-    /// What is said of it.
+    /// The definition.
     pub def: CollationDef,
-    /// None orders by bytes.
+    /// The ICU collator, or `None` for byte order.
     pub order: Option<IcuOrder>,
 }
 
 impl CollationDef {
-    /// Those that every database has.
+    /// Returns the built-in collations.
     pub fn built_in() -> impl Iterator<Item = CollationDef> {
         let def = |oid, name: String, locale: &str, is_icu| CollationDef {
             oid,
@@ -82,18 +83,18 @@ impl CollationDef {
         )
     }
 
-    /// The one of them with a name.
+    /// Looks up a built-in collation by name.
     pub fn named(name: &str) -> Option<CollationDef> {
         let count = if name.ends_with(ICU_SUFFIX) { usize::MAX } else { BYTEWISE.len() };
         CollationDef::built_in().take(count).find(|def| def.name == name)
     }
 
-    /// Its name with its schema, as SQL.
+    /// Returns the quoted, schema-qualified name.
     pub fn qualified(&self) -> String {
         [&self.schema, &self.name].map(|part| quoted_identifier(part)).join(".")
     }
 
-    /// The collation, for as long as the process lives; 22023 if its locale is none.
+    /// Interns the collation for the life of the process. Fails with 22023 for an invalid locale.
     pub fn kept(self) -> SqlResult<&'static NamedCollation> {
         let order =
             self.is_icu.then(|| IcuOrder::new(&self.locale, self.is_deterministic)).transpose()?;
@@ -133,14 +134,14 @@ impl Hash for NamedCollation {
     }
 }
 
-/// How an expression has come by its collation.
+/// How an expression's collation was derived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Derivation {
     /// From a column or a type.
     Implicit(&'static NamedCollation),
-    /// By COLLATE.
+    /// From a COLLATE clause.
     Explicit(&'static NamedCollation),
-    /// It has none, because two of its parts have different ones. That is an error only where one is needed.
+    /// Two operands have different collations. This is an error only if a collation is needed.
     Conflict(&'static NamedCollation, &'static NamedCollation),
 }
 
@@ -153,7 +154,8 @@ impl Derivation {
         }
     }
 
-    /// As a column of a query or a table has it. The database's own is as good as none there.
+    /// Returns the derivation for a column: explicit becomes implicit, and the default collation is
+    /// dropped.
     pub fn of_column(self) -> Option<Derivation> {
         match self.collation() {
             Some(collation) if collation.def.oid == DEFAULT_COLLATION => None,
@@ -161,7 +163,7 @@ impl Derivation {
         }
     }
 
-    /// That of something with two parts; 42P21 if both have been given different ones.
+    /// Combines two operands' derivations. Fails with 42P21 if explicit collations differ.
     pub fn with(self, other: Derivation) -> SqlResult<Derivation> {
         use Derivation::{Conflict, Explicit, Implicit};
         Ok(match (self, other) {
@@ -172,7 +174,7 @@ impl Derivation {
         })
     }
 
-    /// 42P21 for a conflict, where values are sorted or told apart.
+    /// Fails with 42P21 on a conflict. Used where values are sorted or deduplicated.
     pub fn check(self) -> SqlResult<()> {
         match self {
             Derivation::Conflict(a, b) => Err(mismatch("implicit", a, b)
@@ -190,14 +192,14 @@ fn mismatch(how: &str, a: &NamedCollation, b: &NamedCollation) -> SqlError {
     SqlError::new(SqlState::COLLATION_MISMATCH, text)
 }
 
-/// A type of texts, or of arrays of them, with a collation.
+/// A string or string array type with a collation.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CollatedType {
-    /// The same without it.
+    /// The type without the collation.
     pub over: SqlType,
-    /// Which, and why.
+    /// The collation and its derivation.
     pub derivation: Derivation,
-    /// Of arrays: the type of the elements, with the collation.
+    /// For an array, the collated element type.
     pub(super) element: Option<SqlType>,
 }
 
@@ -207,7 +209,7 @@ impl SqlType {
         self.element().unwrap_or(self).def().collation != Collation::None
     }
 
-    /// The same with a collation, if it may have one; or with none of its own.
+    /// Sets or clears the collation. Has no effect on non-collatable types.
     pub fn collated(self, derivation: Option<Derivation>) -> SqlResult<SqlType> {
         let over = self.uncollated();
         let Some(derivation) = derivation.filter(|_| over.is_collatable()) else { return Ok(over) };
@@ -217,7 +219,7 @@ impl SqlType {
         kept(format!("collated {ty:?}"), ty).map(SqlType::Collated)
     }
 
-    /// The same without a collation of its own. A domain keeps its.
+    /// Removes the collation. A domain keeps its declared collation.
     #[inline]
     pub fn uncollated(self) -> SqlType {
         match self {
@@ -226,7 +228,7 @@ impl SqlType {
         }
     }
 
-    /// The same as a column has it.
+    /// Returns the type for a column, with any collation made implicit.
     pub fn of_column(self) -> SqlResult<SqlType> {
         match self {
             SqlType::Collated(ty) => self.collated(ty.derivation.of_column()),
@@ -234,7 +236,7 @@ impl SqlType {
         }
     }
 
-    /// Its collation and why, unless that is the database's (C2).
+    /// Returns the collation's derivation, or `None` for the database default (C2).
     #[inline]
     pub fn derivation(self) -> Option<Derivation> {
         match self {
@@ -245,7 +247,7 @@ impl SqlType {
         }
     }
 
-    /// Its collation, if it has one that is not the database's.
+    /// Returns the collation, or `None` for the database default.
     pub fn collation(self) -> Option<&'static NamedCollation> {
         self.derivation()?.collation()
     }
@@ -260,13 +262,13 @@ impl SqlType {
         }
     }
 
-    /// The order of its texts, unless that is by bytes.
+    /// Returns the ICU collator, or `None` for byte order.
     #[inline]
     pub fn text_order(self) -> Option<&'static IcuOrder> {
         self.collation()?.order.as_ref()
     }
 
-    /// True iff texts are in the same order in both.
+    /// True if both types sort strings the same way.
     pub fn orders_like(self, other: SqlType) -> bool {
         self.text_order().map(IcuOrder::text) == other.text_order().map(IcuOrder::text)
     }

@@ -1,6 +1,6 @@
-//! Order, equality and hashes of values.
+//! Ordering, equality and hashing of values.
 //!
-//! Text is ordered by its bytes, which is collation "C", unless its type has another (`collation`).
+//! Text is ordered bytewise (collation "C") unless its type has another collation.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -10,7 +10,7 @@ use super::json::Json;
 use super::{Datum, Form, Numeric, SqlType, TypeId};
 
 impl SqlType {
-    /// The order of two values of this type; neither is NULL (inside of arrays NULL is greatest).
+    /// Compares two non-NULL values of this type. NULL array elements sort last.
     pub fn compare(self, a: &Datum, b: &Datum) -> Ordering {
         match (self.form(), a, b) {
             (_, Datum::Text(a), Datum::Text(b)) if let Some(order) = self.text_order() => {
@@ -40,12 +40,12 @@ impl SqlType {
         }
     }
 
-    /// What counts of a text of this type when it is compared.
+    /// Strips the trailing spaces that comparisons of this type ignore.
     pub fn unpadded(self, text: &str) -> &str {
         if self.form() == Form::Padded { text.trim_end_matches(' ') } else { text }
     }
 
-    /// Feeds a value to a hasher: values that are equal by [`SqlType::compare`] feed the same.
+    /// Hashes a value consistently with [`SqlType::compare`].
     pub fn hash(self, value: &Datum, state: &mut impl Hasher) {
         match (self.form(), value) {
             (_, Datum::Text(text))
@@ -76,8 +76,8 @@ pub(crate) fn compare_floats(a: f64, b: f64) -> Ordering {
 }
 
 impl Datum {
-    /// The order of two values of one type, or of two numbers of different ones. Text by bytes, also `character`,
-    /// whose blanks only [`SqlType::compare`] knows. NULL is greatest.
+    /// Compares two values of one type, or any two numbers. NULL sorts last. Text compares
+    /// bytewise; only [`SqlType::compare`] ignores `character` padding.
     pub fn compare(&self, other: &Datum) -> Ordering {
         match (self, other) {
             (Datum::Bool(a), Datum::Bool(b)) => a.cmp(b),
@@ -116,7 +116,7 @@ impl Datum {
 
     fn compare_unlike(&self, other: &Datum) -> Ordering {
         match (self, other) {
-            // One of them as rows have it.
+            // One side is an enum value in its stored form.
             (Datum::Enum(a), Datum::Packed(TypeId::Enum, b)) => return a.place().cmp(b),
             (Datum::Packed(TypeId::Enum, a), Datum::Enum(b)) => return (**a).cmp(b.place()),
             _ => {}
@@ -160,7 +160,7 @@ impl Datum {
         }
     }
 
-    /// Keeps the order total when types do not fit.
+    /// Keeps the order total across mismatched types.
     fn rank(&self) -> u8 {
         match self {
             Datum::Bool(_) => 0,

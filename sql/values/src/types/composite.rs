@@ -1,7 +1,8 @@
-//! Composite types: rows whose fields have names and types. Those of tables' rows are some too.
+//! Composite types, including table row types.
 //!
-//! - R1. A value is a [`Record`] that knows the names of its fields. Rows keep the fields alone: whoever has the type has the names.
-//! - R2. Fields are only added at the end. A value of before lacks them, and has NULL there.
+//! - R1. A value is a [`Record`] that carries its field names. Stored rows hold only the field
+//!   values; the names come from the type.
+//! - R2. Fields are only appended. Older values read the new fields as NULL.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -17,27 +18,27 @@ use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType, TextFormat};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// What a composite type consists of.
+/// A composite type definition.
 #[derive(Clone, Debug)]
 pub struct CompositeType {
-    /// How it is known.
+    /// The type's oids and name.
     pub identity: Identity,
-    /// Its fields, in order.
+    /// The fields, in order.
     pub fields: Cow<'static, [Field]>,
-    /// Their names once more, as values have them.
+    /// The field names, shared with values of the type.
     pub names: Option<Names>,
 }
 
 /// A field of a composite type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Its name.
+    /// The field name.
     pub name: Cow<'static, str>,
-    /// Its type.
+    /// The field type.
     pub ty: SqlType,
 }
 
-/// What composite types have in common. Their oids and names are their own.
+/// The definition shared by all composite types, apart from oids and names.
 pub(super) static COMPOSITE: TypeDef = TypeDef {
     category: 'C',
     align: 'd',
@@ -75,16 +76,16 @@ fn of(ty: SqlType) -> SqlResult<&'static CompositeType> {
 }
 
 impl CompositeType {
-    /// The type, for as long as the process lives.
+    /// Interns the type for the life of the process.
     pub fn kept(self) -> SqlResult<&'static CompositeType> {
         let names: Names = self.fields.iter().map(|field| Arc::from(&*field.name)).collect();
         let ty = CompositeType { names: None, ..self };
         kept(format!("composite {ty:?}"), CompositeType { names: Some(names), ..ty })
     }
 
-    /// The type of rows with these columns, which nobody has made: it is told apart from all others by a number that no oid is.
+    /// Returns an anonymous row type for these columns, identified by a synthetic oid.
     pub fn of_columns(columns: &[(String, SqlType)]) -> SqlResult<&'static CompositeType> {
-        /// Oids from here on are given to nothing.
+        /// Real objects never get oids in this range.
         static NEXT: AtomicU32 = AtomicU32::new(0xff00_0000);
         let oid =
             *kept(format!("columns {columns:?}"), NEXT.fetch_add(1, atomic::Ordering::Relaxed))?;
@@ -95,13 +96,13 @@ impl CompositeType {
         CompositeType { identity, fields, names: None }.kept()
     }
 
-    /// A value with these fields; those that are missing at its end are NULL.
+    /// Builds a value. Missing trailing fields are NULL.
     pub fn row(&self, mut values: Vec<Datum>) -> Datum {
         values.resize(self.fields.len(), Datum::Null);
         Datum::Record(Arc::new(Record::named(values, self.names.clone())))
     }
 
-    /// A value as rows have it, or of another version of the type.
+    /// Converts a stored value, or a value of another version of the type, to this version.
     pub(super) fn adopt(&self, values: &Record) -> Datum {
         let values = values.iter().zip(self.fields.iter());
         self.row(values.map(|(value, field)| field.ty.adopt(value.clone())).collect())
@@ -130,7 +131,7 @@ fn malformed(text: &str, detail: &str) -> SqlError {
     .detail(detail)
 }
 
-/// Reads a row: `(1,"a b",)`. Blanks within count, those around do not.
+/// Parses a record such as `(1,"a b",)`. Whitespace is significant only inside the parentheses.
 fn parse(ty: &CompositeType, text: &str, format: &TextFormat) -> SqlResult<Datum> {
     let is_blank = |c: char| c.is_ascii_whitespace() || c == '\x0b';
     let Some(body) = text.trim_start_matches(is_blank).strip_prefix('(') else {
@@ -152,7 +153,7 @@ fn parse(ty: &CompositeType, text: &str, format: &TextFormat) -> SqlResult<Datum
             match chars.next().ok_or_else(end)? {
                 '\\' => word.push(chars.next().ok_or_else(end)?),
                 '"' if !in_quotes => in_quotes = true,
-                // Twice within quotes it is one.
+                // A doubled quote inside quotes is a literal quote.
                 '"' if chars.next_if_eq(&'"').is_some() => word.push('"'),
                 '"' => in_quotes = false,
                 c => word.push(c),

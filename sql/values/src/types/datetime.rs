@@ -1,7 +1,8 @@
-//! Dates, times and intervals: PostgreSQL's ranges, input, output and arithmetic.
+//! Dates, times and intervals, with PostgreSQL's ranges, input, output and arithmetic.
 //!
-//! Everything counts from 2000-01-01 in the proleptic Gregorian calendar: days in an `i32`, microseconds in an `i64`,
-//! whose extremes are the infinities. Time zones come from the bundled tz database, never from the machine.
+//! Values count from 2000-01-01 in the proleptic Gregorian calendar: days in an `i32` or
+//! microseconds in an `i64`. The extreme values represent the infinities. Time zones come from the
+//! bundled tz database, never from the host.
 
 mod abbreviation;
 mod arithmetic;
@@ -47,11 +48,11 @@ pub const HOUR: i64 = 60 * MINUTE;
 /// Microseconds in a day.
 pub const DAY: i64 = 24 * HOUR;
 
-/// 4713-11-24 BC, the first day.
+/// 4714-11-24 BC, the first valid date.
 pub const DATE_MIN: i32 = -2_451_545;
 /// The day after 5874897-12-31, the last one.
 pub const DATE_END: i32 = 2_145_031_949;
-/// The first timestamp, 4713-11-24 BC.
+/// 4714-11-24 BC, the first valid timestamp.
 pub const TIMESTAMP_MIN: i64 = -211_813_488_000_000_000;
 /// The first instant after the last timestamp: the year 294277.
 pub const TIMESTAMP_END: i64 = 9_223_371_331_200_000_000;
@@ -69,8 +70,8 @@ pub fn is_infinite(timestamp: i64) -> bool {
     timestamp == i64::MIN || timestamp == i64::MAX
 }
 
-/// Microseconds rounded to so many digits of a second, away from zero at the half. Of times and timestamps, which are
-/// far enough from the extremes.
+/// Rounds to `digits` fractional digits, with ties away from zero. Finite times and timestamps
+/// cannot overflow.
 pub fn round_micros(micros: i64, digits: u8) -> i64 {
     let size = 10_i64.pow(u32::from(MAX_TIME_DIGITS - digits.min(MAX_TIME_DIGITS)));
     let half = if micros >= 0 { size / 2 } else { -(size / 2) };
@@ -104,7 +105,7 @@ pub fn interval_out_of_range() -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")
 }
 
-/// What intervals are compared by: 30 days make a month, 24 hours a day.
+/// Returns an interval's comparison key, assuming 30-day months and 24-hour days.
 pub(crate) fn interval_span(months: i32, days: i32, micros: i64) -> i128 {
     (i128::from(months) * 30 + i128::from(days)) * i128::from(DAY) + i128::from(micros)
 }

@@ -1,5 +1,5 @@
-//! Values: the forms that they are kept in. What a new form needs is in this file, in [`super::compare`], and in the rows
-//! and keys of `sql-exec`; most types share one, or are [`Datum::Packed`].
+//! Value representations. A new one needs changes here, in [`super::compare`], and in the row and
+//! key encodings of `sql-exec`. Most types share a representation or use [`Datum::Packed`].
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use super::{Array, EnumValue, Numeric, Range, Record, SqlType, TextFormat, TypeId};
 use crate::error::SqlResult;
 
-/// A value. Which type it has is known from where it stands; a datum alone tells only its representation.
+/// An SQL value. A datum identifies only its representation; the type comes from context.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Datum {
     /// NULL of any type.
@@ -52,7 +52,8 @@ pub enum Datum {
     Uuid([u8; 16]),
     /// `oid` and the `reg` types.
     Oid(u32),
-    /// A value of a type that has no form of its own: bytes whose order is the order of the values, but for `jsonb`.
+    /// A value of a type without its own variant. The bytes sort in value order, except for
+    /// `jsonb`.
     Packed(TypeId, Arc<[u8]>),
     /// A value of an enum.
     Enum(EnumValue),
@@ -75,7 +76,8 @@ impl Datum {
         matches!(self, Datum::Null)
     }
 
-    /// The most usual type of its representation: for rows, which do not know their types.
+    /// Returns the default type of this representation. Used for record fields, which carry no
+    /// types.
     pub fn natural_type(&self) -> SqlType {
         match self {
             Datum::Null => SqlType::Unknown,
@@ -107,14 +109,14 @@ impl Datum {
         }
     }
 
-    /// Reads a value of a type from text, as PostgreSQL's input functions do, and applies the type's modifier as an
-    /// explicit cast does not: too long a string is an error.
+    /// Parses text like PostgreSQL's input functions. The modifier is applied as in an assignment,
+    /// so an overlong string is an error.
     pub fn parse_text(ty: SqlType, text: &str, format: &TextFormat) -> SqlResult<Datum> {
         let ty = ty.underlying();
         (ty.def().codec.parse)(ty, text, format)?.apply_modifier(ty, false)
     }
 
-    /// The value as text. NULL is empty: the caller knows.
+    /// Formats the value as text. NULL yields an empty string, so the caller must check for it.
     pub fn to_text(&self, ty: SqlType, format: &TextFormat) -> String {
         let mut out = String::new();
         self.write_text(ty, format, &mut out);
@@ -129,7 +131,8 @@ impl Datum {
         }
     }
 
-    /// Appends a value that is not of the type that it is said to have (integers pass for oids), as its own form has it.
+    /// Appends a value that does not match its declared type (such as an integer used as an oid),
+    /// using its natural type.
     pub(super) fn write_as_it_is(&self, said: SqlType, format: &TextFormat, out: &mut String) {
         let ty = self.natural_type();
         if ty.def().oid != said.def().oid {
@@ -143,7 +146,7 @@ impl Datum {
         (ty.def().codec.receive)(ty, bytes, 0)?.apply_modifier(ty, false)
     }
 
-    /// The value in binary format. NULL is empty: the caller knows.
+    /// Encodes the value in binary format. NULL yields no bytes, so the caller must check for it.
     pub fn to_binary(&self, ty: SqlType) -> Bytes {
         let mut out = BytesMut::new();
         self.write_binary(ty, &mut out);
@@ -158,7 +161,7 @@ impl Datum {
         }
     }
 
-    /// As [`Datum::write_as_it_is`].
+    /// The binary counterpart of [`Datum::write_as_it_is`].
     pub(super) fn send_as_it_is(&self, said: SqlType, out: &mut BytesMut) {
         let ty = self.natural_type();
         if ty.def().oid != said.def().oid {
@@ -166,8 +169,8 @@ impl Datum {
         }
     }
 
-    /// Makes a value of the base type fit the type's modifier. An explicit cast cuts strings; otherwise only blanks
-    /// are cut, and more is an error.
+    /// Applies the type's modifier. An explicit cast truncates strings; otherwise truncating
+    /// anything but spaces is an error.
     pub fn apply_modifier(self, ty: SqlType, explicit: bool) -> SqlResult<Datum> {
         let ty = ty.underlying();
         match ty.def().fit {

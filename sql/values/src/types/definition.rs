@@ -1,16 +1,18 @@
-//! What a type is: one [`TypeDef`] says it all, and everything else asks it.
+//! Type definitions. A [`TypeDef`] is the single source of a type's properties.
 //!
-//! - D1. A type is one file with its `TypeDef`s, and one line each in the list of [`super`]. Its array type follows from it.
-//! - D2. How values are kept is a [`Form`], of which several types may share one. Columns, keys and rows know forms, never
-//!   types: a new type of a known form changes none of them.
-//! - D3. A type whose order is that of some bytes needs no form of its own ([`Form::Packed`]), nor does one without an order.
+//! - D1. A type needs a `TypeDef` in its file and one line in the list in [`super`]. Its array type
+//!   is derived from that.
+//! - D2. A [`Form`] is a value representation, which types may share. Column, key and row encodings
+//!   depend only on forms, so a new type with an existing form does not change them.
+//! - D3. A type that is unordered, or has an order-preserving byte encoding, uses [`Form::Packed`]
+//!   and needs no new form.
 
 use bytes::BytesMut;
 
 use super::{Datum, SqlType, TextFormat};
 use crate::error::SqlResult;
 
-/// How values of a type are kept: which variant of [`Datum`], and what it means for their order.
+/// A type's representation: its [`Datum`] variant and how that is ordered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the variant of the same name")]
 pub enum Form {
@@ -22,7 +24,7 @@ pub enum Form {
     Float8,
     Numeric,
     Text,
-    /// [`Datum::Text`], of which blanks at the end do not count.
+    /// [`Datum::Text`], ignoring trailing spaces.
     Padded,
     Bytea,
     Date,
@@ -34,7 +36,7 @@ pub enum Form {
     Oid,
     Packed,
     Enum,
-    /// [`Datum::Packed`] in an order of its own.
+    /// [`Datum::Packed`] with a custom order.
     Jsonb,
     Array,
     Record,
@@ -43,74 +45,74 @@ pub enum Form {
     Multirange,
 }
 
-/// Which collation values are of.
+/// A type's default collation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Collation {
-    /// They have none.
+    /// The type is not collatable.
     None,
-    /// That of the database.
+    /// The database collation.
     Default,
-    /// "C", whatever the database's.
+    /// Always "C".
     C,
 }
 
-/// What the standard's views say about the size of values.
+/// The size attributes that `information_schema` reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measure {
-    /// Nothing.
+    /// No size attributes.
     None,
-    /// A number of so many digits to this base, so many of them after the point. A decimal one may have any precision.
+    /// A number's precision, radix and scale.
     Number {
-        /// Digits, if there is a bound.
+        /// Maximum number of digits, if bounded.
         precision: Option<i32>,
         /// Two or ten.
         radix: i32,
         /// Digits after the point, if that is fixed.
         scale: Option<i32>,
     },
-    /// A string, with its longest length in characters if there is one.
+    /// A string, with its maximum length in characters, if any.
     Characters(Option<u32>),
-    /// A time with so many digits of fractional seconds.
+    /// A time, with its number of fractional-second digits.
     Seconds(u8),
 }
 
-/// Values as text and in PostgreSQL's binary formats, which are big-endian and without their length.
+/// Text and binary I/O functions. Binary formats are big-endian and have no length prefix.
 #[derive(Clone, Copy)]
 pub struct Codec {
     /// Reads text, as the type's input function does, without applying the modifier.
     pub parse: fn(SqlType, &str, &TextFormat) -> SqlResult<Datum>,
     /// Appends the text of a value that is not NULL.
     pub write: fn(&Datum, SqlType, &TextFormat, &mut String),
-    /// Reads the binary format; the number is how deep records are nested already.
+    /// Reads the binary format. The last argument is the current record nesting depth.
     pub receive: fn(SqlType, &[u8], u8) -> SqlResult<Datum>,
     /// Appends a value that is not NULL in binary format.
     pub send: fn(&Datum, SqlType, &mut BytesMut),
 }
 
-/// Makes a value of a type fit its modifier, or what every value of it must fit. An explicit cast (`true`) cuts strings;
-/// otherwise only blanks are cut, and more is an error.
+/// Applies a type's modifier or fixed limits to a value. An explicit cast (`true`) truncates
+/// strings; otherwise truncating anything but spaces is an error.
 pub type Fit = fn(Datum, SqlType, bool) -> SqlResult<Datum>;
 
 /// A function of `pg_proc`, by oid and name.
 pub type Named = (u32, &'static str);
 
-/// The modifier of a type that has one: a length, a precision.
+/// Conversions for a type modifier, such as a length or precision.
 pub struct Modifier {
-    /// As `atttypmod` has it; -1 is none.
+    /// Returns `atttypmod`, or -1 if there is no modifier.
     pub typmod: fn(SqlType) -> i32,
-    /// The type with such a modifier. One that means nothing leaves the type without.
+    /// Builds the type from `atttypmod`. An invalid value yields no modifier.
     pub with_typmod: fn(i32) -> SqlType,
-    /// The name of the type with its modifier, as users read it.
+    /// Returns the display name, including the modifier.
     pub name: fn(SqlType) -> String,
-    /// How descriptors keep it: a length or a precision, and a scale.
+    /// Returns the form stored in descriptors: a length or precision, and a scale.
     pub stored: fn(SqlType) -> (u32, i32),
-    /// The type of what descriptors keep.
+    /// Builds the type from the form stored in descriptors.
     pub of_stored: fn(u32, i32) -> Option<SqlType>,
-    /// Its input and output functions.
+    /// `typmodin` and `typmodout`.
     pub functions: [Named; 2],
 }
 
-/// A function that compares, and the oid of its operator.
+/// A comparison function's oid and name, and its operator's oid.
 pub type Comparison = (u32, &'static str, u32);
 
 /// The functions and operators that compare a type with itself by the plain order of its values.
@@ -127,15 +129,15 @@ pub struct Comparisons {
     pub greater: Comparison,
     /// `<>`
     pub not_equal: Comparison,
-    /// What gives -1, 0 or 1.
+    /// The three-way comparison function, which returns -1, 0 or 1.
     pub order: Named,
 }
 
-/// A type: its row in `pg_type`, and how its values are read, shown and kept.
+/// A type's `pg_type` row, I/O functions and representation.
 pub struct TypeDef {
     /// The type without modifier.
     pub ty: SqlType,
-    /// Its oid.
+    /// The oid in `pg_type`.
     pub oid: u32,
     /// The oid of its array type; zero if there is none.
     pub array_oid: u32,
@@ -143,43 +145,43 @@ pub struct TypeDef {
     pub typname: &'static str,
     /// The name in SQL, as `format_type` gives it.
     pub name: &'static str,
-    /// Other names that SQL has. They win over other types' `typname`.
+    /// Other SQL names. They take precedence over another type's `typname`.
     pub aliases: &'static [&'static str],
     /// `typlen`: bytes, -1 for a varying length, -2 for a C string.
     pub len: i16,
     /// `typalign`.
     pub align: char,
-    /// `typcategory`: what the resolution of operators goes by.
+    /// `typcategory`, used in operator resolution.
     pub category: char,
     /// `typispreferred`: wins within its category.
     pub preferred: bool,
-    /// No table has a column of it.
+    /// True for a pseudo-type, which cannot be a column type.
     pub pseudo: bool,
-    /// Of its values.
+    /// The default collation.
     pub collation: Collation,
     /// Input, output, receive and send; the input takes a modifier if the type has one.
     pub functions: [Named; 4],
-    /// How values are kept.
+    /// The value representation.
     pub form: Form,
-    /// How they are read and shown.
+    /// Text and binary I/O.
     pub codec: Codec,
-    /// Its modifier, if it may have one.
+    /// Modifier conversions, if the type takes a modifier.
     pub modifier: Option<&'static Modifier>,
-    /// How values are made to fit the type, if not all do.
+    /// Applies the modifier or limits, if the type has any.
     pub fit: Option<Fit>,
-    /// What the standard's views say.
+    /// Returns the size attributes for `information_schema`.
     pub measure: fn(SqlType) -> Measure,
     /// Values have an order: they can be sorted, grouped and indexed.
     pub ordered: bool,
-    /// The functions and operators of its comparison, where they are not written out one by one because there are kernels
-    /// or comparisons with other types.
+    /// Comparison functions and operators to generate. Types with kernels or cross-type comparisons
+    /// list theirs explicitly instead.
     pub comparisons: Option<&'static Comparisons>,
-    /// Some texts of values, as they are shown, in the order of the values: what tests of every type go by.
+    /// Sample values in output format and ascending order, for tests that cover every type.
     pub examples: &'static [&'static str],
 }
 
 impl TypeDef {
-    /// A type with nothing unusual, for the rest of a definition.
+    /// Returns a definition with default properties, for use with struct update syntax.
     pub(super) const fn base(
         ty: SqlType,
         oid: u32,

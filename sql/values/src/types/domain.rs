@@ -1,7 +1,8 @@
-//! Domains: another type's values, of which not all may be there.
+//! Domains: a base type with constraints.
 //!
-//! - D4. A value of a domain is one of the type that it is over, and is kept, read, shown and compared as such. What it must satisfy is
-//!   looked at where a value becomes one of the domain: the binder puts that there, for it alone can read conditions.
+//! - D4. A domain value is stored, parsed, printed and compared as its base type. Constraints are
+//!   checked when a value is converted to the domain. The binder inserts the checks, since only it
+//!   can interpret the expressions.
 
 use std::borrow::Cow;
 
@@ -9,36 +10,36 @@ use super::SqlType;
 use super::user::{Identity, kept};
 use crate::error::SqlResult;
 
-/// What a domain consists of.
+/// A domain definition.
 #[derive(Clone, Debug)]
 pub struct DomainType {
-    /// How it is known.
+    /// The type's oids and name.
     pub identity: Identity,
-    /// What it is over: maybe another domain.
+    /// The base type, which may be another domain.
     pub over: SqlType,
-    /// It has no NULL.
+    /// True if NULL is not allowed.
     pub not_null: bool,
-    /// What columns of it have by default: an expression as text.
+    /// The default expression, as SQL text.
     pub default: Option<Cow<'static, str>>,
-    /// What its values satisfy, beside those that it is over.
+    /// Check constraints, in addition to those of the base type.
     pub checks: Cow<'static, [DomainCheck]>,
 }
 
-/// A condition on values of a domain.
+/// A domain's check constraint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DomainCheck {
     /// Its oid in `pg_constraint`.
     pub oid: u32,
-    /// Its name.
+    /// The constraint name.
     pub name: Cow<'static, str>,
     /// The condition as text, in which VALUE stands for the value.
     pub expr: Cow<'static, str>,
-    /// Values of before satisfy it too.
+    /// True if existing values have been validated.
     pub validated: bool,
 }
 
 impl DomainType {
-    /// The type, for as long as the process lives.
+    /// Interns the type for the life of the process.
     pub fn kept(self) -> SqlResult<&'static DomainType> {
         kept(format!("domain {self:?}"), self)
     }

@@ -1,10 +1,12 @@
-//! Enums: types that users make of labels, in the order in which they are declared.
+//! Enum types: labels ordered by declaration.
 //!
-//! - E1. What rows and keys have of a value is its *place*: bytes whose order is that of the labels. A label that is added between two
-//!   others gets a place between theirs, and one may get another text: no row changes.
-//! - E2. Whoever has the type has its labels. So a type is a reference to what it consists of, which lives as long as the process
-//!   does; what is equal is there once ([`EnumType::kept`]), and all of it together is bounded.
-//! - E3. Types are the same when their oids are: one is known by several versions while labels are added.
+//! - E1. Rows and keys store a value's sort key (`place`), whose byte order is the label order. A
+//!   label inserted between two others gets a key between theirs, so adding or renaming a label
+//!   rewrites no rows.
+//! - E2. A type carries its labels. It refers to a definition that is interned for the life of the
+//!   process ([`EnumType::kept`]), with a limit on the total size.
+//! - E3. Types are equal if their oids are, because several versions coexist while labels are
+//!   added.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -17,7 +19,7 @@ use super::user::kept;
 use super::{Bound, Datum, Range, SqlType, TypeId, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Digits of places: the least is never the last, so that there is always room before a place.
+/// The smallest sort key digit. No key ends in it, so there is always room before a key.
 const FIRST_DIGIT: u16 = 2;
 const DIGITS: u32 = 254;
 
@@ -26,28 +28,28 @@ const DIGITS: u32 = 254;
 pub struct Label {
     /// Its oid in `pg_enum`.
     pub oid: u32,
-    /// Where it stands among the others.
+    /// The sort key.
     pub place: Cow<'static, [u8]>,
-    /// What it is called.
+    /// The label text.
     pub text: Cow<'static, str>,
 }
 
-/// What an enum consists of.
+/// An enum definition.
 #[derive(Clone, Debug)]
 pub struct EnumType {
-    /// Its oid.
+    /// The oid in `pg_type`.
     pub oid: u32,
-    /// The oid of its arrays' type.
+    /// The oid of the array type.
     pub array_oid: u32,
-    /// Its schema.
+    /// The schema name.
     pub schema: Cow<'static, str>,
-    /// Its name.
+    /// The type name.
     pub name: Cow<'static, str>,
-    /// Its labels, in order.
+    /// The labels, in order.
     pub labels: Cow<'static, [Label]>,
 }
 
-/// Stands for any enum.
+/// The `anyenum` pseudo-type.
 pub(super) static ANY: EnumType = EnumType {
     oid: 3500,
     array_oid: 0,
@@ -104,7 +106,7 @@ impl Hash for EnumType {
 }
 
 impl EnumType {
-    /// The type, for as long as the process lives (E2). 54000 when there have been too many.
+    /// Interns the type for the life of the process (E2). Fails with 54000 at the size limit.
     pub fn kept(self) -> SqlResult<&'static EnumType> {
         kept(format!("enum {self:?}"), self)
     }
@@ -129,12 +131,12 @@ pub struct EnumValue {
 }
 
 impl EnumValue {
-    /// Its type.
+    /// Returns the enum type.
     pub fn ty(self) -> &'static EnumType {
         self.ty
     }
 
-    /// What it is called.
+    /// Returns the label text.
     pub fn label(self) -> &'static str {
         self.ty.labels.get(self.at).map_or("", |label| &label.text)
     }
@@ -144,7 +146,7 @@ impl EnumValue {
         self.ty.labels.get(self.at).map_or(0, |label| label.oid)
     }
 
-    /// Where it stands among the others (E1).
+    /// Returns the sort key that rows store (E1).
     pub fn place(self) -> &'static [u8] {
         self.ty.labels.get(self.at).map_or(&[], |label| &label.place)
     }
@@ -167,7 +169,7 @@ fn of_label(ty: SqlType, text: &str) -> SqlResult<Datum> {
 }
 
 impl SqlType {
-    /// A value as rows have it (E1) as one of this type, which knows its label.
+    /// Converts a stored value to this type, for example an enum sort key (E1) to a labelled value.
     pub fn adopt(self, value: Datum) -> Datum {
         match (self, value) {
             (SqlType::Enum(ty), Datum::Packed(TypeId::Enum, place)) => {
@@ -176,7 +178,7 @@ impl SqlType {
                     Err(_) => Datum::Packed(TypeId::Enum, place),
                 }
             }
-            // Of a column that was narrower when the row was written.
+            // The column was widened after the row was written.
             (SqlType::Int4, Datum::Int2(value)) => Datum::Int4(value.into()),
             (SqlType::Int8, Datum::Int2(value)) => Datum::Int8(value.into()),
             (SqlType::Int8, Datum::Int4(value)) => Datum::Int8(value.into()),
@@ -209,12 +211,12 @@ impl SqlType {
 }
 
 impl SqlType {
-    /// True iff rows may have its values otherwise than as they are.
+    /// True if the stored form may differ from the in-memory form.
     fn is_adopting(self) -> bool {
         matches!(self.underlying(), SqlType::Enum(_) | SqlType::Composite(_) | SqlType::Array(_))
     }
 
-    /// A value of another version of this type as one of this.
+    /// Converts a value from another version of this type.
     pub fn renewed(self, value: Datum) -> Datum {
         match value {
             Datum::Enum(value) => self.adopt(Datum::Packed(TypeId::Enum, value.place().into())),
@@ -237,7 +239,7 @@ impl SqlType {
     }
 }
 
-/// Places for so many labels, with room between them.
+/// Returns evenly spaced sort keys for `count` labels.
 pub fn places(count: usize) -> Vec<Vec<u8>> {
     let (digits, all) =
         if count < 100 { (1, u64::from(DIGITS)) } else { (3, u64::from(DIGITS).pow(3)) };
@@ -254,7 +256,7 @@ pub fn places(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(place).collect()
 }
 
-/// A place behind one (or before all) and before another (or behind all).
+/// Returns a sort key between `low` and `high`. An empty `low` or missing `high` is unbounded.
 pub fn place_between(low: &[u8], high: Option<&[u8]>) -> Vec<u8> {
     let mut place = Vec::new();
     let mut high = high;
@@ -269,7 +271,7 @@ pub fn place_between(low: &[u8], high: Option<&[u8]>) -> Vec<u8> {
         if digit > above {
             break;
         }
-        // What begins with a lesser digit is before it, whatever follows.
+        // The prefix is now below `high`, so later digits are unconstrained.
         if above < below {
             high = None;
         }
@@ -289,7 +291,8 @@ mod tests {
             let mut state = 3usize;
             for _ in 0..2_000 {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
-                // At random, and again and again before the first, behind the last, and behind one.
+                // Insert at random, and repeatedly at the front, at the end and after the first
+                // key.
                 let at = match state >> 60 {
                     0..4 => 0,
                     4..8 => places.len(),

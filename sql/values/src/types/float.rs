@@ -1,4 +1,4 @@
-//! `real` and `double precision`. As text they are the shortest digits that read back the same.
+//! `real` and `double precision`. Output uses the shortest digits that round-trip.
 
 use bytes::{BufMut, BytesMut};
 
@@ -65,7 +65,8 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     }
 }
 
-/// Decimal exponents from which on figures are written with an exponent: as many as the type's decimal digits.
+/// The decimal exponent at which output switches to scientific notation: the type's decimal
+/// precision.
 const F32_PLAIN_MAX: i32 = 6;
 const F64_PLAIN_MAX: i32 = 15;
 
@@ -85,7 +86,7 @@ fn special(text: &str) -> Option<f64> {
     }
 }
 
-/// True iff it is a number in figures: what else Rust would take is not for us.
+/// True if the text contains only digits, signs, points and exponent letters.
 fn in_figures(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_digit() || b"+-.eE".contains(&b))
 }
@@ -134,16 +135,18 @@ pub(crate) fn parse_f32(text: &str) -> SqlResult<f32> {
     Ok(value)
 }
 
-/// Digits of the shortest texts that may be as near as another one.
+/// Minimum digit count at which two shortest representations can be equally close.
 const F64_TIE_MIN: usize = 16;
 const F32_TIE_MIN: usize = 8;
-/// From here on a text so short may lie exactly between two floats.
+/// Minimum magnitude at which a shortest representation can lie exactly between two floats.
 const F64_EDGE_MIN: f64 = (1u64 << 51) as f64;
 const F32_EDGE_MIN: f64 = (1u64 << 22) as f64;
 
-/// The shortest text that is read as the value. `wide` is the same value; `reads_back` says whether a text is read as it.
+/// Returns PostgreSQL's shortest representation. `wide` is the value as `f64`, and `reads_back`
+/// tests whether a string round-trips.
 ///
-/// Rust's differs from PostgreSQL's (which is Ryu's, without the bounds of a float's interval) in two cases: [`within`], [`even`].
+/// PostgreSQL uses Ryu with exclusive interval bounds, which differs from Rust's output in two
+/// cases: [`within`] and [`even`].
 fn shortest(
     text: String,
     wide: f64,
@@ -155,12 +158,13 @@ fn shortest(
     even(text, wide, digits_min, reads_back)
 }
 
-/// What lies exactly between two floats is read as the even one, and PostgreSQL does not rely on that: it gives more digits.
+/// Adds digits if the text lies exactly between two floats. PostgreSQL does not rely on
+/// round-to-even when reading back.
 fn within(text: String, value: f64, reads_back: impl Fn(&str) -> bool) -> String {
     let Some((mantissa, exponent)) = text.split_once('e') else { return text };
     let Some(last @ b'1'..) = mantissa.bytes().last() else { return text };
     let point = if mantissa.contains('.') { "" } else { "." };
-    // A hair more, and a hair less.
+    // Probe slightly above and slightly below.
     let more = format!("{mantissa}{point}{:0>40}e{exponent}", 1);
     let before = &mantissa[..mantissa.len() - 1];
     let less = format!("{before}{}{point}{:9>40}e{exponent}", char::from(last - 1), 9);
@@ -172,7 +176,7 @@ fn within(text: String, value: f64, reads_back: impl Fn(&str) -> bool) -> String
     longer.find(|longer| *longer != text && reads_back(longer)).unwrap_or(text)
 }
 
-/// Without zeros at the end of the mantissa.
+/// Strips trailing zeros from the mantissa.
 fn without_zeros(scientific: &str) -> String {
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));
     let mantissa = match mantissa.contains('.') {
@@ -182,7 +186,8 @@ fn without_zeros(scientific: &str) -> String {
     format!("{mantissa}e{exponent}")
 }
 
-/// Of two shortest texts that are equally near, Rust takes the upper one, and PostgreSQL the one with an even last digit.
+/// Breaks ties between equally close representations. Rust picks the upper one, PostgreSQL the one
+/// with an even last digit.
 fn even(
     shortest: String,
     value: f64,
@@ -192,7 +197,7 @@ fn even(
     let Some((mantissa, exponent)) = shortest.split_once('e') else { return shortest };
     let digits = mantissa.bytes().filter(u8::is_ascii_digit).count();
     let last = mantissa.as_bytes().last().copied().unwrap_or(b'0');
-    // A number between the two has one digit more, and so many bits behind the point.
+    // A tie has only one more decimal digit, so it has few fractional bits.
     let bits = value.to_bits();
     let power = (bits >> 52 & 0x7ff) as i32 - 1075;
     let behind = -(power + (bits << 12 >> 12 | 1 << 52).trailing_zeros() as i32);
@@ -207,7 +212,7 @@ fn even(
         .and_then(|(rest, _)| rest.strip_prefix('5'))
         .is_some_and(|rest| rest.bytes().all(|digit| digit == b'0'));
     let other = format!("{lower}e{exponent}");
-    // Below a power of two floats are nearer to each other.
+    // Floats are denser below a power of two, so verify the round trip.
     if is_between && reads_back(&other) { other } else { shortest }
 }
 
@@ -235,7 +240,8 @@ pub(crate) fn write_f32(out: &mut String, value: f32) {
     }
 }
 
-/// As [`write_f64`] with `extra_float_digits` above zero; else with so many digits fewer than the type always keeps.
+/// Like [`write_f64`] if `extra_float_digits` is positive. Otherwise rounds to the type's precision
+/// plus `extra` digits.
 pub(crate) fn write_f64_in(out: &mut String, value: f64, extra: i8) {
     if extra > 0 || !value.is_finite() {
         return write_f64(out, value);
@@ -243,7 +249,7 @@ pub(crate) fn write_f64_in(out: &mut String, value: f64, extra: i8) {
     write_rounded(out, value, F64_PLAIN_MAX + i32::from(extra));
 }
 
-/// As [`write_f64_in`], of `real`.
+/// Like [`write_f64_in`], for `real`.
 pub(crate) fn write_f32_in(out: &mut String, value: f32, extra: i8) {
     if extra > 0 || !value.is_finite() {
         return write_f32(out, value);
@@ -251,7 +257,7 @@ pub(crate) fn write_f32_in(out: &mut String, value: f32, extra: i8) {
     write_rounded(out, f64::from(value), F32_PLAIN_MAX + i32::from(extra));
 }
 
-/// With so many digits, as C's `%g`.
+/// Appends `digits` significant digits, like C's `%g`.
 fn write_rounded(out: &mut String, value: f64, digits: i32) {
     let digits = digits.max(1);
     let scientific = format!("{value:.*e}", digits as usize - 1);
@@ -268,7 +274,8 @@ fn name(value: f64) -> &'static str {
     }
 }
 
-/// From `d.ddde±n` to PostgreSQL's form: plain within bounds, else with an exponent of two digits at least.
+/// Converts `d.ddde±n` to PostgreSQL's form: plain for moderate exponents, otherwise with an
+/// exponent of at least two digits.
 fn write_figures(out: &mut String, scientific: &str, plain_max: i32) {
     let (mantissa, exponent) = scientific.split_once('e').unwrap_or((scientific, "0"));
     let exponent: i32 = exponent.parse().unwrap_or(0);

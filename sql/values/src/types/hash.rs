@@ -1,5 +1,5 @@
-//! Hashes of values as PostgreSQL computes them where rows are divided by hash: a key lies in the partition that it lies in
-//! there. They are part of what is stored, and never change.
+//! PostgreSQL-compatible hashes, so that a key maps to the same hash partition. Stored data depends
+//! on them, so they must never change.
 
 use bytes::BytesMut;
 
@@ -69,7 +69,7 @@ fn of_bytes(bytes: &[u8], seed: u64) -> u64 {
     let part = |from: usize| rest.get(from..).unwrap_or_default();
     state.a = state.a.wrapping_add(word(part(0)));
     state.b = state.b.wrapping_add(word(part(4)));
-    // The lowest byte of the last word is the length's.
+    // The last word's lowest byte is reserved for the length.
     state.c = state.c.wrapping_add(word(part(8)) << 8);
     state.finish()
 }
@@ -80,13 +80,13 @@ fn of_word(word: u32, seed: u64) -> u64 {
     state.finish()
 }
 
-/// The same for an integer of any width.
+/// Hashes an integer. Equal values of different widths hash the same.
 fn of_integer(value: i64, seed: u64) -> u64 {
     let high = (value >> 32) as u32;
     of_word(value as u32 ^ if value >= 0 { high } else { !high }, seed)
 }
 
-/// What counts are the digits in groups of four, without zeros around them, and where they begin.
+/// Hashes the weight and the base-10000 digits, without leading or trailing zeros.
 fn of_numeric(value: &Datum, seed: u64) -> u64 {
     let mut bytes = BytesMut::new();
     (SqlType::Numeric(None).def().codec.send)(value, SqlType::Numeric(None), &mut bytes);
@@ -105,7 +105,7 @@ fn of_numeric(value: &Datum, seed: u64) -> u64 {
     of_bytes(&digits, seed) ^ weight as u64
 }
 
-/// The hash of a value with a seed. Its lower half without one is what PostgreSQL's functions give that take none.
+/// Hashes a value. With seed 0, the low 32 bits match PostgreSQL's unseeded functions.
 pub fn value_hash(value: &Datum, seed: u64) -> u64 {
     let of_float = |value: f64| match value {
         0.0 => seed,
@@ -137,7 +137,7 @@ pub fn value_hash(value: &Datum, seed: u64) -> u64 {
     }
 }
 
-/// The hash of a key, by which partitions have their rows. NULLs do not count.
+/// Hashes a partition key, skipping NULLs.
 pub fn partition_hash(key: &[Datum]) -> u64 {
     key.iter().filter(|value| !value.is_null()).fold(0, |row: u64, value| {
         let hash = value_hash(value, SEED).wrapping_add(0x49a0_f4dd_15e5_a8e3);
@@ -146,7 +146,7 @@ pub fn partition_hash(key: &[Datum]) -> u64 {
 }
 
 impl SqlType {
-    /// Values of it can be divided by their hashes.
+    /// True if the type supports hash partitioning.
     pub fn is_hashed(self) -> bool {
         !matches!(
             self.form(),
@@ -166,7 +166,7 @@ mod tests {
     use super::partition_hash;
     use crate::types::{Datum, SqlType, TextFormat};
 
-    /// As `satisfies_hash_partition` of PostgreSQL 15 has it for ten partitions.
+    /// Expected values come from PostgreSQL 15's `satisfies_hash_partition` with modulus 10.
     #[test]
     fn keys_lie_where_they_lie_in_postgresql() {
         let rest = |value: Datum| partition_hash(&[value]) % 10;

@@ -1,4 +1,4 @@
-//! Which type is which, as `pg_type` has it: questions to its [`TypeDef`].
+//! Type lookup and `pg_type` properties, derived from [`TypeDef`].
 
 use super::definition::{Form, TypeDef};
 use super::{ElementType, SqlType, TypeId, UserType};
@@ -12,7 +12,7 @@ impl SqlType {
         scalars.into_iter().chain(arrays)
     }
 
-    /// Its oid in `pg_type`.
+    /// Returns the oid in `pg_type`.
     pub fn oid(self) -> u32 {
         match (self.uncollated(), UserType::of(self)) {
             (SqlType::Array(ElementType { user: Some(ty), .. }), _) => ty.array_oid(),
@@ -34,7 +34,7 @@ impl SqlType {
         SqlType::find(|def| def.array_oid == oid && oid != 0).map(TypeId::array)
     }
 
-    /// The type of this name: `pg_type`'s, or SQL's, with `[]` for an array. Without modifiers.
+    /// Looks up a type by `typname` or SQL name, with `[]` for an array and no modifier.
     pub fn from_name(name: &str) -> Option<SqlType> {
         if let Some(element) = name.strip_suffix("[]") {
             return SqlType::from_name(element)?.array();
@@ -49,7 +49,7 @@ impl SqlType {
         SqlType::from_typname(name)
     }
 
-    /// The type of this name in `pg_type`, where arrays have `_` before their elements' name.
+    /// Looks up a type by `typname`. Array types have a `_` prefix.
     pub fn from_typname(name: &str) -> Option<SqlType> {
         if let Some(id) = SqlType::find(|def| def.typname == name) {
             return Some(id.def().ty);
@@ -67,7 +67,7 @@ impl SqlType {
         }
     }
 
-    /// The name that users read, as `format_type` gives it, with the modifier if there is one.
+    /// Returns the display name with any modifier, as `format_type` does.
     pub fn name(self) -> String {
         match (self, self.def().modifier) {
             (SqlType::Collated(ty), _) => ty.over.name(),
@@ -90,7 +90,7 @@ impl SqlType {
         matches!(self.typlen(), 1 | 2 | 4 | 8)
     }
 
-    /// `typcategory`: what the resolution of operators goes by.
+    /// Returns `typcategory`, used in operator resolution.
     pub fn category(self) -> char {
         self.def().category
     }
@@ -100,7 +100,7 @@ impl SqlType {
         self.def().preferred
     }
 
-    /// The type without its modifier. Of a domain, that of what it is over.
+    /// Returns the type without its modifier, resolving domains to their base type.
     pub fn base(self) -> SqlType {
         match self.underlying() {
             SqlType::Array(element) => SqlType::Array(ElementType { typmod: -1, ..element }),
@@ -112,7 +112,7 @@ impl SqlType {
         }
     }
 
-    /// What a domain is over, with its modifier; any other type itself. Without a collation.
+    /// Resolves domains to their base type and removes the collation. Keeps the modifier.
     pub fn underlying(self) -> SqlType {
         let mut ty = self.uncollated();
         while let SqlType::Domain(domain) = ty {
@@ -121,7 +121,7 @@ impl SqlType {
         ty
     }
 
-    /// The modifier as `atttypmod` has it; -1 if there is none.
+    /// Returns `atttypmod`, or -1 if there is no modifier.
     pub fn typmod(self) -> i32 {
         match (self, self.def().modifier) {
             (SqlType::Array(element), _) => element.typmod,
@@ -132,7 +132,7 @@ impl SqlType {
         }
     }
 
-    /// This type with a modifier from `atttypmod`. One that means nothing leaves the type without.
+    /// Sets the modifier from `atttypmod`. An invalid value yields no modifier.
     pub fn with_typmod(self, typmod: i32) -> SqlType {
         match (self, self.def().modifier) {
             (SqlType::Array(ElementType { user: Some(_), .. }) | SqlType::Domain(_), _) => self,
@@ -158,7 +158,7 @@ impl SqlType {
         }
     }
 
-    /// The type of arrays of this type; its modifier is lost.
+    /// Returns the array type, dropping the modifier.
     pub fn array(self) -> Option<SqlType> {
         match self {
             SqlType::Domain(_) => self.array_of(),
@@ -167,7 +167,7 @@ impl SqlType {
         }
     }
 
-    /// The type of arrays of this type with its modifier, as it is declared.
+    /// Returns the array type, keeping the modifier.
     pub fn array_of(self) -> Option<SqlType> {
         if let SqlType::Collated(ty) = self {
             return ty.over.array_of()?.collated(Some(ty.derivation)).ok();
@@ -186,7 +186,7 @@ impl SqlType {
         self.array().map_or(0, SqlType::oid)
     }
 
-    /// The least subscript of its values: vectors count from 0.
+    /// Returns the default lower bound: 0 for vector types, otherwise 1.
     pub fn lower_bound(self) -> i32 {
         i32::from(!matches!(self.underlying(), SqlType::Int2Vector | SqlType::OidVector))
     }
@@ -205,12 +205,12 @@ impl SqlType {
         matches!(self.form(), Form::Text | Form::Padded)
     }
 
-    /// True iff values name objects of the catalog.
+    /// True for the `reg` types.
     pub fn is_named(self) -> bool {
         self.is_oid() && self.underlying() != SqlType::Oid
     }
 
-    /// True iff values name objects of the catalog, or hold such.
+    /// True for the `reg` types and arrays of them.
     pub fn holds_names(self) -> bool {
         self.is_named() || self.element().is_some_and(SqlType::is_named)
     }
@@ -221,7 +221,7 @@ impl SqlType {
     }
 }
 
-/// A name as it is written: in quotes unless it is plain.
+/// Quotes a name unless it is a plain lower-case identifier.
 fn quoted(name: &str) -> String {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     match name.chars().all(is_plain) && !name.starts_with(|c: char| c.is_ascii_digit()) {

@@ -76,7 +76,7 @@ pub(super) fn out_of_range(ty: &str, text: &str) -> SqlError {
     )
 }
 
-/// Reads a whole number of a type.
+/// Parses an integer. `ty` is the type name for errors.
 pub(super) fn parse<T: TryFrom<i128>>(ty: &str, text: &str) -> SqlResult<T> {
     let bare = trim(text);
     let digits = bare.strip_prefix(['-', '+']).unwrap_or(bare);

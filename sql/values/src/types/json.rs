@@ -1,12 +1,14 @@
 //! `json` and `jsonb`.
 //!
-//! A `json` is the text that was written, which has been read once to see that it is one. A `jsonb` is a [`Document`]: what the text
-//! means, each key of an object once, in bytes that functions walk over without making a tree of them.
+//! A `json` value is the validated original text. A `jsonb` value is a [`Document`]: a binary
+//! encoding with unique object keys, which functions traverse without building a tree.
 //!
-//! - J1. No recursion: how deep a value is nested is bounded ([`DEPTH_MAX`]), but who reads, shows, compares or copies one needs no
-//!   stack for it. Only what goes to places within ([`Json`]) may recurse, and takes its levels through `stack::grow_stack`.
-//! - J2. Every byte string is a value to whoever walks over it: damaged ones show NULLs, and never panic.
-//! - J3. Numbers are [`super::Numeric`]s, with the digits that they were written with: 1.0 and 1.00 are equal and look different.
+//! - J1. Nesting is limited to [`DEPTH_MAX`], and parsing, printing, comparing and copying do not
+//!   recurse. Only code that navigates into a value ([`Json`]) may recurse, using
+//!   `stack::grow_stack`.
+//! - J2. Traversal accepts any byte string. Corrupt data reads as nulls and never panics.
+//! - J3. Numbers are [`super::Numeric`]s and keep their scale: 1.0 and 1.00 are equal but print
+//!   differently.
 
 mod document;
 mod order;
@@ -24,7 +26,7 @@ use super::definition::{Codec, Comparisons, Form, TypeDef};
 use super::{Datum, SqlType, TypeId, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Arrays and objects within each other. PostgreSQL's stack holds some ten thousand too.
+/// Maximum nesting depth, similar to the depth that PostgreSQL's stack allows.
 pub const DEPTH_MAX: usize = 10_000;
 
 /// The only version of `jsonb`'s binary format.
@@ -114,7 +116,7 @@ const JSONB_CODEC: Codec = Codec {
     },
 };
 
-/// A `json`, whose text is kept.
+/// Validates text and wraps it as a `json` value.
 fn checked(text: &str) -> SqlResult<Datum> {
     let mut reader = Reader::checking(text);
     while reader.next()?.is_some() {}
@@ -127,7 +129,7 @@ pub fn text_of(bytes: &[u8]) -> &str {
 }
 
 impl Datum {
-    /// A `json` of a text that is known to be one.
+    /// Wraps text that is known to be valid JSON.
     pub fn json(text: &str) -> Datum {
         Datum::Packed(TypeId::Json, text.as_bytes().into())
     }

@@ -1,5 +1,5 @@
-//! `jsonpath`: expressions of SQL's path language. A value is the text that its expression is shown as, which is read again where it is
-//! run: so values are as readable in rows as the texts that they came from.
+//! `jsonpath`: SQL/JSON path expressions. A value is stored as normalized text and parsed again for
+//! evaluation, which keeps stored rows readable.
 
 mod parse;
 mod show;
@@ -57,20 +57,20 @@ fn checked(text: &str) -> SqlResult<Datum> {
 /// A path expression.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Path {
-    /// What is not there is an error.
+    /// True if missing members and elements are errors.
     pub strict: bool,
     /// The expression.
     pub expr: Expr,
 }
 
-/// An expression: of items, or a predicate, which is true, false or unknown.
+/// An expression that yields items, or a predicate that is true, false or unknown.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Expr {
     /// `$`
     Root,
-    /// `@`: what a filter looks at.
+    /// `@`: the current item in a filter.
     Current,
-    /// `last`: the last place of an array, in its subscript.
+    /// `last`: the last array index, inside a subscript.
     Last,
     /// `$name`
     Variable(String),
@@ -82,9 +82,9 @@ pub enum Expr {
     Number(Numeric),
     /// A string.
     String(String),
-    /// What accessors lead to, one after the other.
+    /// A base expression followed by accessors.
     Chain(Box<Expr>, Vec<Accessor>),
-    /// `+` or `-` (true) before a value.
+    /// Unary plus, or minus if the flag is true.
     Sign(bool, Box<Expr>),
     /// Arithmetic, comparisons, `&&`, `||` and `starts with`.
     Binary(Operator, Box<Expr>, Box<Expr>),
@@ -98,7 +98,7 @@ pub enum Expr {
     LikeRegex(Box<Expr>, String, String),
 }
 
-/// What stands between two operands.
+/// A binary operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the operator of the same name")]
 pub enum Operator {
@@ -118,7 +118,7 @@ pub enum Operator {
     Modulo,
 }
 
-/// A step from items to others.
+/// A path step.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Accessor {
     /// `.key`
@@ -129,7 +129,7 @@ pub enum Accessor {
     AnyElement,
     /// `[1, 2 to 3]`
     Elements(Vec<(Expr, Option<Expr>)>),
-    /// `.**{2 to 3}`: all that is so many levels within; [`u32::MAX`] is the last.
+    /// `.**{2 to 3}`: descendants at these levels. [`u32::MAX`] means `last`.
     Within(u32, u32),
     /// `?(predicate)`
     Filter(Expr),
@@ -139,7 +139,7 @@ pub enum Accessor {
     Datetime(Option<String>),
 }
 
-/// What is made of an item.
+/// An item method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each is the method of the same name")]
 pub enum Method {
@@ -163,14 +163,14 @@ impl Method {
         ("keyvalue", Method::Keyvalue),
     ];
 
-    /// Its name.
+    /// Returns the method name.
     pub fn name(self) -> &'static str {
         Method::ALL.iter().find(|(_, method)| *method == self).map_or("", |(name, _)| name)
     }
 }
 
 impl Operator {
-    /// As it is written.
+    /// Returns the operator's source text.
     pub fn name(self) -> &'static str {
         match self {
             Operator::Or => "||",
@@ -190,7 +190,7 @@ impl Operator {
         }
     }
 
-    /// How tightly it holds its operands.
+    /// Returns the precedence. Higher values bind more tightly.
     fn priority(self) -> u8 {
         match self {
             Operator::Or => 0,
@@ -203,7 +203,7 @@ impl Operator {
 }
 
 impl Expr {
-    /// True iff it is true, false or unknown, and no sequence of items.
+    /// True if the expression yields a truth value instead of items.
     pub fn is_predicate(&self) -> bool {
         match self {
             Expr::Not(_) | Expr::IsUnknown(_) | Expr::Exists(_) | Expr::LikeRegex(..) => true,

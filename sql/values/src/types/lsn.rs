@@ -1,4 +1,4 @@
-//! `pg_lsn`: a place in a log, `16/B374D848`.
+//! `pg_lsn`: a log sequence number, such as `16/B374D848`.
 
 use bytes::BufMut;
 
@@ -44,12 +44,12 @@ const CODEC: Codec = Codec {
 };
 
 impl Datum {
-    /// A place in a log.
+    /// Creates a `pg_lsn` value.
     pub fn lsn(place: u64) -> Datum {
         Datum::Packed(TypeId::PgLsn, place.to_be_bytes().as_slice().into())
     }
 
-    /// The number of a place in a log; none if it is of another type.
+    /// Returns the LSN, or `None` if the value has another type.
     pub fn as_lsn(&self) -> Option<u64> {
         match self {
             Datum::Packed(TypeId::PgLsn, bytes) => {

@@ -53,7 +53,7 @@ fn packed(bytes: [u8; 6]) -> Datum {
     Datum::Packed(TypeId::Macaddr, bytes.as_slice().into())
 }
 
-/// What stands between the six numbers, and how many digits a number has at most.
+/// Accepted formats: the five separators and the maximum digits per number.
 const SHAPES: [([&str; 5], usize); 7] = [
     ([":"; 5], usize::MAX),
     (["-"; 5], usize::MAX),
@@ -79,7 +79,7 @@ fn parse(text: &str) -> SqlResult<[u8; 6]> {
     Ok(out)
 }
 
-/// Six hexadecimal numbers with this between them and nothing but blanks behind.
+/// Parses six hexadecimal numbers with these separators, allowing trailing whitespace.
 fn scan(text: &str, between: &[&str; 5], width: usize) -> Option<[i64; 6]> {
     let mut rest = text;
     let mut numbers = [0; 6];
@@ -96,8 +96,8 @@ fn blanks(text: &str) -> &str {
     text.trim_start_matches(|c: char| c.is_ascii_whitespace() || c == '\x0b')
 }
 
-/// A number as C's scanf takes it: behind blanks, with a sign and `0x` if there is room, in no more than `width` letters. And
-/// what follows. One that is far too large is no byte either.
+/// Parses a number like `scanf`: leading whitespace, then at most `width` characters including any
+/// sign and `0x`. Also returns the remaining text. Overflow saturates, so the caller rejects it.
 fn hexadecimal(text: &str, width: usize) -> Option<(i64, &str)> {
     let text = blanks(text);
     let end = text.char_indices().nth(width).map_or(text.len(), |(at, _)| at);

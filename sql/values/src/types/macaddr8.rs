@@ -1,4 +1,5 @@
-//! `macaddr8`: addresses of eight bytes, `08:00:2b:ff:fe:01:02:03`. One of six is filled up in its middle.
+//! `macaddr8`: eight-byte addresses such as `08:00:2b:ff:fe:01:02:03`. Six-byte input gets `ff:fe`
+//! inserted in the middle.
 
 use std::fmt::Write;
 
@@ -54,7 +55,7 @@ fn packed(bytes: [u8; 8]) -> Datum {
     Datum::Packed(TypeId::Macaddr8, bytes.as_slice().into())
 }
 
-/// Eight bytes of six or eight.
+/// Converts a six- or eight-byte address to eight bytes.
 fn widened(bytes: &[u8]) -> Option<[u8; 8]> {
     match bytes {
         [a, b, c, d, e, f] => Some([*a, *b, *c, 0xff, 0xfe, *d, *e, *f]),
@@ -62,7 +63,7 @@ fn widened(bytes: &[u8]) -> Option<[u8; 8]> {
     }
 }
 
-/// Reads pairs of hexadecimal digits, with one and the same sign between some of them or none.
+/// Parses hex digit pairs. Separators are optional but must all be the same.
 fn parse(text: &str) -> SqlResult<[u8; 8]> {
     let invalid = || invalid_syntax("macaddr8", text);
     let (mut rest, mut bytes, mut between) = (trim(text), Vec::with_capacity(8), None);

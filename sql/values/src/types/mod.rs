@@ -1,6 +1,6 @@
-//! Types and values, with PostgreSQL's identities and meaning.
+//! Types and values, with PostgreSQL's oids and semantics.
 //!
-//! A type is a [`TypeDef`] in the file of its family, and a line in the list below.
+//! Each type has a [`TypeDef`] in its family's file and a line in the list below.
 
 mod array;
 mod bit;
@@ -73,7 +73,8 @@ pub use text::TextFormat;
 pub use user::{Identity, UserType, kept};
 pub use wire::checked_text;
 
-/// Makes the types of their list: a variant, with what its modifier is if it has one, and its definition.
+/// Generates the type enums from a list of variants, each with an optional modifier and a
+/// definition.
 macro_rules! types {
     ($($(#[$doc:meta])* $variant:ident $(($modifier:ty))? = $def:path;)*) => {
         /// A type with its modifier where it has one.
@@ -82,29 +83,30 @@ macro_rules! types {
             $($(#[$doc])* $variant $(($modifier))?,)*
             /// An array, of any dimensions.
             Array(ElementType),
-            /// Rows of a type that a user made, or of a table.
+            /// A user-defined composite type or a table's row type.
             Composite(&'static CompositeType),
-            /// What a user made of another type's values.
+            /// A domain.
             Domain(&'static DomainType),
-            /// Texts, or arrays of them, with a collation.
+            /// A string or string array type with a collation.
             Collated(&'static CollatedType),
         }
 
-        /// A type of our own that is no array, without its modifier.
+        /// A built-in non-array type, without its modifier.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
         #[allow(missing_docs, reason = "each is the type of the same name")]
         pub enum TypeId { $($variant),* }
 
         impl TypeId {
-            /// All of them.
+            /// All built-in non-array types.
             pub const ALL: &[TypeId] = &[$(TypeId::$variant),*];
 
-            /// What it is.
+            /// Returns the type's definition.
             pub fn def(self) -> &'static TypeDef {
                 match self { $(TypeId::$variant => &$def,)* }
             }
 
-            /// That of a type, or of what its values are kept as; none of an array.
+            /// Returns the ID of the type or of its underlying representation, or `None` for an
+            /// array.
             pub fn of(ty: SqlType) -> Option<TypeId> {
                 match ty {
                     $(SqlType::$variant { .. } => Some(TypeId::$variant),)*
@@ -117,7 +119,7 @@ macro_rules! types {
         }
 
         impl SqlType {
-            /// What it is. Of an array, what all arrays have in common.
+            /// Returns the type's definition. All array types share one.
             #[inline]
             pub fn def(self) -> &'static TypeDef {
                 match self {
@@ -129,7 +131,7 @@ macro_rules! types {
                 }
             }
 
-            /// How its values are kept.
+            /// Returns the value representation.
             #[inline]
             pub const fn form(self) -> Form {
                 match self {
@@ -178,11 +180,11 @@ types! {
     Date = datetime::DATE;
     /// `time without time zone`, with its digits of fractional seconds (0 to 6) if declared.
     Time(Option<u8>) = datetime::TIME;
-    /// `time with time zone`, likewise.
+    /// `time with time zone`, with its precision if declared.
     TimeTz(Option<u8>) = datetime::TIMETZ;
-    /// `timestamp without time zone`, likewise.
+    /// `timestamp without time zone`, with its precision if declared.
     Timestamp(Option<u8>) = datetime::TIMESTAMP;
-    /// `timestamp with time zone`, likewise.
+    /// `timestamp with time zone`, with its precision if declared.
     TimestampTz(Option<u8>) = datetime::TIMESTAMPTZ;
     /// `interval`, with its fields and digits if declared.
     Interval(Option<IntervalModifier>) = datetime::INTERVAL;
@@ -190,9 +192,9 @@ types! {
     Uuid = uuid::UUID;
     /// `json`: the text as it was written.
     Json = json::JSON;
-    /// `jsonb`: what the text means.
+    /// `jsonb`: parsed, binary JSON.
     Jsonb = json::JSONB;
-    /// `jsonpath`: an expression that leads into a `jsonb`.
+    /// `jsonpath`: an SQL/JSON path expression.
     Jsonpath = jsonpath::JSONPATH;
     /// `bit(n)`, with its length if declared.
     Bit(Option<u32>) = bit::BIT;
@@ -262,7 +264,7 @@ types! {
     RegProcedure = oid::REGPROCEDURE;
     /// `regoper`: an operator.
     RegOper = oid::REGOPER;
-    /// `regoperator`: an operator with the types of its sides.
+    /// `regoperator`: an operator with its operand types.
     RegOperator = oid::REGOPERATOR;
     /// `regrole`: a role.
     RegRole = oid::REGROLE;
@@ -272,29 +274,29 @@ types! {
     Int2Vector = array::INT2VECTOR;
     /// `oidvector`.
     OidVector = array::OIDVECTOR;
-    /// A type that a user made of labels; `anyenum` stands for all.
+    /// A user-defined enum, or `anyenum`.
     Enum(&'static EnumType) = enumeration::ENUM;
-    /// A type of ranges that a user made; `anyrange` stands for all.
+    /// A user-defined range type, or `anyrange`.
     Range(&'static RangeType) = range_type::RANGE;
-    /// That of their multiranges.
+    /// The multirange type of a user-defined range type.
     Multirange(&'static RangeType) = range_type::MULTIRANGE;
     /// `record`: an anonymous row.
     Record = record::RECORD;
     /// `void`.
     Void = void::VOID;
-    /// `trigger`: of the functions that triggers call.
+    /// `trigger`: the result type of trigger functions.
     Trigger = void::TRIGGER;
     /// `cstring`: the argument of input functions and the result of output functions.
     CString = void::CSTRING;
 }
 
-/// What an array consists of: any type that has an array type, with its modifier.
+/// An array's element type, with its modifier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ElementType {
     id: TypeId,
-    /// As `atttypmod` has it.
+    /// The modifier, as `atttypmod`.
     typmod: i32,
-    /// Which, if users made it.
+    /// The element type, if it is user-defined.
     user: Option<UserType>,
 }
 
@@ -314,7 +316,7 @@ impl ElementType {
 }
 
 impl TypeId {
-    /// The type of arrays of this type, if it has such.
+    /// Returns the array type. The caller must ensure that one exists.
     pub const fn array(self) -> SqlType {
         SqlType::Array(ElementType { id: self, typmod: -1, user: None })
     }

@@ -1,4 +1,4 @@
-//! `money`: an amount in hundredths, as locale "C" shows it: `$1,234.56`.
+//! `money`: an amount in cents, formatted in the "C" locale (`$1,234.56`).
 
 use bytes::BufMut;
 
@@ -42,12 +42,12 @@ const CODEC: Codec = Codec {
 };
 
 impl Datum {
-    /// An amount in hundredths.
+    /// Creates a `money` value from cents.
     pub fn money(amount: i64) -> Datum {
         Datum::Packed(TypeId::Money, (amount ^ i64::MIN).to_be_bytes().as_slice().into())
     }
 
-    /// The hundredths of an amount; none if it is of another type.
+    /// Returns the amount in cents, or `None` if the value has another type.
     pub fn as_money(&self) -> Option<i64> {
         match self {
             Datum::Packed(TypeId::Money, bytes) => {
@@ -58,7 +58,7 @@ impl Datum {
     }
 }
 
-/// Signs and the dollar may stand before and behind the number, and commas anywhere in it.
+/// Parses an amount. Signs and `$` may precede or follow it, and commas are ignored.
 fn parse(text: &str) -> SqlResult<i64> {
     let is_blank = |c: char| c.is_ascii_whitespace() || c == '\x0b';
     let out_of_range = || {
@@ -74,7 +74,7 @@ fn parse(text: &str) -> SqlResult<i64> {
     let mut is_negative = rest.starts_with(['-', '(']);
     rest = rest.strip_prefix(['-', '(', '+']).unwrap_or(rest);
     rest = &rest[symbol(rest)..];
-    // Built as a negative number, of which there is one more.
+    // Accumulate as a negative number, so that `i64::MIN` fits.
     let (mut amount, mut digits, mut is_fraction) = (0i64, 0, false);
     let more = |amount: i64, digit: u8| {
         amount.checked_mul(10).and_then(|a| a.checked_sub(digit.into())).ok_or_else(out_of_range)

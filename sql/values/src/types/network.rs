@@ -1,7 +1,8 @@
-//! `inet` and `cidr`: addresses of hosts and of networks, of both versions of the internet protocol.
+//! `inet` and `cidr`: IPv4 and IPv6 host and network addresses.
 //!
-//! They are in order by version, then by network, a larger one before those within it, then by address. So what is kept begins with the
-//! version and the bits of the network, each behind a bit that says that there is one more; the whole address follows.
+//! Values sort by IP version, then network (a network before its subnets), then address. The packed
+//! form is therefore the version, the prefix bits (each preceded by a 1 marker bit), and the full
+//! address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -81,14 +82,14 @@ const CODEC: Codec = Codec {
 const WIRE_V4: u8 = 2;
 const WIRE_V6: u8 = 3;
 
-/// An address, and how many of its bits are the network's.
+/// An address with its prefix length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
-    /// Version 6.
+    /// True for IPv6.
     pub is_v6: bool,
     /// The address as a number.
     pub number: u128,
-    /// Bits of the network.
+    /// The prefix length.
     pub bits: u8,
 }
 
@@ -102,14 +103,14 @@ impl Network {
         Network { is_v6, number, bits }.datum(SqlType::Inet)
     }
 
-    /// That of a value of either type.
+    /// Unpacks an `inet` or `cidr` value.
     pub fn of(value: &Datum) -> Option<Network> {
         let Datum::Packed(TypeId::Inet | TypeId::Cidr, packed) = value else { return None };
         let is_v6 = packed.first()? == &6;
         let len = if is_v6 { 16 } else { 4 };
         let address = packed.get(packed.len().checked_sub(len)?..)?;
         let number = address.iter().fold(0, |number, byte| number << 8 | u128::from(*byte));
-        // A bit before each of the network's says so.
+        // Count the marker bits to get the prefix length.
         let marked = |at: &u8| {
             packed.get(1 + usize::from(*at) / 4).is_some_and(|b| b >> (7 - 2 * (at % 4)) & 1 == 1)
         };
@@ -117,7 +118,7 @@ impl Network {
         Some(Network { is_v6, number, bits })
     }
 
-    /// As a value of one of the types.
+    /// Packs the address as an `inet` or `cidr` value.
     pub fn datum(self, ty: SqlType) -> Datum {
         let width = self.width();
         let mut packed = vec![if self.is_v6 { 6 } else { 4 }];
@@ -131,23 +132,23 @@ impl Network {
         Datum::Packed(id, packed.into())
     }
 
-    /// Bits of an address.
+    /// Returns the address width in bits.
     pub fn width(self) -> u8 {
         if self.is_v6 { 128 } else { 32 }
     }
 
-    /// The bits that are the host's.
+    /// Returns the mask of the host bits.
     pub fn host_mask(self) -> u128 {
         let all = u128::MAX >> (128 - u32::from(self.width()));
         all.checked_shr(self.bits.into()).unwrap_or(0)
     }
 
-    /// Of its address as a number, all of which fit.
+    /// Replaces the address. `number` must fit the address width.
     pub fn with_number(self, number: u128) -> Network {
         Network { number, ..self }
     }
 
-    /// The network that it is in.
+    /// Clears the host bits.
     pub fn network(self) -> Network {
         self.with_number(self.number & !self.host_mask())
     }
@@ -162,7 +163,7 @@ impl Network {
         if !self.is_v6 {
             return Ipv4Addr::from(self.number as u32).to_string();
         }
-        // What may be an address of version 4 is written like one.
+        // Print IPv4-compatible addresses in dotted form.
         if self.number >> 32 == 0 && self.number >> 16 != 0 {
             return format!("::{}", Ipv4Addr::from(self.number as u32));
         }
@@ -199,7 +200,7 @@ fn parse(ty: SqlType, text: &str) -> SqlResult<Network> {
         let bits = bits.unwrap_or_else(|| match octets[0] {
             _ if octets.len() == 4 => 32,
             224 if octets.len() == 1 => 4,
-            // What classes networks once had.
+            // Default to the classful prefix length.
             240.. => 32,
             192..224 => written.max(24),
             128..192 => written.max(16),

@@ -1,4 +1,4 @@
-//! `numeric`: decimal numbers of any size, as PostgreSQL has them.
+//! `numeric`: PostgreSQL's arbitrary-precision decimal type.
 
 mod arithmetic;
 mod convert;
@@ -12,10 +12,10 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use decimal::Decimal;
 pub(super) use definition::NUMERIC;
 
-/// Decimal places after the point that a value may show.
+/// Maximum display scale.
 const SCALE_MAX: i32 = 16_383;
 
-/// A decimal number, or NaN, or an infinity. Kept as base-10000 digits, like PostgreSQL's wire format.
+/// A decimal number, NaN or an infinity. Uses base-10000 digits, like PostgreSQL's wire format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Numeric {
     /// Sign or special value.
@@ -24,11 +24,11 @@ pub struct Numeric {
     pub digits: Vec<u16>,
     /// Weight of the first digit, in powers of 10000.
     pub weight: i16,
-    /// Decimal digits after the point that are shown.
+    /// The display scale: the number of decimal digits after the point.
     pub scale: u16,
 }
 
-/// Sign of a [`Numeric`], or what it is instead of a number.
+/// The sign or special value of a [`Numeric`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NumericSign {
     /// Zero or more.
@@ -61,7 +61,7 @@ impl Numeric {
         Numeric { sign, digits: Vec::new(), weight: 0, scale: 0 }
     }
 
-    /// The finite value, if it is one.
+    /// Converts to a `Decimal`, or returns `None` for NaN and infinities.
     fn decimal(&self) -> Option<Decimal> {
         let negative = match self.sign {
             NumericSign::Positive => false,
@@ -74,7 +74,7 @@ impl Numeric {
             weight: i32::from(self.weight),
             scale: i32::from(self.scale),
         };
-        // The fields are public: what others made may hold zeros at its ends.
+        // The fields are public, so the digits may have leading or trailing zeros.
         out.strip();
         Some(out)
     }
@@ -107,7 +107,7 @@ impl Numeric {
         self.is_finite() && self.digits.is_empty()
     }
 
-    /// True iff it is less than zero; minus infinity is.
+    /// True if the value is negative, including minus infinity.
     pub fn is_negative(&self) -> bool {
         matches!(self.sign, NumericSign::Negative | NumericSign::NegativeInfinity)
     }
@@ -144,7 +144,7 @@ impl PartialOrd for NumericSign {
 }
 
 impl Numeric {
-    /// PostgreSQL's order: by value, whatever the scale; NaN is equal to itself and greatest.
+    /// Compares by value, ignoring scale. As in PostgreSQL, NaN equals itself and sorts last.
     pub fn compare(&self, other: &Numeric) -> Ordering {
         match (self.decimal(), other.decimal()) {
             (Some(a), Some(b)) => a.compare(&b),

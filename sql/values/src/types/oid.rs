@@ -1,4 +1,4 @@
-//! `oid`, and the types whose oids name objects of the catalog.
+//! `oid` and the `reg` types.
 
 use bytes::{BufMut, BytesMut};
 
@@ -137,20 +137,20 @@ fn parse(ty: SqlType, text: &str) -> SqlResult<u32> {
         return Ok(0);
     }
     if ty == SqlType::Oid || bare.bytes().all(|b| b.is_ascii_digit()) && !bare.is_empty() {
-        // Negative ones wrap, as strtoul has it.
+        // Negative values wrap, as with `strtoul`.
         let value: i64 = parse_int("oid", text)?;
         return u32::try_from(value)
             .or_else(|_| i32::try_from(value).map(|v| v as u32))
             .map_err(|_| out_of_range("oid", text));
     }
-    // Names are looked up where the catalog is known, by the functions' `input`.
+    // Names need the catalog, so `input` in `sql-functions` resolves them.
     Err(SqlError::new(
         SqlState::FEATURE_NOT_SUPPORTED,
         format!("the name \"{bare}\" of a {} cannot be looked up here", ty.name()),
     ))
 }
 
-/// Without a catalog, `reg` types but `regtype` show their number.
+/// Without a catalog, all `reg` types except `regtype` print their oid.
 fn write(value: &Datum, ty: SqlType, format: &TextFormat, out: &mut String) {
     let Datum::Oid(oid) = *value else { return value.write_as_it_is(ty, format, out) };
     match (ty, SqlType::from_oid(oid)) {

@@ -1,8 +1,8 @@
-//! Ranges of numbers and times, `[1,5)`, and multiranges: `{[1,3),[5,7)}`.
+//! Ranges of numbers and times (`[1,5)`) and multiranges (`{[1,3),[5,7)}`).
 //!
-//! - G1. A range that is not empty has a value for each bound that is not infinite, the lower one not above the upper one. Of integers
-//!   and dates the lower bound belongs to it, the upper one does not: so equal ranges have equal bounds.
-//! - G2. A multirange is kept as an array of ranges that are not empty, in order, and neither overlap nor touch.
+//! - G1. In a non-empty range, each finite bound has a value and the lower does not exceed the
+//!   upper. Integer and date ranges are canonicalized to `[)`, so equal ranges have equal bounds.
+//! - G2. A multirange is a sorted array of non-empty ranges that neither overlap nor touch.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -14,21 +14,21 @@ use super::wire::{invalid, read_sized, too_short, write_sized};
 use super::{Datum, SqlType, TextFormat, TypeId, datetime};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// An end of a range.
+/// A range bound.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Bound {
-    /// Where it is; none if it is infinite.
+    /// The bound's value, or `None` if unbounded.
     pub value: Option<Datum>,
-    /// It belongs to the range.
+    /// True if the value is part of the range.
     pub inclusive: bool,
 }
 
 /// A range.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Range {
-    /// Its type.
+    /// The range type.
     pub ty: TypeId,
-    /// Its ends, the lower one first; none if there is nothing in it.
+    /// The lower and upper bounds, or `None` for an empty range.
     pub bounds: Option<(Bound, Bound)>,
 }
 
@@ -70,7 +70,7 @@ macro_rules! ranges {
         )*
 
         impl SqlType {
-            /// What a range, or a multirange, is of.
+            /// Returns the subtype of a range or multirange type.
             pub fn subtype(self) -> Option<SqlType> {
                 match self.underlying() {
                     $(SqlType::$variant | SqlType::$multi_variant => Some($subtype),)*
@@ -79,7 +79,7 @@ macro_rules! ranges {
                 }
             }
 
-            /// The type of the ranges that a multirange has; of a range, its own.
+            /// Returns the range type for a range or multirange type.
             pub fn as_range(self) -> Option<SqlType> {
                 match self.underlying() {
                     $(SqlType::$variant | SqlType::$multi_variant => Some(SqlType::$variant),)*
@@ -88,7 +88,7 @@ macro_rules! ranges {
                 }
             }
 
-            /// The type of multiranges that a range may be in; of a multirange, its own.
+            /// Returns the multirange type for a range or multirange type.
             pub fn as_multirange(self) -> Option<SqlType> {
                 match self.underlying() {
                     $(SqlType::$variant | SqlType::$multi_variant => Some(SqlType::$multi_variant),)*
@@ -97,13 +97,13 @@ macro_rules! ranges {
                 }
             }
 
-            /// The type of ranges of this type that PostgreSQL has.
+            /// Returns the built-in range type over this subtype.
             pub fn range(self) -> Option<SqlType> {
                 let all = [$((SqlType::$variant, $subtype),)*];
                 all.into_iter().find(|(_, of)| of.base() == self.base()).map(|(range, _)| range)
             }
 
-            /// The type of multiranges of this type that PostgreSQL has.
+            /// Returns the built-in multirange type over this subtype.
             pub fn multirange(self) -> Option<SqlType> {
                 let all = [$((SqlType::$multi_variant, $subtype),)*];
                 all.into_iter().find(|(_, of)| of.base() == self.base()).map(|(range, _)| range)
@@ -209,7 +209,7 @@ fn malformed(text: &str, detail: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, text).detail(detail)
 }
 
-/// Reads a range off the front of a text; `whole` is what errors show.
+/// Parses a range at the start of `text`. Errors quote `whole`.
 fn parse<'t>(
     ty: SqlType,
     text: &'t str,
@@ -340,7 +340,7 @@ fn send(range: &Range, ty: SqlType, out: &mut BytesMut) {
     }
 }
 
-/// The next value, of types that have one.
+/// Returns the successor of a discrete value.
 fn next(value: &Datum) -> SqlResult<Option<Datum>> {
     let out_of_range = |ty: &str| {
         SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, format!("{ty} out of range"))
@@ -362,12 +362,12 @@ fn next(value: &Datum) -> SqlResult<Option<Datum>> {
 }
 
 impl Range {
-    /// Nothing.
+    /// Creates an empty range.
     pub fn empty(ty: SqlType) -> Range {
         Range { ty: TypeId::of(ty).unwrap_or(TypeId::Int4Range), bounds: None }
     }
 
-    /// From one bound to another. 22000 if the lower one is above the upper one.
+    /// Creates a canonical range. Fails with 22000 if the lower bound exceeds the upper.
     pub fn new(ty: SqlType, lower: Bound, upper: Bound) -> SqlResult<Range> {
         let closed = |mut bound: Bound| {
             bound.inclusive &= bound.value.is_some();
@@ -386,7 +386,7 @@ impl Range {
                 _ => {}
             }
         }
-        // See G1. Ranges that users make have no such form, whatever they are of.
+        // Canonicalize to `[)` (G1). User-defined range types have no canonical form.
         let steps =
             matches!(ty.underlying(), SqlType::Int4Range | SqlType::Int8Range | SqlType::DateRange);
         if let Some(value) = lower.value.as_ref().filter(|_| steps && !lower.inclusive)
@@ -409,9 +409,9 @@ impl Range {
         Ok(Range { ty, bounds: Some((lower, upper)) })
     }
 
-    /// The order of two ends; `true` marks a lower one.
+    /// Compares two bounds. `true` marks a lower bound.
     pub fn order((a, a_lower): (&Bound, bool), (b, b_lower): (&Bound, bool)) -> Ordering {
-        // How far an end is to the right of its value.
+        // An exclusive bound lies just after (lower) or just before (upper) its value.
         let side = |bound: &Bound, lower: bool| match (bound.inclusive, lower) {
             (true, _) => 0,
             (false, true) => 1,
@@ -437,7 +437,7 @@ impl Range {
         }
     }
 
-    /// By the lower end, then by the upper one; nothing comes first.
+    /// Compares by lower bound, then upper bound. Empty ranges sort first.
     pub fn compare(&self, other: &Range) -> Ordering {
         match (&self.bounds, &other.bounds) {
             (Some((a, a_end)), Some((b, b_end))) => Range::order((a, true), (b, true))
@@ -446,7 +446,7 @@ impl Range {
         }
     }
 
-    /// True iff nothing lies between an upper end and a lower one, and they have nothing in common.
+    /// True if the bounds are adjacent, with no gap or overlap.
     pub fn touch(upper: &Bound, lower: &Bound) -> bool {
         match (&upper.value, &lower.value) {
             (Some(a), Some(b)) => a.compare(b).is_eq() && upper.inclusive != lower.inclusive,
@@ -454,7 +454,7 @@ impl Range {
         }
     }
 
-    /// Ranges as a multirange (G2).
+    /// Sorts and merges ranges into a multirange (G2).
     pub fn normal(mut ranges: Vec<Range>) -> Datum {
         ranges.sort_by(Range::compare);
         let mut made: Vec<Range> = Vec::with_capacity(ranges.len());
@@ -481,7 +481,7 @@ impl From<Range> for Datum {
 }
 
 impl Datum {
-    /// The range that it is.
+    /// Returns the range, or `None` if the value has another type.
     pub fn as_range(&self) -> Option<&Range> {
         match self {
             Datum::Range(range) => Some(range),

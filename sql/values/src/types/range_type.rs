@@ -1,6 +1,6 @@
-//! Types of ranges that users make of another type's values, each with one of its multiranges.
+//! User-defined range types and their multirange types.
 //!
-//! Both are known by the same [`RangeType`]: whoever has a range can say of which type its multiranges are, and the other way round.
+//! Both share one [`RangeType`], so each can be derived from the other.
 
 use std::borrow::Cow;
 
@@ -10,14 +10,14 @@ use super::range::{MULTIRANGE_CODEC, MULTIRANGE_FUNCTIONS, RANGE_CODEC, RANGE_FU
 use super::user::{Identity, kept};
 use crate::error::SqlResult;
 
-/// What a type of ranges is that a user made.
+/// A user-defined range type's definition.
 #[derive(Clone, Debug)]
 pub struct RangeType {
-    /// How it is known.
+    /// The range type's oids and name.
     pub identity: Identity,
-    /// What its ranges are of.
+    /// The type of the bounds.
     pub subtype: SqlType,
-    /// How the type of its multiranges is known.
+    /// The multirange type's oids and name.
     pub multirange: Identity,
 }
 
@@ -25,7 +25,7 @@ const fn pseudo(oid: u32, name: &'static str) -> Identity {
     Identity { oid, array_oid: 0, schema: Cow::Borrowed("pg_catalog"), name: Cow::Borrowed(name) }
 }
 
-/// Stands for any type of ranges.
+/// The `anyrange` and `anymultirange` pseudo-types.
 static ANY: RangeType = RangeType {
     identity: pseudo(3831, "anyrange"),
     subtype: SqlType::Unknown,
@@ -55,7 +55,7 @@ pub(super) static MULTIRANGE: TypeDef = TypeDef {
 };
 
 impl RangeType {
-    /// The type, for as long as the process lives.
+    /// Interns the type for the life of the process.
     pub fn kept(self) -> SqlResult<&'static RangeType> {
         kept(format!("range {self:?}"), self)
     }

@@ -1,4 +1,4 @@
-//! `record`: anonymous rows. They do not know the types of their fields, which show by their representation.
+//! `record`: anonymous rows. Field types are inferred from the values' representations.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// With fields that have names.
+    /// Creates a record with optional field names.
     pub fn named(values: Vec<Datum>, names: Option<Names>) -> Record {
         Record { values: values.into(), names }
     }
@@ -32,7 +32,7 @@ impl Record {
         self.names.as_ref()
     }
 
-    /// The name of a field: `f1`, `f2`, … where they have none.
+    /// Returns a field's name, defaulting to `f1`, `f2` and so on.
     pub fn name(&self, at: usize) -> Arc<str> {
         let named = self.names.as_ref().and_then(|names| names.get(at)).cloned();
         named.unwrap_or_else(|| format!("f{}", at + 1).into())
@@ -48,16 +48,16 @@ impl Deref for Record {
 }
 
 impl Datum {
-    /// A row of these values, which have no names.
+    /// Creates a record with unnamed fields.
     pub fn record(values: Vec<Datum>) -> Datum {
         Datum::Record(Arc::new(Record::named(values, None)))
     }
 }
 
-/// Records nest at most so deep when read.
+/// Maximum record nesting depth in binary input.
 pub(super) const DEPTH_MAX: u8 = 8;
 
-/// The functions of every type of rows.
+/// The I/O functions shared by all row types.
 pub(super) const FUNCTIONS: [Named; 4] =
     [(2290, "record_in"), (2291, "record_out"), (2402, "record_recv"), (2403, "record_send")];
 

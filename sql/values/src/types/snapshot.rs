@@ -1,5 +1,5 @@
-//! `txid_snapshot` and `pg_snapshot`: which transactions had ended at a time, `10:20:12,15`. All before the first number had, none from the
-//! second on, and of those between them all but the last ones.
+//! `txid_snapshot` and `pg_snapshot`, written `xmin:xmax:xip_list` (`10:20:12,15`). Transactions
+//! below `xmin` had finished. Those from `xmax` on, and those in the list, had not.
 
 use bytes::{Buf, BufMut};
 
@@ -68,7 +68,7 @@ const CODEC: Codec = Codec {
     },
 };
 
-/// What stands before the numbers of a snapshot, what behind them, and those between that had not ended.
+/// Validates `xmin`, `xmax` and the sorted in-progress IDs between them.
 fn is_snapshot(numbers: &[u64]) -> bool {
     let [first, end, open @ ..] = numbers else { return false };
     let is_within = |number: &u64| (first..end).contains(&number);
@@ -97,7 +97,7 @@ fn packed(ty: SqlType, numbers: &[u64]) -> Datum {
     Datum::Packed(id, bytes.into())
 }
 
-/// The numbers of a value of either type: two, and those that had not ended.
+/// Returns a snapshot's `xmin` and `xmax`, followed by the in-progress IDs.
 pub fn snapshot_of(value: &Datum) -> Option<Vec<u64>> {
     let Datum::Packed(TypeId::TxidSnapshot | TypeId::PgSnapshot, bytes) = value else {
         return None;

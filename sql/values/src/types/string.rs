@@ -8,9 +8,9 @@ use super::definition::{Codec, Collation, Form, Measure, Modifier, TypeDef};
 use super::{Datum, SqlType, TextFormat, wire};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Bytes that a `name` has at most.
+/// Maximum length of a `name` in bytes.
 pub const NAME_MAX: usize = 63;
-/// Bytes that PostgreSQL's modifiers of strings and numerics count for the length word.
+/// The length header size that PostgreSQL adds to string and numeric typmods.
 pub(super) const TYPMOD_BIAS: i32 = 4;
 
 pub(super) static TEXT: TypeDef = TypeDef {
@@ -136,12 +136,12 @@ pub(super) static INTERNAL_CHAR: TypeDef = TypeDef {
     )
 };
 
-/// A `"char"`, which is a byte: kept as the character of its number, and zero as none.
+/// Creates a `"char"`. The byte is stored as the same code point, and zero as an empty string.
 pub fn internal_char(byte: u8) -> Datum {
     if byte == 0 { Datum::text("") } else { Datum::text(char::from(byte).to_string()) }
 }
 
-/// The byte that a text means: its first one, or what is written as `\377`.
+/// Parses `"char"` input: the first byte, or an octal escape such as `\377`.
 pub fn byte_in(text: &str) -> u8 {
     match text.as_bytes() {
         [b'\\', a @ b'0'..=b'3', b @ b'0'..=b'7', c @ b'0'..=b'7'] => {
@@ -151,7 +151,7 @@ pub fn byte_in(text: &str) -> u8 {
     }
 }
 
-/// A `"char"` as text: what is not ASCII by its number.
+/// Formats a `"char"`, using an octal escape for non-ASCII bytes.
 pub fn shown_byte(value: &str) -> Cow<'_, str> {
     match value.chars().next() {
         Some(c) if !c.is_ascii() => Cow::Owned(format!("\\{:03o}", c as u32)),
@@ -209,12 +209,12 @@ fn length_of(typmod: i32) -> Option<u32> {
     typmod.checked_sub(TYPMOD_BIAS).and_then(|length| u32::try_from(length).ok())
 }
 
-/// Cuts to so many bytes, not inside of a character.
+/// Truncates to at most `max` bytes at a character boundary.
 pub fn cut_bytes(text: &str, max: usize) -> &str {
     &text[..text.floor_char_boundary(max)]
 }
 
-/// With blanks up to so many characters.
+/// Pads with spaces to `len` characters.
 fn padded(text: std::sync::Arc<str>, len: usize) -> Datum {
     let missing = len - text.chars().count();
     if missing == 0 {
@@ -226,7 +226,7 @@ fn padded(text: std::sync::Arc<str>, len: usize) -> Datum {
     Datum::text(padded)
 }
 
-/// Where so many characters end, if the text is longer.
+/// Returns the byte offset after `chars` characters, if the text is longer.
 fn end_of(text: &str, chars: usize) -> Option<usize> {
     if text.len() <= chars {
         return None;

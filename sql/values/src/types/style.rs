@@ -1,6 +1,6 @@
-//! What a session chooses of how values are written and read as text.
+//! Session settings that control text input and output.
 
-/// Where the parts of a date are, and how a point in time looks.
+/// The output format for dates and timestamps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DateStyle {
     /// `1997-12-17 07:37:16+01`
@@ -14,7 +14,7 @@ pub enum DateStyle {
     German,
 }
 
-/// The order of year, month and day where a date does not show it.
+/// The field order for ambiguous dates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DateOrder {
     /// Month, day, year.
@@ -26,7 +26,7 @@ pub enum DateOrder {
     Ymd,
 }
 
-/// How an interval looks.
+/// The output format for intervals.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IntervalStyle {
     /// `1 year 2 mons -3 days 04:05:06`
@@ -40,7 +40,7 @@ pub enum IntervalStyle {
     Iso,
 }
 
-/// All of it.
+/// A session's text format settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextStyle {
     /// `DateStyle`, its first part.
@@ -51,12 +51,12 @@ pub struct TextStyle {
     pub intervals: IntervalStyle,
     /// `bytea_output` is `escape`.
     pub escape_bytea: bool,
-    /// `extra_float_digits`: above zero, as many as make a float read back the same.
+    /// `extra_float_digits`. A positive value selects the shortest round-trip output.
     pub float_digits: i8,
 }
 
 impl TextStyle {
-    /// Of a session that has set nothing.
+    /// The default settings.
     pub const DEFAULT: TextStyle = TextStyle {
         dates: DateStyle::Iso,
         order: DateOrder::Mdy,
@@ -65,7 +65,7 @@ impl TextStyle {
         float_digits: 1,
     };
 
-    /// A setting has this value, as SHOW gives it. Others than those above change nothing.
+    /// Applies a setting, given in the form that SHOW prints. Ignores unrelated settings.
     pub fn set(&mut self, setting: &str, value: &str) {
         match setting.to_ascii_lowercase().as_str() {
             "datestyle" => {

@@ -80,7 +80,7 @@ fn hostile_bytes_are_refused() {
         let mut byte = || if next() % 2 == 0 { next() as u8 & 3 } else { next() as u8 };
         let bytes: Vec<u8> = (0..len).map(|_| byte()).collect();
         for ty in SqlType::all() {
-            // Whatever is taken can be shown.
+            // Every accepted value must be printable.
             if let Ok(value) = Datum::from_binary(ty, &bytes) {
                 value.to_text(ty, &TextFormat::UTC);
             }
@@ -95,7 +95,7 @@ fn hostile_bytes_are_refused() {
     assert_eq!(Datum::from_binary(SqlType::Int4, &[0; 5]).unwrap_err().state.0, "22P03");
 }
 
-/// All that a definition says of values agrees with itself, of every type and of arrays of it.
+/// Checks that I/O, ordering and hashing are consistent for every type and its array type.
 #[test]
 fn examples_of_every_type_go_round_in_their_order() {
     for ty in SqlType::all() {
@@ -120,14 +120,15 @@ fn examples_of_every_type_go_round_in_their_order() {
                 assert!(ty.compare(&before, &value).is_lt(), "{ty:?} {text}");
                 assert!(ty.compare(&value, &before).is_gt(), "{ty:?} {text}");
             }
-            // Whoever does not know the type shows a value by its form.
+            // Without a known type, a value is printed by its natural type, so the forms must
+            // agree.
             let shares_form = matches!(ty.form(), Form::Padded | Form::Multirange);
             assert_eq!(value.natural_type().form() == ty.form(), !shares_form, "{ty:?}");
         }
     }
 }
 
-/// Oids and names are nobody else's.
+/// Oids and names must be unique.
 #[test]
 fn no_two_types_share_what_names_them() {
     let mut oids = std::collections::BTreeSet::new();
@@ -141,10 +142,10 @@ fn no_two_types_share_what_names_them() {
         let others = def.aliases.iter().chain([&def.name]);
         assert!(others.into_iter().all(|name| names.insert(*name)), "{id:?}");
         let modifier = def.modifier.map_or(&[][..], |modifier| &modifier.functions);
-        // All ranges have the same ones.
+        // All range types share their I/O functions.
         let is_range = matches!(def.form, Form::Range | Form::Multirange);
         let functions = if is_range { &[][..] } else { &def.functions };
-        // Zero is none: nobody sends a `trigger`.
+        // Oid 0 means no function. For example, `trigger` has no send function.
         for (oid, name) in functions.iter().chain(modifier).filter(|(oid, _)| *oid > 0) {
             assert!(oids.insert(*oid) && names.insert(name), "{id:?} {name}");
         }

@@ -1,5 +1,5 @@
-//! Types that users make. What one consists of is there once, and lives as long as the process: a type is a reference to it.
-//! All of it together is bounded.
+//! User-defined types. A type refers to a definition that is interned for the life of the process.
+//! The total size of the definitions is limited.
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -11,39 +11,39 @@ use std::sync::{Mutex, PoisonError};
 use super::{CompositeType, DomainType, EnumType, Field, RangeType, SqlType};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Bytes of all types that a process has ever known.
+/// Maximum total size of interned definitions.
 const KEPT_BYTES_MAX: usize = 64 << 20;
 
-/// A type that a user made.
+/// A user-defined type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum UserType {
-    /// Of labels.
+    /// An enum.
     Enum(&'static EnumType),
-    /// Of fields.
+    /// A composite type.
     Composite(&'static CompositeType),
-    /// Of another type's values.
+    /// A domain.
     Domain(&'static DomainType),
-    /// Of ranges of another type's values.
+    /// A range type.
     Range(&'static RangeType),
-    /// Of their multiranges.
+    /// A multirange type.
     Multirange(&'static RangeType),
 }
 
-/// How a type that a user made is known.
+/// The oids and name of a user-defined type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
-    /// Its oid.
+    /// The oid in `pg_type`.
     pub oid: u32,
-    /// The oid of its arrays' type; zero if there is none.
+    /// The oid of the array type, or 0 if there is none.
     pub array_oid: u32,
-    /// Its schema.
+    /// The schema name.
     pub schema: Cow<'static, str>,
-    /// Its name.
+    /// The type name.
     pub name: Cow<'static, str>,
 }
 
 impl UserType {
-    /// That of a type.
+    /// Returns the user-defined type, or `None` for built-in and array types.
     pub fn of(ty: SqlType) -> Option<UserType> {
         match ty {
             SqlType::Enum(ty) => Some(UserType::Enum(ty)),
@@ -56,7 +56,7 @@ impl UserType {
         }
     }
 
-    /// As a type.
+    /// Converts to an `SqlType`.
     pub fn ty(self) -> SqlType {
         match self {
             UserType::Enum(ty) => SqlType::Enum(ty),
@@ -67,7 +67,7 @@ impl UserType {
         }
     }
 
-    /// How it is known.
+    /// Returns the oids and name.
     pub fn identity(self) -> Identity {
         match self {
             UserType::Enum(ty) => Identity {
@@ -83,7 +83,7 @@ impl UserType {
         }
     }
 
-    /// Its oid.
+    /// Returns the oid.
     pub fn oid(self) -> u32 {
         match self {
             UserType::Enum(ty) => ty.oid,
@@ -94,7 +94,7 @@ impl UserType {
         }
     }
 
-    /// The oid of its arrays' type; zero if there is none.
+    /// Returns the oid of the array type, or 0 if there is none.
     pub fn array_oid(self) -> u32 {
         match self {
             UserType::Enum(ty) => ty.array_oid,
@@ -105,7 +105,7 @@ impl UserType {
         }
     }
 
-    /// Its name.
+    /// Returns the type name.
     pub fn name(self) -> &'static str {
         match self {
             UserType::Enum(ty) => &ty.name,
@@ -116,7 +116,7 @@ impl UserType {
         }
     }
 
-    /// Its schema.
+    /// Returns the schema name.
     pub fn schema(self) -> &'static str {
         match self {
             UserType::Enum(ty) => &ty.schema,
@@ -127,7 +127,7 @@ impl UserType {
         }
     }
 
-    /// The same under another name, or in another schema.
+    /// Returns the type with a new schema and name.
     pub fn renamed(self, schema: &str, name: &str) -> SqlResult<UserType> {
         let (schema, name) = (schema.to_owned().into(), name.to_owned().into());
         Ok(match self {
@@ -152,7 +152,7 @@ impl UserType {
     }
 }
 
-/// Types are the same when their oids are: one is known by several versions while it changes.
+/// Implements equality by oid, because several versions of a type coexist while it is altered.
 macro_rules! by_oid {
     ($($ty:ty),*) => { $(
         impl PartialEq for $ty {
@@ -185,18 +185,18 @@ macro_rules! by_oid {
 
 by_oid!(CompositeType, DomainType, RangeType);
 
-/// Types that plans name by a number, with what tells them apart.
+/// User-defined types that plans refer to by number, each with its lookup key.
 static NUMBERED: Mutex<Vec<(String, SqlType)>> = Mutex::new(Vec::new());
 
 impl SqlType {
-    /// A number that stands for the type as long as the process lives, for functions that are told of one. Those of types that no
-    /// user made are their oid in the upper half and the modifier in the lower.
+    /// Returns a number that identifies the type within this process, for passing it to functions.
+    /// For a built-in type, the upper half is the oid and the lower half the modifier.
     pub fn number(self) -> i64 {
         if UserType::of(self.element().unwrap_or(self)).is_none() {
             return i64::from(self.oid()) << 32 | i64::from(self.typmod() as u32);
         }
         let content = format!("{self:?}");
-        // Nothing panics while it is held. There are no more of them than types that are kept.
+        // Nothing panics under this lock. The list is bounded by the interned types.
         let mut numbered = NUMBERED.lock().unwrap_or_else(PoisonError::into_inner);
         let known = numbered.iter().position(|(known, _)| *known == content);
         let at = known.unwrap_or_else(|| {
@@ -225,15 +225,15 @@ struct Kept {
 
 static KEPT: Mutex<Kept> = Mutex::new(Kept { types: BTreeMap::new(), bytes: 0 });
 
-/// What something consists of that users made, for as long as the process lives. `content` tells it apart from all others, and from other
-/// versions of itself. 54000 when there have been too many.
+/// Interns a definition for the life of the process. `content` must uniquely identify it and its
+/// version. Fails with 54000 at the size limit.
 pub fn kept<T: Any + Send + Sync>(content: String, ty: T) -> SqlResult<&'static T> {
-    // Nothing panics while it is held.
+    // Nothing panics under this lock.
     let mut kept = KEPT.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(known) = kept.types.get(&content).and_then(|known| known.downcast_ref()) {
         return Ok(known);
     }
-    // What is looked for says all that is found, in about as many bytes.
+    // The key describes the whole definition, so its length estimates the size.
     let bytes = size_of::<T>() + 3 * content.len();
     if kept.bytes + bytes > KEPT_BYTES_MAX {
         let text = "this node has known too many types and functions";
@@ -261,7 +261,7 @@ impl SqlType {
         self == other && definition(self) != definition(other)
     }
 
-    /// True iff it is this type, or has it in it; or has the collation with this oid.
+    /// True if the type is or contains the type or collation with this oid.
     pub fn holds(self, oid: u32) -> bool {
         match self {
             SqlType::Array(element) => element.scalar().holds(oid),
@@ -269,7 +269,7 @@ impl SqlType {
             _ if self.oid() == oid => true,
             SqlType::Composite(ty) => ty.fields.iter().any(|field| field.ty.holds(oid)),
             SqlType::Domain(ty) => ty.over.holds(oid),
-            // Both are made together.
+            // A range type and its multirange type are created together.
             SqlType::Range(ty) | SqlType::Multirange(ty) => {
                 ty.identity.oid == oid || ty.multirange.oid == oid || ty.subtype.holds(oid)
             }
@@ -277,7 +277,7 @@ impl SqlType {
         }
     }
 
-    /// The same with another version of a type wherever it has it.
+    /// Replaces every occurrence of a user-defined type with the version `new`.
     pub fn with_type(self, new: UserType) -> SqlResult<SqlType> {
         if !self.holds(new.oid()) {
             return Ok(self);

@@ -1,21 +1,21 @@
-//! What PostgreSQL's binary formats share: big-endian, without their length.
+//! Helpers for PostgreSQL's binary formats, which are big-endian and have no length prefix.
 
 use bytes::{Buf, BufMut, BytesMut};
 
 use super::{Datum, SqlType};
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// The error for bytes that are not of a type.
+/// Returns the error for invalid binary input.
 pub(super) fn invalid(what: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, what)
 }
 
-/// The error for bytes that end too early.
+/// Returns the error for truncated input.
 pub(super) fn too_short() -> SqlError {
     SqlError::new(SqlState::PROTOCOL_VIOLATION, "insufficient data left in message")
 }
 
-/// The bytes, if they are so many.
+/// Returns the input as an array. Fails unless it has exactly `N` bytes.
 pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> SqlResult<[u8; N]> {
     if bytes.len() > N {
         return Err(invalid("incorrect binary data format"));
@@ -23,10 +23,11 @@ pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> SqlResult<[u8; N]> {
     bytes.try_into().map_err(|_| too_short())
 }
 
-/// Text, which is UTF-8 without zeros.
+/// Validates that the bytes are UTF-8 without NUL characters.
 ///
 /// # Errors
-/// 22021 with the bytes of the first character that is none.
+///
+/// Fails with 22021, showing the bytes of the first invalid character.
 pub fn checked_text(bytes: &[u8]) -> SqlResult<&str> {
     let text = std::str::from_utf8(bytes).map_err(|error| {
         let bad = bytes.get(error.valid_up_to()..).unwrap_or_default();
@@ -51,7 +52,7 @@ pub fn checked_text(bytes: &[u8]) -> SqlResult<&str> {
     Ok(text)
 }
 
-/// A value with its length before it; -1 is NULL.
+/// Writes a length-prefixed value. A length of -1 means NULL.
 pub(super) fn write_sized(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     let at = out.len();
     out.put_i32(-1);
@@ -62,7 +63,7 @@ pub(super) fn write_sized(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     }
 }
 
-/// A value with its length before it.
+/// Reads a length-prefixed value.
 pub(super) fn read_sized(ty: SqlType, bytes: &mut &[u8], depth: u8) -> SqlResult<Datum> {
     let len = bytes.try_get_i32().map_err(|_| too_short())?;
     if len == -1 {

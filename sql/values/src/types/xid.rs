@@ -1,4 +1,4 @@
-//! `xid` and `xid8`: numbers of transactions, of 32 and of 64 bits.
+//! `xid` and `xid8`: 32-bit and 64-bit transaction IDs.
 
 use bytes::BufMut;
 
@@ -51,7 +51,7 @@ const CODEC: Codec = Codec {
     },
 };
 
-/// As `strtoull` reads it, for PostgreSQL 15 refuses no text: the digits at its beginning.
+/// Parses the leading digits like `strtoull`. PostgreSQL 15 accepts any text here.
 fn parse(text: &str) -> u64 {
     let text = trim(text);
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
@@ -78,7 +78,7 @@ impl Datum {
         Datum::Packed(TypeId::Xid8, number.to_be_bytes().as_slice().into())
     }
 
-    /// The number of either; none if it is of another type.
+    /// Returns the `xid` or `xid8` number, or `None` if the value has another type.
     pub fn as_xid(&self) -> Option<u64> {
         let Datum::Packed(TypeId::Xid | TypeId::Xid8, bytes) = self else { return None };
         Some(bytes.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))

@@ -1,4 +1,4 @@
-//! Batches mean what rows mean, for expressions made at random.
+//! Compares vectorized and row-by-row evaluation on random expressions.
 
 use kv::env::Rng;
 use sql_catalog::function::{Body, Function, ParamType};
@@ -37,7 +37,7 @@ impl Maker {
         self.rng.below(bound)
     }
 
-    /// Small numbers mostly, so that they meet, and extremes.
+    /// Returns mostly small numbers, so that values collide, and sometimes the extremes.
     fn number(&self, min: i64, max: i64) -> i64 {
         match self.below(12) {
             0 => min,
@@ -69,7 +69,7 @@ impl Maker {
         }
     }
 
-    /// An expression of a type, with so many levels.
+    /// Generates an expression of type `ty`, at most `depth` levels deep.
     fn expr(&self, ty: SqlType, depth: u64) -> Expr {
         if depth == 0 || self.below(8) == 0 {
             let slots: Vec<usize> = (0..TYPES.len()).filter(|at| TYPES[*at] == ty).collect();
@@ -109,7 +109,7 @@ impl Maker {
     }
 }
 
-/// Everything of two arguments of our types: operators' functions that give this type.
+/// Returns the functions of binary operators over `TYPES` whose result is `ty`.
 fn functions(ty: SqlType) -> Vec<(&'static Function, [SqlType; 2])> {
     let known = |arg: &ParamType| match arg {
         ParamType::Exact(ty) if TYPES.contains(ty) => Some(*ty),
@@ -152,7 +152,7 @@ fn a_batch_is_what_its_rows_are() {
         });
         failed += u32::from(expected.is_err());
         vectors += u32::from(expected.is_ok() && has_kernels(&expr));
-        // By their text: NaN is not equal to itself.
+        // Compare as text, because NaN is not equal to itself.
         assert_eq!(
             format!("{found:?}"),
             format!("{expected:?}"),

@@ -1,7 +1,7 @@
-//! One span in all buckets of a hash-sharded index, as entries in the order of their columns.
+//! Merges a span across all buckets of a hash-sharded index, in column order.
 //!
-//! Each bucket is asked for twice its share of a page: the hash spreads entries evenly, so most need no second request for it, and
-//! no more than two pages or so are held.
+//! Each bucket is asked for twice its share of a page. The hash spreads entries evenly, so most
+//! buckets need one request per page, and about two pages are buffered at most.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -14,16 +14,16 @@ use crate::context::Run;
 use crate::read::How;
 
 struct Bucket {
-    /// What was read and not passed on, the next first.
+    /// Buffered entries, in scan order.
     read: VecDeque<Row>,
-    /// What is still to be read.
+    /// The unread part of the span.
     rest: Option<Range<Bytes>>,
 }
 
 /// Buckets that are being read.
 pub(super) struct Merge {
     buckets: Vec<Bucket>,
-    /// Where the columns begin in keys.
+    /// The offset of the first column in a key.
     columns: usize,
     reverse: bool,
 }
@@ -34,7 +34,7 @@ impl Merge {
         Merge { buckets: spans.into_iter().map(bucket).collect(), columns, reverse }
     }
 
-    /// The next entries: so many, unless they are the last.
+    /// Returns the next `count` entries, or fewer at the end.
     pub(super) async fn page(
         &mut self,
         count: usize,
@@ -44,7 +44,7 @@ impl Merge {
         let share = count.min(2 * count.div_ceil(self.buckets.len()));
         let mut page = RowsBuilder::default();
         while page.len() < count {
-            // What comes next is known only if every bucket that has any more has shown one.
+            // The merge needs a buffered entry from every bucket that is not exhausted.
             for bucket in self.buckets.iter_mut().filter(|bucket| bucket.read.is_empty()) {
                 if let Some(span) = bucket.rest.take() {
                     let (rows, rest) = super::page_of(span, self.reverse, share, how, run).await?;

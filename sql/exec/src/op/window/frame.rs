@@ -1,4 +1,4 @@
-//! Frames: which rows of its partition a row's calls look at.
+//! Computes window frames.
 
 use std::ops::Range;
 
@@ -9,12 +9,12 @@ use sql_values::types::Datum;
 
 use crate::context::Run;
 
-/// The rows of a frame, as runs of rows one after the other: three at most, as there is one hole at most, with a row in it.
+/// A frame's rows as up to three ranges. EXCLUDE cuts one gap, which may retain the current row.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rows([Range<usize>; 3]);
 
 impl Rows {
-    /// Those of a run that are not excluded.
+    /// Applies the frame exclusion to `run`.
     fn new(run: Range<usize>, exclude: FrameExclusion, at: usize, peers: &Range<usize>) -> Rows {
         let within = |start: usize, end: usize| {
             let start = start.max(run.start);
@@ -29,7 +29,7 @@ impl Rows {
         Rows([within(0, hole.start), within(kept.start, kept.end), within(hole.end, usize::MAX)])
     }
 
-    /// The rows, if they are one run.
+    /// Returns the rows as one range, if they are contiguous.
     pub(super) fn run(&self) -> Option<Range<usize>> {
         let mut runs = self.0.iter().filter(|run| !run.is_empty());
         match (runs.next(), runs.next()) {
@@ -38,12 +38,12 @@ impl Rows {
         }
     }
 
-    /// All of them in order.
+    /// Iterates over the rows in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = usize> {
         self.0.iter().cloned().flatten()
     }
 
-    /// One, counted from the beginning or the end.
+    /// Returns the nth row from the start or the end.
     pub(super) fn nth(&self, mut nth: usize, from_end: bool) -> Option<usize> {
         let [first, second, third] = &self.0;
         let runs = if from_end { [third, second, first] } else { [first, second, third] };
@@ -58,23 +58,23 @@ impl Rows {
     }
 }
 
-/// Where the row stands that is asked about.
+/// The position of the current row in its partition.
 pub(super) struct Place<'a> {
-    /// Its number.
+    /// The row's index.
     pub(super) at: usize,
-    /// The number of its group of peers.
+    /// The index of the row's peer group.
     pub(super) group: usize,
     /// The first row of each group, and the number of rows.
     pub(super) groups: &'a [usize],
 }
 
 impl Place<'_> {
-    /// How many rows there are.
+    /// Returns the number of rows in the partition.
     pub(super) fn count(&self) -> usize {
         self.groups.last().copied().unwrap_or(0)
     }
 
-    /// The first row of a group; of groups behind the last one, the number of rows.
+    /// Returns a group's first row, or the row count for a group past the end.
     fn start_of(&self, group: usize) -> usize {
         self.groups.get(group).copied().unwrap_or(self.count())
     }
@@ -85,10 +85,10 @@ impl Place<'_> {
     }
 }
 
-/// The distances of a frame's start and end, where it has such.
+/// The PRECEDING or FOLLOWING offsets of a frame's start and end.
 pub(super) type Offsets = [Option<Datum>; 2];
 
-/// Evaluates the distances, which are the same for all rows.
+/// Evaluates the offsets, which are the same for all rows.
 pub(super) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offsets> {
     let mut offsets = [None, None];
     let bounds = [(&frame.start, "starting"), (&frame.end, "ending")];
@@ -108,7 +108,7 @@ pub(super) async fn offsets(frame: &Frame, run: &mut Run<'_>) -> SqlResult<Offse
     Ok(offsets)
 }
 
-/// Finds the frames of a partition's rows, which are asked for in order: their bounds never go back.
+/// Computes the frames of a partition's rows in order, so the bounds only move forward.
 #[derive(Default)]
 pub(super) struct Frames {
     start: usize,
@@ -116,7 +116,7 @@ pub(super) struct Frames {
 }
 
 impl Frames {
-    /// The frame of the present row. `value` gives what a row is ordered by.
+    /// Returns the current row's frame. `value` returns a row's sort key.
     pub(super) fn of<'v>(
         &mut self,
         frame: &Frame,
@@ -168,7 +168,7 @@ impl Frames {
     }
 }
 
-/// A row's or group's number, so many before or behind; none before the first.
+/// Applies an offset to a row or group index. Returns `None` if the result is negative.
 fn moved(at: usize, bound: &FrameBound, offset: &Option<Datum>) -> SqlResult<Option<usize>> {
     let offset = offset.as_ref().and_then(Datum::as_i64);
     let offset = offset.ok_or_else(|| SqlError::internal("a frame's distance without a number"))?;
@@ -179,11 +179,11 @@ fn moved(at: usize, bound: &FrameBound, offset: &Option<Datum>) -> SqlResult<Opt
     })
 }
 
-/// Looks for an end of a frame by values.
+/// Searches for a bound of a RANGE frame.
 struct Search<'a> {
     in_range: sql_catalog::function::ScalarFn,
     offset: &'a Datum,
-    /// Rows belong to the frame until its end, and from its start.
+    /// True for the frame's end, false for its start.
     is_end: bool,
     back: bool,
     below: bool,
@@ -215,7 +215,7 @@ impl<'a> Search<'a> {
         })
     }
 
-    /// True iff the end of the present row's frame lies behind a row.
+    /// True if a row with sort key `value` precedes this bound of the current row's frame.
     fn is_before(&self, value: &Datum, present: &Datum) -> SqlResult<bool> {
         self.ctx.interrupt.spend(1)?;
         match (value.is_null(), present.is_null()) {
@@ -231,7 +231,7 @@ impl<'a> Search<'a> {
                 let is_in = (self.in_range)(self.ctx, &args)? == flag(true);
                 Ok(is_in == self.is_end)
             }
-            // NULLs are in the frames of NULLs alone.
+            // A NULL is in range only of another NULL.
             (true, true) => Ok(self.is_end),
             (is_null, _) => Ok(is_null == self.nulls_first),
         }

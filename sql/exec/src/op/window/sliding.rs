@@ -1,8 +1,8 @@
-//! Aggregates over frames.
+//! Moving aggregates.
 //!
-//! A frame differs from the one before by a few rows at its ends: those that come in are added, and those that go out are taken
-//! back. Where that cannot be done (an aggregate of floats, whose rounding depends on the order; a frame with a hole) the frame
-//! is aggregated anew, unless it is the same as before.
+//! Consecutive frames differ only at their ends, so entering rows are added and leaving rows are
+//! removed. Where that is impossible (float aggregates, whose rounding depends on order, or a frame
+//! with a gap), the aggregate is recomputed whenever the frame changes.
 
 use std::ops::Range;
 
@@ -18,9 +18,9 @@ use crate::row::Row;
 /// An aggregate that follows the frames of a partition's rows.
 pub(super) struct Sliding {
     make: fn() -> Box<dyn Accumulator>,
-    /// Frames lose rows at their beginning.
+    /// True if rows leave the frame at its start.
     loses: bool,
-    /// With the rows that are in it.
+    /// The accumulator and the rows that it covers.
     running: Option<(Box<dyn Accumulator>, Range<usize>)>,
     last: Option<(Rows, Datum)>,
 }
@@ -31,7 +31,7 @@ impl Sliding {
         Sliding { make, loses, running: None, last: None }
     }
 
-    /// The value over a frame. `args` gives the arguments of each row that counts.
+    /// Aggregates a frame. `args` returns a row's arguments, or `None` if the row is filtered out.
     pub(super) fn value<'a>(
         &mut self,
         rows: &Rows,
@@ -72,7 +72,7 @@ impl Sliding {
         running + self.last.as_ref().map_or(0, |(_, value)| heap_bytes(value))
     }
 
-    /// Adds and takes back what makes the difference to the frame before. False if that does not do.
+    /// Updates the accumulator incrementally. Returns false if the frame must be recomputed.
     fn follow<'a>(
         &mut self,
         rows: &Rows,

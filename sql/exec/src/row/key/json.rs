@@ -1,4 +1,5 @@
-//! `jsonb` in keys: its parts from the first to the last, each with a byte for what it is, in the order that values have.
+//! Key encoding of `jsonb`: nodes in document order, each with a type tag that sorts in jsonb
+//! order.
 
 use sql_values::error::SqlResult;
 use sql_values::types::json::{Json, Node, Step, Writer};
@@ -6,14 +7,14 @@ use sql_values::types::{Datum, Numeric};
 
 use super::{Reader, corrupted, ordered, put_numeric, put_string};
 
-/// An empty array by itself comes before everything.
+/// A top-level empty array sorts before all other values.
 const EMPTY: u8 = 1;
 const NULL: u8 = 2;
 const STRING: u8 = 3;
 const NUMBER: u8 = 4;
 const FALSE: u8 = 5;
 const TRUE: u8 = 6;
-/// These with how many elements they have.
+/// Container tags are followed by an element count.
 const ARRAY: u8 = 7;
 const OBJECT: u8 = 8;
 
@@ -51,7 +52,7 @@ pub(super) fn put(out: &mut Vec<u8>, json: Json<'_>) {
 
 pub(super) fn take(reader: &mut Reader<'_, '_>) -> SqlResult<Datum> {
     let mut writer = Writer::default();
-    // What is open: how many elements it has yet, and whether they have keys.
+    // Stack of open containers: the remaining element count, and whether it is an object.
     let mut open: Vec<(u32, bool)> = Vec::new();
     loop {
         match open.last_mut() {

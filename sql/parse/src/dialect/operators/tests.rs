@@ -39,7 +39,7 @@ fn operators_group_as_in_postgresql() {
         let found = tree(written);
         let same = match grouped {
             "!42601" => found.as_ref().is_err_and(|error| error == "42601"),
-            // Places are no part of the comparison.
+            // Tree equality ignores source positions.
             _ => found.is_ok() && found == tree(grouped),
         };
         if !same {

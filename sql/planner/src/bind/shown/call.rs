@@ -1,4 +1,4 @@
-//! Calls, and what has a form of its own.
+//! Deparses calls and expressions with special syntax.
 
 use sql_catalog::descriptor::TableId;
 use sql_catalog::descriptor::definition::ObjectRef;
@@ -19,11 +19,11 @@ use crate::bind::candidates::Given;
 use crate::bind::written::Callee;
 
 impl Printer<'_, '_> {
-    /// What is written like a call.
+    /// Prints a call or function-like expression.
     pub(super) fn call(&mut self, call: &ast::Function) -> SqlResult<Piece> {
         let list = match &call.args {
             FunctionArguments::None => {
-                // A word of the grammar.
+                // A keyword such as CURRENT_DATE.
                 let ty = self.binder.call(call)?.ty();
                 return Ok(Piece::new(call.name.to_string().to_uppercase(), ty, Shape::Plain));
             }
@@ -97,7 +97,8 @@ impl Printer<'_, '_> {
         self.listed(name, args, ("", ""), Vec::new())
     }
 
-    /// The same, with words around the arguments; `sorted` are those of WITHIN GROUP.
+    /// Prints a call with text before and after its arguments. `sorted` holds the WITHIN GROUP
+    /// keys.
     fn listed(
         &mut self,
         name: &ast::ObjectName,
@@ -222,7 +223,7 @@ impl Printer<'_, '_> {
         Ok(Piece::new(text, ty, Shape::Call))
     }
 
-    /// The function that is meant, the type of its result, and the arguments as it takes them.
+    /// Resolves a call. Returns the function, its result type and the coerced arguments.
     fn fitting(
         &mut self,
         callee: &Callee,
@@ -234,7 +235,7 @@ impl Printer<'_, '_> {
             stands.push((Expr::Elements(Box::new(array)), None));
         }
         let (function, fitted, ty) = self.binder.any_function(callee, stands.into(), None)?;
-        // Those that it takes as an array are printed one by one.
+        // Print packed variadic arguments individually.
         let mut each = Vec::with_capacity(args.len());
         let own = function.args.len();
         for (at, expr) in fitted.into_iter().enumerate() {
@@ -257,7 +258,7 @@ impl Printer<'_, '_> {
         Ok((function, ty, pieces))
     }
 
-    /// What a function is called here.
+    /// Returns a function's name, qualified if this session requires it.
     fn function_name(&self, callee: &Callee, function: &Function) -> SqlResult<String> {
         let name = quoted_identifier(&callee.name);
         let group = match function.body {
@@ -329,7 +330,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// What has a form of its own.
+    /// Prints an expression with special syntax.
     pub(super) fn form(&mut self, expr: &ast::Expr) -> SqlResult<Piece> {
         use ast::Expr as E;
         let plain = |text: String, ty: SqlType| Piece::new(text, ty, Shape::Call);
@@ -392,7 +393,7 @@ impl Printer<'_, '_> {
                 Ok(plain(format!("OVERLAY{})", args.collect::<String>()), ty))
             }
             E::Ceil { expr: number, .. } | E::Floor { expr: number, .. } => {
-                // Refuses what is no number's.
+                // Binding rejects the non-numeric forms.
                 self.binder.expr(expr)?;
                 let name = if matches!(expr, E::Ceil { .. }) { "ceil" } else { "floor" };
                 let number = self.expr(number)?;

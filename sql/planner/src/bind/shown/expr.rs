@@ -1,4 +1,4 @@
-//! Expressions.
+//! Deparses expressions.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use super::{Around, ITEM, Piece, Printer, Shape, unknown};
 use crate::bind::expr::operator_name;
 use crate::bind::scope::{Entry, Scope};
 
-/// A column's name as it is now, with the place of its table.
+/// Returns a column's FROM item index and current name.
 fn column_text(scope: &Scope, entry: &Entry) -> Option<(usize, String)> {
     let place = entry.table?;
     let item = scope.items.get(place)?;
@@ -37,7 +37,7 @@ fn field_pairs(sides: &[Piece]) -> Option<Vec<Vec<Piece>>> {
 }
 
 impl Printer<'_, '_> {
-    /// The name of the column that an expression is, and nothing else.
+    /// Returns the column name if `expr` is a plain column reference.
     pub(super) fn column_of(&self, expr: &ast::Expr) -> Option<String> {
         let parts = match expr {
             ast::Expr::Identifier(ident) => vec![name::fold(ident)],
@@ -79,7 +79,7 @@ impl Printer<'_, '_> {
         None
     }
 
-    /// Of some table of the query the column of this name is called otherwise now.
+    /// Returns whether a column that the query calls `name` has been renamed.
     pub(super) fn is_renamed(&self, name: &str) -> bool {
         let Some(level) = self.binder.levels.last() else { return false };
         let mut entries = level.scope.entries.iter();
@@ -98,14 +98,14 @@ impl Printer<'_, '_> {
         })
     }
 
-    /// What a table is called at a level.
+    /// Returns the printed name of a FROM item.
     fn name_of(&self, level: usize, place: usize) -> String {
         let names = self.seen.iter().rev().find(|(at, _)| *at == level);
         let name = names.and_then(|(_, names)| names.get(place));
         name.map_or(String::new(), |name| quoted_identifier(name))
     }
 
-    /// What a table is called whose whole row is meant, and the table.
+    /// Returns the printed name and table of a whole-row reference.
     pub(super) fn row_name(&self, name: &str) -> Option<(String, Option<Arc<TableDescriptor>>)> {
         let levels = self.binder.levels.iter().enumerate().rev();
         let mut levels = levels.filter_map(|(at, level)| {
@@ -117,7 +117,7 @@ impl Printer<'_, '_> {
 
     fn column(&mut self, parts: &[String], expr: &ast::Expr) -> SqlResult<Piece> {
         let Some((level, entry)) = self.find(parts) else {
-            // A whole row, or a word of the grammar.
+            // A whole-row reference or a keyword.
             let ty = self.binder.expr(expr)?.ty();
             let [name] = parts else { return Err(unknown(expr)) };
             return match self.row_name(name) {
@@ -127,7 +127,7 @@ impl Printer<'_, '_> {
             };
         };
         let scope = &self.binder.levels[level].scope;
-        // A column that USING has merged is that of one side, if it is the same.
+        // Print a merged USING column as the input column it equals, if any.
         let own = match entry.table {
             Some(_) => Some(&entry),
             None => {
@@ -136,7 +136,7 @@ impl Printer<'_, '_> {
             }
         };
         let text = match own.and_then(|entry| column_text(scope, entry)) {
-            // That of a domain is no column.
+            // VALUE in a domain check.
             _ if self.is_bare && entry.source.is_none() => entry.name.to_uppercase(),
             _ if self.is_bare => quoted_identifier(&entry.name),
             Some((table, column)) => {
@@ -147,7 +147,7 @@ impl Printer<'_, '_> {
         Ok(Piece::new(text, entry.expr.ty(), Shape::Column))
     }
 
-    /// A constant of unknown type is a text in the end.
+    /// Resolves an untyped constant to text.
     pub(super) fn settled(&mut self, piece: Piece) -> SqlResult<Piece> {
         if !piece.is_open() {
             return Ok(piece);
@@ -156,7 +156,7 @@ impl Printer<'_, '_> {
         self.fitted(piece, &settled)
     }
 
-    /// Expressions with their common type.
+    /// Coerces expressions to their common type.
     pub(super) fn alike(&mut self, pieces: Vec<Piece>, what: &str) -> SqlResult<Vec<Piece>> {
         let stands = pieces.iter().map(|piece| piece.stand.clone()).collect();
         let places = vec![None; pieces.len()];
@@ -164,7 +164,7 @@ impl Printer<'_, '_> {
         pieces.into_iter().zip(&fitted).map(|(piece, fitted)| self.fitted(piece, fitted)).collect()
     }
 
-    /// An operator with its sides.
+    /// Prints an operator and its operands.
     pub(super) fn operation(&mut self, name: &str, sides: Vec<Piece>) -> SqlResult<Piece> {
         if let Some(pairs) = field_pairs(&sides) {
             return self.row_comparison(name, pairs);
@@ -246,7 +246,7 @@ impl Printer<'_, '_> {
         Piece::new(self.enclosed(text), SqlType::Bool, Shape::Test)
     }
 
-    /// AND or OR, of all that stand beside each other.
+    /// Prints a flattened chain of AND or OR.
     fn joined_by(
         &mut self,
         word: &'static str,
@@ -274,7 +274,7 @@ impl Printer<'_, '_> {
         Ok(self.logic(word, &parts))
     }
 
-    /// An expression.
+    /// Prints an expression.
     pub(super) fn expr(&mut self, expr: &ast::Expr) -> SqlResult<Piece> {
         use ast::Expr as E;
         sql_values::stack::grow_stack(|| match expr {
@@ -486,7 +486,7 @@ impl Printer<'_, '_> {
         Ok(self.logic(if negated { "OR" } else { "AND" }, &[above, below]))
     }
 
-    /// IN: what reads columns is compared by itself.
+    /// Prints IN. Items that read columns become separate comparisons.
     fn in_list(
         &mut self,
         value: &ast::Expr,
@@ -694,7 +694,7 @@ fn table_schema(parts: &[String]) -> Option<&str> {
     }
 }
 
-/// An expression reads a column.
+/// Returns whether the expression reads a column.
 fn reads(expr: &ast::Expr) -> bool {
     let found = ast::visit_expressions(expr, |part| match part {
         ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_) => ControlFlow::Break(()),

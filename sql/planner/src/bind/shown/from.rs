@@ -1,4 +1,4 @@
-//! FROM: tables under their names of now, subqueries, functions and joins.
+//! Deparses FROM: tables under their current names, subqueries, functions and joins.
 
 use sql_catalog::descriptor::TableDescriptor;
 use sql_parse::name;
@@ -79,7 +79,7 @@ impl Printer<'_, '_> {
         Ok(text)
     }
 
-    /// The columns by which a NATURAL JOIN goes.
+    /// Returns the common columns of a NATURAL JOIN.
     fn in_common(&mut self, tables: &TableWithJoins, at: usize) -> SqlResult<Vec<String>> {
         let part = |relation: &TableFactor, joins: &[ast::Join]| TableWithJoins {
             relation: relation.clone(),
@@ -119,7 +119,7 @@ impl Printer<'_, '_> {
             }
             TableFactor::Derived { lateral, subquery, alias: Some(alias), sample: None } => {
                 let name = self.next_name();
-                // Without LATERAL it does not see what is beside it.
+                // Without LATERAL, sibling FROM items are not visible.
                 let here = self.binder.levels.len().saturating_sub(1);
                 let level = self.binder.levels.get_mut(here);
                 let before =
@@ -156,7 +156,7 @@ impl Printer<'_, '_> {
             }
             TableFactor::NestedJoin { table_with_joins, alias: Some(alias) } => {
                 let name = self.next_name();
-                // Nobody else sees its tables.
+                // The alias hides the join's tables.
                 let scope = self.tables(std::slice::from_ref(&**table_with_joins))?;
                 let next = std::mem::take(&mut self.next);
                 let level = Level::new(scope, Clause::From);
@@ -171,7 +171,7 @@ impl Printer<'_, '_> {
         }
     }
 
-    /// The rows of a function, under a name and with the names of all columns.
+    /// Prints a function in FROM with its alias and all column names.
     fn rows_of(
         &mut self,
         name: &ast::ObjectName,
@@ -197,7 +197,7 @@ impl Printer<'_, '_> {
         Ok(format!("{}{word} {}({})", call.text, quoted_identifier(&shown), columns.join(", ")))
     }
 
-    /// What the next table of FROM is called.
+    /// Returns the printed name of the next FROM item.
     fn next_name(&mut self) -> String {
         let place = self.next;
         self.next += 1;
@@ -205,7 +205,7 @@ impl Printer<'_, '_> {
         names.and_then(|names| names.get(place)).cloned().unwrap_or_default()
     }
 
-    /// What a table is called here.
+    /// Returns a table's name, schema-qualified if necessary.
     pub(super) fn relation(&self, table: &TableDescriptor) -> SqlResult<String> {
         let found = self.binder.catalog.table(None, &table.name)?;
         let name = quoted_identifier(&table.name);

@@ -1,11 +1,12 @@
-//! The query of a view as PostgreSQL prints it: from what its names, operators and calls mean now, with the casts that are made
-//! without a word, and laid out in lines.
+//! Deparses view queries in PostgreSQL's layout, with current object names and implicit casts made
+//! explicit.
 //!
-//! The printer goes through the syntax tree and asks the binder what each part is. An expression becomes a [`Piece`]: its text, its type
-//! and how closely it holds together. There are two ways to print: all parentheses, or only those that are needed (`pretty`).
+//! The printer walks the syntax tree and resolves each part with the binder. An expression becomes
+//! a [`Piece`]: its text, type and precedence class. Output is fully parenthesized unless `pretty`
+//! is set.
 //!
-//! - V1. What is printed means the same when it is read again, here and in PostgreSQL.
-//! - V2. What the printer does not know it refuses (0A000): then the text is shown as it was written.
+//! - V1. The output has the same meaning when parsed again, in Meridian or PostgreSQL.
+//! - V2. Unsupported syntax fails with 0A000, and the caller shows the original text.
 
 mod call;
 mod expr;
@@ -27,34 +28,34 @@ use super::level::{Clause, Level};
 use super::scope::{Item, Scope};
 use super::{Binder, Environment, table};
 
-/// Where a line begins, until all is put together: blanks before it go then.
+/// A line break placeholder. `laid_out` replaces it and trims the preceding blanks.
 const LINE: char = '\u{1}';
 
-/// Blanks by which lines go in: those of a clause, of a join, of a further item.
+/// Indentation for a clause, a join and a list item.
 const CLAUSE: isize = 8;
 const JOIN: isize = 4;
 const ITEM: isize = 4;
-/// From here on they go in less.
+/// Indentation grows more slowly beyond this width.
 const LIMIT: isize = 40;
 
-/// How an expression stands among others.
+/// An expression's syntactic class, which determines parenthesization.
 #[derive(Clone, Debug, PartialEq)]
 enum Shape {
     /// A column.
     Column,
-    /// Something with parentheses of its own.
+    /// A self-delimiting expression.
     Plain,
-    /// A constant of its natural type, which a cast does not say.
+    /// A constant.
     Constant,
     /// A call, which needs parentheses where a name is expected.
     Call,
     /// `(row).field`.
     Field,
-    /// A cast: as what is cast.
+    /// A cast, with its operand's shape.
     Cast(Box<Shape>),
     /// An operator, by its name.
     Operator(String),
-    /// IS NULL and its like, and subqueries.
+    /// An IS test or a subquery.
     Test,
     /// ANY and ALL of an array.
     Quantified,
@@ -62,10 +63,10 @@ enum Shape {
     Logic(&'static str),
 }
 
-/// What an expression is a part of.
+/// The context that encloses an expression.
 #[derive(Clone, Copy)]
 enum Around<'a> {
-    /// An operator, and whether it is its first side.
+    /// An operator, and whether the expression is its left operand.
     Operator(&'a str, bool),
     Logic(&'a str),
     /// A cast, a test, an element of an array.
@@ -78,14 +79,14 @@ struct Piece {
     text: String,
     ty: SqlType,
     shape: Shape,
-    /// What stands for it where its type matters.
+    /// A stand-in expression for type resolution.
     stand: Expr,
     /// The fields of a row constructor, whose constants have no type yet.
     fields: Vec<Piece>,
 }
 
 impl Shape {
-    /// It needs no parentheses there.
+    /// Returns whether no parentheses are needed in this context.
     fn is_simple(&self, around: Around<'_>) -> bool {
         match self {
             Shape::Column | Shape::Plain | Shape::Constant | Shape::Call | Shape::Field => true,
@@ -115,20 +116,20 @@ impl Shape {
     }
 }
 
-/// Prints what belongs to a query.
+/// The deparser state.
 struct Printer<'b, 'a> {
     binder: &'b mut Binder<'a>,
-    /// Only the parentheses that are needed.
+    /// Omit redundant parentheses.
     pretty: bool,
     /// Blanks before a clause.
     indent: isize,
-    /// The names that the tables of each query have, from the outermost on, with the query's level.
+    /// Each enclosing query's level and table names, outermost first.
     seen: Vec<(usize, Vec<String>)>,
     /// Which table of its query comes next in FROM.
     next: usize,
-    /// Others see the names of the query's columns.
+    /// True if the query's column names are visible outside it.
     visible: bool,
-    /// It is an expression of one table, whose columns have their names alone.
+    /// True for a single-table expression, whose columns print unqualified.
     is_bare: bool,
     /// The format of constants.
     format: TextFormat,
@@ -145,7 +146,7 @@ impl Piece {
         Piece { text, ty, shape, stand: Expr::Slot(0, ty), fields: Vec::new() }
     }
 
-    /// It is a constant whose type is still open.
+    /// Returns whether this is an untyped constant.
     fn is_open(&self) -> bool {
         self.ty == SqlType::Unknown
     }
@@ -168,7 +169,7 @@ impl<'b, 'a> Printer<'b, 'a> {
         }
     }
 
-    /// A word at the beginning of a line.
+    /// Starts an indented line with `word`.
     fn line(&mut self, word: &str, before: isize, after: isize, plus: isize) -> String {
         self.indent += before;
         let own = self.indent.max(0);
@@ -180,12 +181,12 @@ impl<'b, 'a> Printer<'b, 'a> {
         format!("{LINE}{}{word}", " ".repeat((blanks + plus).unsigned_abs()))
     }
 
-    /// In parentheses, unless only those are wanted that are needed.
+    /// Adds parentheses unless `pretty` is set.
     fn enclosed(&self, text: String) -> String {
         if self.pretty { text } else { format!("({text})") }
     }
 
-    /// An expression as a part of another.
+    /// Prints an operand, parenthesized if its context requires it.
     fn within(&self, piece: &Piece, around: Around<'_>) -> String {
         match self.pretty && !piece.shape.is_simple(around) {
             true => format!("({})", piece.text),
@@ -193,7 +194,7 @@ impl<'b, 'a> Printer<'b, 'a> {
         }
     }
 
-    /// What a type is called here.
+    /// Returns a type's name, qualified if this session requires it.
     fn type_name(&self, ty: SqlType) -> SqlResult<String> {
         let ty = ty.uncollated();
         let (element, is_array) = match ty {
@@ -230,10 +231,10 @@ impl<'b, 'a> Printer<'b, 'a> {
         Ok(piece)
     }
 
-    /// An expression as the binder has made it fit: with a cast where one was made without a word.
+    /// Prints `piece` with the implicit cast that the binder applied in `fitted`.
     fn fitted(&self, piece: Piece, fitted: &Expr) -> SqlResult<Piece> {
         let (ty, own) = (fitted.ty().uncollated(), piece.ty.uncollated());
-        // Of the same type without its modifier.
+        // Dropping a type modifier needs no cast.
         let is_wider = own == own.underlying() && own.base() == ty;
         if own == ty || is_wider || matches!(ty, SqlType::Record) {
             return Ok(piece);
@@ -248,7 +249,7 @@ impl<'b, 'a> Printer<'b, 'a> {
                 if inner.ty.uncollated() == ty { Ok(inner) } else { self.cast(inner, ty) }
             }
             Expr::Cast { input, ty, .. } => match &**input {
-                // What depends on the session is read when the query runs.
+                // A session-dependent literal is parsed at run time.
                 Expr::Const(Datum::Text(text), _) => {
                     let text = format!("'{}'::{}", text.replace('\'', "''"), self.type_name(*ty)?);
                     Ok(Piece::new(text, *ty, Shape::Constant))
@@ -262,7 +263,7 @@ impl<'b, 'a> Printer<'b, 'a> {
     /// `(x)::type`.
     fn cast(&self, piece: Piece, ty: SqlType) -> SqlResult<Piece> {
         let name = self.type_name(ty)?;
-        // A constant of the same type does not say it twice.
+        // Do not repeat a constant's own type.
         let own = format!("::{}", self.type_name(ty.base())?);
         let inner = match piece.shape == Shape::Constant
             && piece.ty == ty.base()
@@ -276,7 +277,7 @@ impl<'b, 'a> Printer<'b, 'a> {
     }
 }
 
-/// The text with its lines.
+/// Replaces the `LINE` placeholders with line breaks.
 fn laid_out(text: &str) -> String {
     let mut lines = text.split(LINE).peekable();
     let mut result = String::with_capacity(text.len());
@@ -292,16 +293,16 @@ fn laid_out(text: &str) -> String {
     result
 }
 
-/// What a table is called in a query, unless an outer one has the name.
+/// Returns a FROM item's name before conflicts are resolved.
 fn own_name(item: &Item) -> &str {
     match (&item.table, &item.real) {
-        // By an alias it goes as the query says, and else as the table does now.
+        // Without an alias, use the table's current name.
         (Some(table), None) => &table.name,
         _ => &item.name,
     }
 }
 
-/// Prints the query of a view; `pretty` leaves out what parentheses are not needed.
+/// Prints a view's query. `pretty` omits redundant parentheses.
 pub(crate) fn shown_view(
     view: &TableDescriptor,
     pretty: bool,

@@ -1,4 +1,4 @@
-//! Queries: WITH, SELECT, set operations, and what stands behind them.
+//! Deparses WITH, SELECT, set operations and their trailing clauses.
 
 use sql_parse::name;
 use sql_values::error::SqlResult;
@@ -10,7 +10,7 @@ use crate::bind::level::{Clause, Level};
 use crate::bind::output;
 use crate::bind::scope::Scope;
 
-/// What stands behind a query's body.
+/// The clauses after a query's body.
 struct Tail<'q> {
     order: &'q [ast::OrderByExpr],
     limit: Option<&'q ast::Expr>,
@@ -44,7 +44,7 @@ fn tail(query: &ast::Query) -> SqlResult<Tail<'_>> {
 }
 
 impl Printer<'_, '_> {
-    /// A query, whose columns have these names if they are known.
+    /// Prints a query, using `names` for its columns if given.
     pub(super) fn query(
         &mut self,
         query: &ast::Query,
@@ -66,7 +66,7 @@ impl Printer<'_, '_> {
         printed
     }
 
-    /// A query within an expression: nobody sees what its columns are called.
+    /// Prints a subquery expression, whose column names are not visible.
     pub(super) fn inner(&mut self, query: &ast::Query) -> SqlResult<String> {
         let visible = std::mem::replace(&mut self.visible, false);
         let printed = self.query(query, None);
@@ -77,7 +77,7 @@ impl Printer<'_, '_> {
     fn whole(&mut self, query: &ast::Query, names: Option<&[String]>) -> SqlResult<String> {
         let mut text = String::new();
         let tail = tail(query)?;
-        // Its tables have their names before those of WITH.
+        // The main query's tables are named before those in WITH.
         let scope = match &*query.body {
             SetExpr::Select(select) => self.tables(&select.from)?,
             _ => {
@@ -93,7 +93,7 @@ impl Printer<'_, '_> {
         printed.map(|()| text)
     }
 
-    /// The tables of FROM. From then on no other query has their names.
+    /// Binds FROM and reserves a unique name for each item.
     pub(super) fn tables(&mut self, from: &[ast::TableWithJoins]) -> SqlResult<Scope> {
         let (_, scope) = self.binder.from(from)?;
         let mut names: Vec<String> = Vec::with_capacity(scope.items.len());
@@ -135,7 +135,7 @@ impl Printer<'_, '_> {
                 self.combined(body, names, text)?;
                 let names = first_names(body)?;
                 self.tail(tail, text, &mut |_, key| {
-                    // Columns are meant by their numbers.
+                    // Print sort keys as ordinals.
                     let at = match key {
                         ast::Expr::Identifier(ident) => {
                             let name = name::fold(ident);
@@ -211,7 +211,7 @@ impl Printer<'_, '_> {
         Ok(())
     }
 
-    /// A number of rows.
+    /// Prints a LIMIT or OFFSET value.
     fn bound(&mut self, value: &ast::Expr) -> SqlResult<String> {
         let level = Level::new(Scope::default(), Clause::Limit);
         self.at(level, |printer| printer.expr(value)).map(|piece| match piece.text.as_str() {
@@ -220,7 +220,7 @@ impl Printer<'_, '_> {
         })
     }
 
-    /// Prints with a query's names in view.
+    /// Prints with `level` in scope.
     pub(super) fn at<T>(
         &mut self,
         level: Level,
@@ -232,7 +232,7 @@ impl Printer<'_, '_> {
         printed
     }
 
-    /// The keys of an order.
+    /// Prints ORDER BY keys.
     pub(super) fn order(
         &mut self,
         order: &[ast::OrderByExpr],
@@ -269,7 +269,7 @@ impl Printer<'_, '_> {
         Ok(keys.join(", "))
     }
 
-    /// A key by which rows are put in order or together: what looks like a call stands in parentheses.
+    /// Prints a sort or group key. Function-like expressions are parenthesized.
     pub(super) fn key(&self, piece: &Piece) -> String {
         // A bare constant would be read as a position in the select list.
         if piece.is_open() {
@@ -445,7 +445,7 @@ impl Printer<'_, '_> {
         Ok(format!("{word}({})", printed.join(", ")))
     }
 
-    /// Queries that are put together.
+    /// Prints a set operation or one of its operands.
     fn combined(
         &mut self,
         body: &SetExpr,
@@ -552,7 +552,7 @@ impl Printer<'_, '_> {
         })?;
         for column in 0..width {
             let pieces: Vec<Piece> = rows.iter_mut().map(|row| row.remove(0)).collect();
-            // What is cast without a word is not shown here.
+            // Implicit casts are not shown in VALUES.
             let said = |piece: &Piece| (!piece.is_open()).then(|| piece.text.clone());
             let said: Vec<_> = pieces.iter().map(said).collect();
             let pieces = self.alike(pieces, "VALUES")?;
@@ -570,7 +570,7 @@ impl Printer<'_, '_> {
     }
 }
 
-/// What a key means by the name or number of a column that the query gives.
+/// Resolves an output name or ordinal to its select list expression.
 fn meant<'s>(select: &'s ast::Select, key: &'s ast::Expr, is_group: bool) -> &'s ast::Expr {
     let expr_of = |item: &'s ast::SelectItem| match item {
         ast::SelectItem::UnnamedExpr(expr) | ast::SelectItem::ExprWithAlias { expr, .. } => {
@@ -601,7 +601,7 @@ fn meant<'s>(select: &'s ast::Select, key: &'s ast::Expr, is_group: bool) -> &'s
     found.unwrap_or(key)
 }
 
-/// The names of the columns of the first of several queries.
+/// Returns the column names of a set operation's first operand.
 fn first_names(body: &SetExpr) -> SqlResult<Vec<String>> {
     match body {
         SetExpr::SetOperation { left, .. } => first_names(left),

@@ -1,18 +1,18 @@
-//! Subscripts: what an array has at some places, and the array with something else there. As in PostgreSQL, what is read
-//! beyond an array is NULL or nothing, and what is written beside one of a single dimension makes it longer.
+//! Array subscripting and assignment. As in PostgreSQL, an out-of-bounds read yields NULL or an
+//! empty slice, and an out-of-bounds write extends a one-dimensional array.
 
 use super::layout::{Array, Dimension, count};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::Datum;
 
-/// From one subscript to another, both included; what is left out is as far as there is anything.
+/// Inclusive slice bounds. `None` extends to the array's bound.
 pub type Bounds = (Option<i32>, Option<i32>);
 
 fn subscript_error(text: &str) -> SqlError {
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, text)
 }
 
-/// The place of an element by its subscripts, if it has one.
+/// Returns an element's flat index, or `None` if the subscripts are out of bounds.
 fn place(dimensions: &[Dimension], subscripts: &[i32]) -> Option<usize> {
     if dimensions.is_empty() || dimensions.len() != subscripts.len() {
         return None;
@@ -28,7 +28,7 @@ fn place(dimensions: &[Dimension], subscripts: &[i32]) -> Option<usize> {
     Some(at)
 }
 
-/// The places of the elements within bounds of each dimension, in order.
+/// Returns the flat indexes of a slice's elements, in order.
 fn places(dimensions: &[Dimension], within: &[Dimension]) -> Vec<usize> {
     let mut places = vec![0];
     for (dimension, part) in dimensions.iter().zip(within) {
@@ -43,7 +43,7 @@ fn places(dimensions: &[Dimension], within: &[Dimension]) -> Vec<usize> {
 }
 
 impl Array {
-    /// The element with these subscripts; NULL if there is none. `lower` is the type's first subscript.
+    /// Returns the element at `subscripts`, or NULL. `lower` is the type's default lower bound.
     pub fn element(&self, subscripts: &[i32], lower: i32) -> Datum {
         if let ([subscript], None) = (subscripts, self.shape()) {
             let at = usize::try_from(i64::from(*subscript) - i64::from(lower)).ok();
@@ -53,7 +53,7 @@ impl Array {
         place.and_then(|at| self.get(at)).cloned().unwrap_or(Datum::Null)
     }
 
-    /// What lies within bounds, which may be of fewer dimensions than the array has. Its subscripts begin with 1.
+    /// Returns a slice with lower bounds of 1. `bounds` may omit trailing dimensions.
     pub fn slice(&self, bounds: &[Bounds], lower: i32) -> SqlResult<Array> {
         let dimensions = self.dimensions(lower);
         if dimensions.len() < bounds.len() {
@@ -77,7 +77,7 @@ impl Array {
         Array::shaped(values, within.iter().map(|part| Dimension { lower: 1, ..*part }).collect())
     }
 
-    /// The array with another element at a place. One of a single dimension grows to have it.
+    /// Returns a copy with one element assigned. A one-dimensional array grows as needed.
     pub fn with_element(&self, subscripts: &[i32], value: Datum) -> SqlResult<Array> {
         let dimensions = self.dimensions(1);
         if dimensions.is_empty() {
@@ -100,7 +100,8 @@ impl Array {
         Array::shaped(values, dimensions.into_owned())
     }
 
-    /// The array with other elements within bounds: the first ones of another array, whatever its dimensions.
+    /// Returns a copy with a slice assigned from the first elements of `source`, ignoring its
+    /// shape.
     pub fn with_slice(&self, bounds: &[Bounds], source: &Array) -> SqlResult<Array> {
         let too_small = || subscript_error("source array too small");
         let dimensions = self.dimensions(1);
@@ -153,7 +154,7 @@ impl Array {
         Array::shaped(values, dimensions)
     }
 
-    /// The elements as they lie in a dimension that has room for more around them, which is NULL.
+    /// Returns the elements padded with NULLs to fill `grown`.
     fn within(&self, dimension: Dimension, grown: Dimension) -> Vec<Datum> {
         let before = (dimension.lower - grown.lower) as usize;
         let mut values = vec![Datum::Null; grown.len as usize];
@@ -162,7 +163,7 @@ impl Array {
     }
 }
 
-/// The dimension with room for these subscripts too.
+/// Extends a dimension to cover `from..=to`.
 fn grown(dimension: Dimension, from: i32, to: i32) -> SqlResult<Dimension> {
     let (lower, upper) = (dimension.lower.min(from), dimension.upper().max(to));
     let len = i64::from(upper) - i64::from(lower) + 1;

@@ -1,7 +1,7 @@
-//! How the elements of an array lie: in one row, the last subscript running fastest.
+//! Array layout: a flat list of elements in row-major order.
 //!
-//! - A1. Most arrays have one dimension that begins with 1, and nothing but their elements. Only others have their dimensions
-//!   beside them: two arrays are equal when both elements and dimensions are.
+//! - A1. A plain array (one dimension, starting at 1) stores only its elements. Other arrays also
+//!   store their dimensions. Two arrays are equal if both elements and dimensions are.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -12,15 +12,15 @@ use super::ARRAY_LEN_MAX;
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::Datum;
 
-/// Dimensions that an array has at most.
+/// Maximum number of dimensions.
 pub const ARRAY_DIMENSIONS_MAX: usize = 6;
 
 /// One dimension of an array.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Dimension {
-    /// How many subscripts it has.
+    /// The length.
     pub len: i32,
-    /// The first of them.
+    /// The lower bound.
     pub lower: i32,
 }
 
@@ -35,11 +35,11 @@ impl Dimension {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Array {
     values: Arc<[Datum]>,
-    /// None: see A1.
+    /// `None` for a plain array (A1).
     dimensions: Option<Arc<[Dimension]>>,
 }
 
-/// 54000.
+/// Returns the 54000 error for too many dimensions.
 pub fn too_many_dimensions(count: usize) -> SqlError {
     let text = format!(
         "number of array dimensions ({count}) exceeds the maximum allowed ({ARRAY_DIMENSIONS_MAX})"
@@ -47,7 +47,7 @@ pub fn too_many_dimensions(count: usize) -> SqlError {
     SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
 }
 
-/// How many elements these dimensions have. 54000 if they are too many, or their subscripts too large.
+/// Returns the element count. Fails with 54000 if it or a bound is too large.
 pub(super) fn count(dimensions: &[Dimension]) -> SqlResult<usize> {
     let too_large = |text| Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     let mut count = usize::from(!dimensions.is_empty());
@@ -66,7 +66,7 @@ pub(super) fn count(dimensions: &[Dimension]) -> SqlResult<usize> {
 }
 
 impl Array {
-    /// Elements in these dimensions. 22000 if they are of another number.
+    /// Creates an array with the given dimensions. A mismatched element count is an internal error.
     pub fn shaped(values: Vec<Datum>, dimensions: Vec<Dimension>) -> SqlResult<Array> {
         if count(&dimensions)? != values.len() {
             return Err(SqlError::internal("an array of another size than its dimensions"));
@@ -77,8 +77,8 @@ impl Array {
         Ok(Array { values: values.into(), dimensions })
     }
 
-    /// Arrays as the parts of one with a dimension more. Empty ones, and NULLs, may only be all of them. 2202E if their dimensions
-    /// differ.
+    /// Stacks arrays into one with an extra dimension. Fails with 2202E if their dimensions differ,
+    /// or if only some are empty or NULL.
     pub fn nested(parts: &[Datum]) -> SqlResult<Array> {
         let different = || {
             let text =
@@ -111,7 +111,7 @@ impl Array {
         Array::shaped(values, [outer].into_iter().chain(within).collect())
     }
 
-    /// Its dimensions: none if it is empty. `lower` is the type's first subscript where nothing else is said.
+    /// Returns the dimensions (none for an empty array). `lower` is the type's default lower bound.
     pub fn dimensions(&self, lower: i32) -> Cow<'_, [Dimension]> {
         match &self.dimensions {
             Some(dimensions) => Cow::Borrowed(dimensions),
@@ -120,7 +120,7 @@ impl Array {
         }
     }
 
-    /// Its dimensions, if they are not those of a plain array.
+    /// Returns the dimensions, or `None` for a plain array.
     pub fn shape(&self) -> Option<&[Dimension]> {
         self.dimensions.as_deref()
     }
@@ -130,7 +130,7 @@ impl Array {
         self.dimensions.as_ref().is_some_and(|dimensions| dimensions.len() > 1)
     }
 
-    /// The arrays that one of several dimensions has in its first.
+    /// Splits a multidimensional array along its first dimension.
     pub fn parts(&self) -> Vec<Datum> {
         let Some([first, rest @ ..]) = self.shape() else { return Vec::new() };
         let size = self.values.len() / usize::try_from(first.len).unwrap_or(1).max(1);
@@ -141,13 +141,13 @@ impl Array {
         self.values.chunks(size.max(1)).map(part).collect()
     }
 
-    /// An array of the same dimensions, of what is made of each element.
+    /// Maps each element, keeping the dimensions.
     pub fn map(&self, make: impl FnMut(&Datum) -> SqlResult<Datum>) -> SqlResult<Array> {
         let values = self.values.iter().map(make).collect::<SqlResult<_>>()?;
         Ok(Array { values, dimensions: self.dimensions.clone() })
     }
 
-    /// The order of two arrays of equal elements: by the number of dimensions, their lengths, and their first subscripts.
+    /// Orders arrays with equal elements by dimension count, then lengths, then lower bounds.
     pub(crate) fn compare_shapes(&self, other: &Array) -> Ordering {
         // A plain array begins at 1.
         let place = |dimensions: &Option<Arc<[Dimension]>>| match dimensions.as_deref() {
@@ -176,7 +176,7 @@ impl Deref for Array {
     }
 }
 
-/// A plain one of what is a slice of values in the end.
+/// Implements conversion from slice-like types to a plain array.
 macro_rules! from {
     ($($of:ty),*) => { $(
         impl From<$of> for Array {

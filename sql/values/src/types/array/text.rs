@@ -24,7 +24,7 @@ fn is_blank(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'
 }
 
-/// The dimensions before an array's braces (`[1:3][0:1]=`), and what follows.
+/// Parses leading dimensions (`[1:3][0:1]=`) and returns them with the remaining text.
 fn bounds(text: &str) -> SqlResult<(Vec<Dimension>, &str)> {
     let mut rest = text.trim_start_matches(is_blank);
     let mut dimensions = Vec::new();
@@ -118,15 +118,15 @@ pub(super) fn parse(element: SqlType, text: &str, format: &TextFormat) -> SqlRes
     Array::shaped(values, dimensions)
 }
 
-/// What is between braces.
+/// Parser for the braced part of an array literal.
 struct Reader<'t> {
     text: &'t str,
     chars: Peekable<Chars<'t>>,
     /// The elements; none is NULL.
     words: Vec<Option<String>>,
-    /// How many parts each dimension has, once one is complete.
+    /// Each dimension's length, known after its first subarray ends.
     lens: Vec<Option<usize>>,
-    /// The level on which elements stand.
+    /// The nesting level of the elements.
     leaf: Option<usize>,
 }
 
@@ -140,7 +140,7 @@ impl Reader<'_> {
         self.next()
     }
 
-    /// Reads a level from its brace on. There are at most six, one within the other.
+    /// Reads one nesting level, starting at its brace. Recursion is limited to six levels.
     fn level(&mut self, level: usize) -> SqlResult<()> {
         self.next()?;
         if level >= ARRAY_DIMENSIONS_MAX {
@@ -153,7 +153,7 @@ impl Reader<'_> {
         while !closed {
             while self.chars.next_if(|c| is_blank(*c)).is_some() {}
             match self.chars.peek() {
-                // An empty array; there are none within others.
+                // An empty array is allowed only at the top level.
                 Some('}') if parts == 0 && level == 0 => {
                     self.next()?;
                     return Ok(());
@@ -195,11 +195,11 @@ impl Reader<'_> {
         }
     }
 
-    /// Reads an element and what follows it: true if that ends its level.
+    /// Reads an element and its delimiter. Returns true at a closing brace.
     fn word(&mut self) -> SqlResult<bool> {
         let mut word = String::new();
         let mut quoted = false;
-        // Blanks after an element do not count, unless they were escaped.
+        // Trailing whitespace is dropped unless escaped.
         let mut significant = 0;
         let closed = loop {
             match self.next()? {
@@ -244,7 +244,7 @@ impl Reader<'_> {
     }
 }
 
-/// Appends an array literal; vectors are their elements with blanks between.
+/// Appends an array literal. Vector types print as space-separated elements.
 pub(super) fn write(values: &Array, ty: SqlType, format: &TextFormat, out: &mut String) {
     let element = ty.element().unwrap_or(SqlType::Unknown);
     let dimensions = values.dimensions(ty.lower_bound());
@@ -308,7 +308,7 @@ fn write_level(
     out.push('}');
 }
 
-/// In quotes. Quotes and backslashes inside are escaped in arrays and doubled in rows.
+/// Appends quoted text. Quotes and backslashes are escaped in arrays and doubled in records.
 pub(in super::super) fn write_quoted(text: &str, escape: bool, out: &mut String) {
     out.push('"');
     for c in text.chars() {

@@ -1,4 +1,4 @@
-//! ICU's orders of texts, by the names that PostgreSQL's users give them.
+//! ICU collators, opened by the locale names that PostgreSQL accepts.
 
 use std::cmp::Ordering;
 
@@ -8,12 +8,12 @@ use icu_locale_core::Locale;
 
 use crate::error::{SqlError, SqlResult, SqlState};
 
-/// Before the locale in the text of an order in which different texts may be equal.
+/// Prefix that marks a nondeterministic collator in its text form.
 const LOOSE: char = '~';
-/// Between a sort key and the bytes of its text: less than all that a sort key has.
+/// Separates a sort key from the original text. Sorts below every sort key byte.
 const SEPARATOR: u8 = 0;
 
-/// What ICU's older names of locales call the keywords of BCP 47, and their values.
+/// Maps ICU's legacy locale keywords and values to BCP 47.
 const OLD_WORDS: [(&str, &str); 21] = [
     ("collation", "co"),
     ("colalternate", "ka"),
@@ -38,17 +38,17 @@ const OLD_WORDS: [(&str, &str); 21] = [
     ("no", "false"),
 ];
 
-/// An order of texts.
+/// An ICU collator.
 pub struct IcuOrder {
     collator: CollatorBorrowed<'static>,
-    /// What ICU takes for equal is ordered by its bytes: only the same texts are equal.
+    /// True if ties are broken bytewise, so that only identical strings are equal.
     pub is_deterministic: bool,
-    /// It has an `i` without a dot, and an `I` with one.
+    /// True if the language has dotless `ı` and dotted `İ`.
     pub is_turkic: bool,
     text: String,
 }
 
-/// `de_DE.utf8@collation=phonebook` as `de-de-u-co-phonebk`.
+/// Converts to BCP 47: `de_DE.utf8@collation=phonebook` becomes `de-de-u-co-phonebk`.
 fn as_tag(locale: &str) -> String {
     let locale = locale.to_ascii_lowercase();
     let (language, keywords) = locale.split_once('@').unwrap_or((&locale, ""));
@@ -68,11 +68,11 @@ fn as_tag(locale: &str) -> String {
     tag
 }
 
-/// What a locale's keywords say that the collator does not take from the locale itself.
+/// Extracts the keyword options that the collator does not read from the locale itself.
 fn options_of(locale: &Locale) -> SqlResult<CollatorOptions> {
     let mut options = CollatorOptions::default();
     for (key, value) in locale.extensions.unicode.keywords.iter() {
-        // True is what a keyword without a value says.
+        // A keyword without a value means true.
         match (key.as_str(), value.to_string().as_str()) {
             ("ks", "level1") => options.strength = Some(Strength::Primary),
             ("ks", "level2") => options.strength = Some(Strength::Secondary),
@@ -99,7 +99,7 @@ fn options_of(locale: &Locale) -> SqlResult<CollatorOptions> {
 }
 
 impl IcuOrder {
-    /// That of a locale.
+    /// Opens the collator for a locale.
     pub fn new(locale: &str, is_deterministic: bool) -> SqlResult<IcuOrder> {
         let invalid = |error: &dyn std::fmt::Display| {
             let text = format!("could not open collator for locale \"{locale}\": {error}");
@@ -116,7 +116,8 @@ impl IcuOrder {
         })
     }
 
-    /// All that it is, for functions that are told an order. Equal orders of different names have the same.
+    /// Returns a canonical text form for passing the collator to functions. Aliases share the same
+    /// text.
     pub fn text(&self) -> &str {
         &self.text
     }
@@ -126,7 +127,7 @@ impl IcuOrder {
         IcuOrder::new(text.trim_start_matches(LOOSE), !text.starts_with(LOOSE))
     }
 
-    /// The order of two texts.
+    /// Compares two strings.
     pub fn compare(&self, a: &str, b: &str) -> Ordering {
         match a == b {
             true => Ordering::Equal,
@@ -135,7 +136,8 @@ impl IcuOrder {
         }
     }
 
-    /// Bytes that are ordered as the text is, and are the same for equal texts. Indexes have them (`docs/storage-format.md`).
+    /// Returns a sort key, identical for strings that compare equal. Indexes store these keys
+    /// (`docs/internals/storage-format.md`).
     pub fn key(&self, text: &str) -> Vec<u8> {
         let mut key = Vec::with_capacity(3 * text.len() + 8);
         let Ok(()) = self.collator.write_sort_key_to(text, &mut key);
@@ -146,9 +148,9 @@ impl IcuOrder {
         key
     }
 
-    /// The text that a key was made of, if the key says.
+    /// Recovers the original string from a deterministic collator's key.
     pub fn text_in<'k>(&self, key: &'k [u8]) -> Option<&'k str> {
-        // No text has that byte.
+        // SQL strings never contain a zero byte.
         let at =
             key.iter().rposition(|byte| *byte == SEPARATOR).filter(|_| self.is_deterministic)?;
         std::str::from_utf8(&key[at + 1..]).ok()
@@ -185,7 +187,7 @@ mod tests {
         }
     }
 
-    /// Keys are stored. If another version of the crate or its data fails this, it needs a new format of them.
+    /// Sort keys are persisted. An ICU upgrade that fails this test needs a new key format.
     #[test]
     fn keys_are_what_stores_have() {
         let mut sum = 0u64;

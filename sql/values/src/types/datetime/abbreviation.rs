@@ -1,10 +1,10 @@
-//! Abbreviations of time zones: PostgreSQL's default set.
+//! PostgreSQL's default set of time zone abbreviations.
 //!
-//! Some mean what their zone had them mean at the time in question: MSK was four hours from UTC for three years.
+//! Some offsets depend on the date: for example, MSK was UTC+4 for three years.
 
 use super::SECOND;
 
-/// Abbreviations in order, with minutes east of UTC and whether it is summer time.
+/// Sorted abbreviations, with minutes east of UTC and a DST flag.
 #[rustfmt::skip]
 pub(super) static ABBREVIATIONS: [(&str, i32, bool); 195] = [
     ("ACDT", 630, true),
@@ -204,7 +204,7 @@ pub(super) static ABBREVIATIONS: [(&str, i32, bool); 195] = [
     ("ZULU", 0, false),
 ];
 
-/// Abbreviations that mean what their zone had them mean at the time in question, in order.
+/// Sorted abbreviations whose offset depends on the date, with the zone that defines it.
 #[rustfmt::skip]
 pub(super) static OF_ZONES: [(&str, &str); 50] = [
     ("AMST", "Asia/Yerevan"),
@@ -259,7 +259,7 @@ pub(super) static OF_ZONES: [(&str, &str); 50] = [
     ("YEKT", "Asia/Yekaterinburg"),
 ];
 
-/// All of them: their name, microseconds east of UTC, whether it is summer time.
+/// Returns each abbreviation's name, microseconds east of UTC and DST flag.
 pub fn abbreviations() -> impl Iterator<Item = (&'static str, i64, bool)> {
     ABBREVIATIONS
         .iter()

@@ -10,7 +10,7 @@ use crate::error::{SqlError, SqlResult, SqlState};
 use crate::interrupt::Interrupt;
 use crate::types::Numeric;
 
-/// A local timestamp plus an interval: months first (to the last day of a shorter month), then days, then time.
+/// Adds an interval to a local timestamp: months (clamping the day), then days, then time.
 pub fn add_interval_to_local(micros: i64, interval: Interval) -> SqlResult<i64> {
     if is_infinite(micros) {
         return Ok(micros);
@@ -55,13 +55,13 @@ impl Zone {
             .ok_or_else(timestamp_out_of_range)
     }
 
-    /// An instant plus an interval: months and days by the local calendar, time by the clock of UTC.
+    /// Adds an interval to an instant: months and days in local time, the time part in UTC.
     pub fn add_interval(&self, utc_micros: i64, interval: Interval) -> SqlResult<i64> {
         if is_infinite(utc_micros) {
             return Ok(utc_micros);
         }
         let mut instant = utc_micros;
-        // One after the other: what the months lead to may be no local time.
+        // Add months and days separately, because the intermediate local time may not exist.
         let (months, days) = (interval.months, interval.days);
         let parts = [(months, 0), (0, days)].into_iter().filter(|part| *part != (0, 0));
         for (months, days) in parts {
@@ -80,7 +80,7 @@ impl Zone {
         }
         let offset = self.offset_at(utc_micros);
         let local = trunc(unit, self.to_local(utc_micros)?, kind)?;
-        // Within a day the offset stays: an hour that occurs twice must not jump.
+        // Keep the offset for units below a day, so that an ambiguous hour does not shift.
         match field(unit) {
             Some(Field::Micros | Field::Millis | Field::Second | Field::Minute | Field::Hour) => {
                 Ok(local - i64::from(offset) * SECOND)
@@ -102,7 +102,7 @@ pub fn timestamp_difference(a: i64, b: i64) -> SqlResult<Interval> {
     Interval::of_micros(micros).justify_hours().ok_or_else(super::interval_out_of_range)
 }
 
-/// The difference of two local timestamps in years, months, days and time, as a person would count.
+/// Returns the calendar difference of two local timestamps in years, months, days and time.
 pub fn age(a: i64, b: i64) -> SqlResult<Interval> {
     if is_infinite(a) || is_infinite(b) {
         return Err(timestamp_out_of_range());
@@ -118,7 +118,7 @@ pub fn age(a: i64, b: i64) -> SqlResult<Interval> {
         days -= 1;
     }
     while days < 0 {
-        // A borrowed month is as long as the one in which the count begins.
+        // A borrowed month has the length of the earlier timestamp's month.
         days += month_days(early.year, early.month);
         months -= 1;
     }
@@ -130,7 +130,7 @@ pub fn age(a: i64, b: i64) -> SqlResult<Interval> {
     })
 }
 
-/// What `extract` and `date_trunc` can be asked for.
+/// A unit for `extract` and `date_trunc`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Field {
     Micros,
@@ -215,7 +215,7 @@ pub fn date_trunc(unit: &str, micros: i64) -> SqlResult<i64> {
 }
 
 impl Interval {
-    /// `date_trunc`: without what is smaller than the unit. Each of months, days and time is cut towards zero.
+    /// Truncates towards zero to the unit, treating months, days and time separately.
     pub fn trunc(self, unit: &str) -> SqlResult<Interval> {
         let kind = "interval";
         let of_months = |months: i32| {
@@ -260,7 +260,7 @@ fn trunc(unit: &str, micros: i64, kind: &str) -> SqlResult<i64> {
         Field::Month => first_of(civil.year, civil.month),
         Field::Quarter => first_of(civil.year, (civil.month - 1) / 3 * 3 + 1),
         Field::Year => first_of(civil.year, 1),
-        // Decades are by the figures of the year, centuries and millennia begin with a year 1.
+        // Decades start in years ending in 0, centuries and millennia in years ending in 1.
         Field::Decade => first_of(civil.year.div_euclid(10) * 10, 1),
         Field::Century => first_of((civil.year - 1).div_euclid(100) * 100 + 1, 1),
         Field::Millennium => first_of((civil.year - 1).div_euclid(1000) * 1000 + 1, 1),
@@ -270,7 +270,7 @@ fn trunc(unit: &str, micros: i64, kind: &str) -> SqlResult<i64> {
     check_timestamp(i128::from(days) * i128::from(DAY)).ok_or_else(timestamp_out_of_range)
 }
 
-/// What a field is extracted from.
+/// The input of `extract`.
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
     /// `date`.

@@ -1,6 +1,6 @@
 //! The proleptic Gregorian calendar, with a year 0 (1 BC) and negative years.
 
-/// A day and a time of it, taken apart.
+/// A calendar date and time of day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Civil {
     /// Year; 0 is 1 BC.
@@ -29,7 +29,7 @@ pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     era * ERA_DAYS + of_era * 365 + of_era / 4 - of_era / 100 + of_year - EPOCH_FROM_MARCH
 }
 
-/// Year, month and day of a day.
+/// Converts days since 2000-01-01 to year, month and day.
 pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let days = days + EPOCH_FROM_MARCH;
     let era = days.div_euclid(ERA_DAYS);
@@ -58,7 +58,7 @@ pub fn month_days(year: i64, month: i64) -> i64 {
 }
 
 impl Civil {
-    /// Takes microseconds since 2000-01-01 apart.
+    /// Converts from microseconds since 2000-01-01.
     pub fn from_micros(micros: i64) -> Civil {
         let (year, month, day) = civil_from_days(micros.div_euclid(super::DAY));
         Civil { year, month, day, micros: micros.rem_euclid(super::DAY) }

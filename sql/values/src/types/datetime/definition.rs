@@ -154,7 +154,7 @@ pub(in crate::types) static INTERVAL: TypeDef = TypeDef {
     ..TypeDef::base(SqlType::Interval(None), 1186, "interval", Form::Interval, INTERVAL_CODEC)
 };
 
-/// What modifiers that are digits of fractional seconds have in common.
+/// The shared part of the fractional-second precision modifiers.
 pub(super) const DIGITS: Modifier = Modifier {
     typmod: |ty| digits(ty).map_or(-1, i32::from),
     with_typmod: |_| SqlType::Unknown,

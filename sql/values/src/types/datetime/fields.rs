@@ -9,7 +9,7 @@ use crate::error::SqlResult;
 /// The most digits of fractional seconds: microseconds.
 pub const MAX_TIME_DIGITS: u8 = 6;
 
-/// What a modifier has where no precision was declared.
+/// The typmod value for an undeclared precision.
 const NO_DIGITS: i32 = 0xffff;
 
 /// A set of fields, with PostgreSQL's bits.
@@ -26,7 +26,7 @@ impl IntervalFields {
     pub const SECOND: IntervalFields = IntervalFields(1 << 12);
     pub const ALL: IntervalFields = IntervalFields(0x7fff);
 
-    /// The names, from the greatest.
+    /// Field names, from the largest unit to the smallest.
     const NAMES: [(IntervalFields, &str); 6] = [
         (IntervalFields::YEAR, "year"),
         (IntervalFields::MONTH, "month"),
@@ -36,7 +36,7 @@ impl IntervalFields {
         (IntervalFields::SECOND, "second"),
     ];
 
-    /// True iff it has all of others.
+    /// True if the set includes all fields of `other`.
     pub fn has(self, other: IntervalFields) -> bool {
         self.0 & other.0 == other.0
     }
@@ -50,7 +50,7 @@ impl BitOr for IntervalFields {
     }
 }
 
-/// The modifier of an interval type: never that of all fields with all digits, which is none.
+/// An interval type modifier. It always restricts the fields or declares a precision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct IntervalModifier {
     fields: IntervalFields,
@@ -58,7 +58,7 @@ pub struct IntervalModifier {
 }
 
 impl IntervalModifier {
-    /// The modifier, if it says anything.
+    /// Creates a modifier, or returns `None` if it would restrict nothing.
     pub fn new(fields: IntervalFields, digits: Option<u8>) -> Option<IntervalModifier> {
         (fields != IntervalFields::ALL || digits.is_some())
             .then_some(IntervalModifier { fields, digits })
@@ -74,12 +74,12 @@ impl IntervalModifier {
         self.digits
     }
 
-    /// As `atttypmod` has it.
+    /// Encodes the modifier as `atttypmod`.
     pub fn typmod(self) -> i32 {
         (i32::from(self.fields.0) << 16) | self.digits.map_or(NO_DIGITS, i32::from)
     }
 
-    /// From `atttypmod`; none if it says nothing or is none of PostgreSQL's.
+    /// Decodes `atttypmod`. Returns `None` if it is unrestricted or invalid.
     pub fn of_typmod(typmod: i32) -> Option<IntervalModifier> {
         let fields = IntervalFields(u16::try_from(typmod >> 16).ok()?);
         let digits = match typmod & NO_DIGITS {
@@ -89,13 +89,13 @@ impl IntervalModifier {
         IntervalModifier::new(fields, digits)
     }
 
-    /// Cuts an interval after the least field, and rounds its seconds.
+    /// Truncates an interval to the smallest declared field and rounds the seconds.
     pub fn apply(self, interval: Interval) -> SqlResult<Interval> {
         let Interval { mut months, mut days, mut micros } = interval;
         let fields = self.fields;
         let least = |field| fields != IntervalFields::ALL && fields.has(field);
         if least(IntervalFields::SECOND) {
-            // All is kept.
+            // Nothing to truncate.
         } else if least(IntervalFields::MINUTE) {
             micros -= micros % MINUTE;
         } else if least(IntervalFields::HOUR) {
@@ -120,7 +120,7 @@ impl IntervalModifier {
 }
 
 impl fmt::Display for IntervalModifier {
-    /// What comes after `interval` in the type's name.
+    /// Writes the part of the type name after `interval`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.fields != IntervalFields::ALL {
             let mut names = IntervalFields::NAMES

@@ -1,6 +1,6 @@
-//! Reading dates and times, by PostgreSQL's rules. The pieces of a text are looked at one by one; what a number means is decided by
-//! what was found before it, and by the order of the session's DateStyle where that leaves a choice: a year of more than two
-//! digits comes first in any order, and nothing else is guessed.
+//! Parses dates and times by PostgreSQL's rules. Tokens are processed in order. A number's meaning
+//! depends on the fields already seen and, if ambiguous, on `DateStyle`. A leading number of more
+//! than two digits is always the year; nothing else is guessed.
 
 use super::calendar::{Civil, days_from_civil, month_days};
 use super::pieces::{Kind, Piece, pieces};
@@ -10,20 +10,20 @@ use super::{DAY, HOUR, MINUTE, SECOND, TimeTz, check_date, check_timestamp};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::{DateOrder, TextFormat};
 
-/// Why text is no date or time.
+/// A date or time parse error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Refusal {
     Syntax,
     Field,
-    /// A month or day out of its bounds: perhaps day and month are exchanged.
+    /// The month or day is out of range, possibly because they are swapped.
     MonthOrDay,
-    /// An offset that no zone has.
+    /// The UTC offset is out of range.
     Offset,
     /// No zone of this name.
     Zone(String),
 }
 
-/// What may be in a text, each once.
+/// The set of fields seen so far. Each may appear once.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Seen(u16);
 
@@ -61,15 +61,15 @@ impl Seen {
     }
 }
 
-/// What was found in a text.
+/// The parsed fields.
 #[derive(Debug, Default)]
 struct Fields {
     order: DateOrder,
-    /// A time alone is read, not a day.
+    /// True when parsing a time of day.
     of_time: bool,
     seen: Seen,
     year: i64,
-    /// Of one or two digits.
+    /// True if the year had one or two digits.
     is_short_year: bool,
     month: i64,
     is_month_named: bool,
@@ -80,7 +80,7 @@ struct Fields {
     hour: i64,
     minute: i64,
     second: i64,
-    /// Beyond the second.
+    /// Fractional seconds.
     micros: i64,
     /// AM is false, PM is true.
     afternoon: Option<bool>,
@@ -91,7 +91,7 @@ struct Fields {
 
 type Found = Result<Seen, Refusal>;
 
-/// A number of digits alone, as large as an `integer`.
+/// Parses unsigned digits that must fit in an `i32`.
 fn number_in(digits: &str) -> Result<i64, Refusal> {
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return Err(Refusal::Syntax);
@@ -99,7 +99,7 @@ fn number_in(digits: &str) -> Result<i64, Refusal> {
     digits.parse::<i32>().map(i64::from).map_err(|_| Refusal::Field)
 }
 
-/// The microseconds of what follows a point.
+/// Converts fractional digits to microseconds.
 fn fraction_in(digits: &str) -> Result<i64, Refusal> {
     if !digits.bytes().all(|b| b.is_ascii_digit()) {
         return Err(Refusal::Syntax);
@@ -119,7 +119,7 @@ impl Fields {
     fn read(text: &str, order: DateOrder, of_time: bool) -> Result<Fields, Refusal> {
         let pieces = pieces(text, |name| word(name).is_some()).ok_or(Refusal::Syntax)?;
         let mut fields = Fields { order, of_time, ..Fields::default() };
-        // What the piece before says that a number is.
+        // The field label set by the previous token.
         let mut label = None;
         for (at, piece) in pieces.iter().enumerate() {
             let text = piece.text.as_str();
@@ -166,7 +166,7 @@ impl Fields {
         Ok(fields)
     }
 
-    /// Numbers and names with delimiters: a date, a time without delimiters with its offset (`040506-08`), or a zone.
+    /// Parses a delimited token: a date, a compact time with an offset (`040506-08`), or a zone.
     fn delimited(&mut self, pieces: &[Piece], at: usize, label: Option<Label>) -> Found {
         let text = pieces[at].text.as_str();
         if label == Some(Label::Julian) {
@@ -200,7 +200,7 @@ impl Fields {
         Ok(self.run_together(&text[..sign], seen)?.with(Seen::ZONE))
     }
 
-    /// A date with delimiters: a month's name counts first.
+    /// Parses a delimited date, resolving a month name before the numbers.
     fn date(&mut self, text: &str) -> Found {
         let is_part = |part: &&str| !part.is_empty();
         let runs = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(is_part);
@@ -235,7 +235,7 @@ impl Fields {
             let part = self.number(part, self.seen.with(found))?;
             add(&mut found, part)?;
         }
-        // Only an offset may stand before it.
+        // Only a time zone may precede the date.
         let beside = Seen::DAY_OF_YEAR.with(Seen::ZONE);
         match self.seen.with(found).without(beside) {
             Seen::DATE => Ok(found),
@@ -243,7 +243,7 @@ impl Fields {
         }
     }
 
-    /// A number by itself: a part of a date, or of what is written without delimiters.
+    /// Parses a standalone number: a date field, or a compact date or time.
     fn bare(&mut self, pieces: &[Piece], at: usize) -> Found {
         let text = pieces[at].text.as_str();
         let point = text.find('.');
@@ -270,7 +270,7 @@ impl Fields {
         }
     }
 
-    /// A number of a date, by what is known of it.
+    /// Assigns a number to a date field, based on the fields already seen.
     fn number(&mut self, text: &str, seen: Seen) -> Found {
         let (digits, fraction) = text.split_once('.').unwrap_or((text, ""));
         if text.contains('.') {
@@ -299,7 +299,7 @@ impl Fields {
             if self.is_month_named && year_first { Seen::YEAR } else { Seen::DAY }
         } else if has(Seen::YEAR.with(Seen::MONTH)) {
             if self.is_month_named && is_long && self.is_short_year {
-                // Beside a month's name the day came first after all.
+                // The number first taken as the year was the day.
                 (self.day, self.year, self.is_short_year) = (self.year, value, false);
                 return Ok(Seen::DAY);
             }
@@ -364,7 +364,7 @@ impl Fields {
         if self.minute > 59 || self.second > 60 { Err(Refusal::Field) } else { Ok(Seen::TIME) }
     }
 
-    /// A number of which the word before says what it is.
+    /// Parses a number that follows a field label.
     fn labelled(&mut self, label: Label, text: &str) -> Found {
         if label == Label::Time {
             let found = self.run_together(text, self.seen.with(Seen::DATE))?;
@@ -472,7 +472,7 @@ impl Fields {
         Ok(found)
     }
 
-    /// What can be said only when all is known.
+    /// Validates and normalizes the fields after all tokens are read.
     fn check(&mut self) -> Result<(), Refusal> {
         let seen = self.seen;
         if seen.has(Seen::YEAR) && self.julian.is_none() && !self.is_special_day() {
@@ -559,7 +559,7 @@ fn out_of_range(kind: &str, text: &str) -> SqlError {
     SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("{kind} out of range: \"{text}\""))
 }
 
-/// Local microseconds of a text, with the zone that it names; or an infinity.
+/// A parsed local date and time with an optional zone, or an infinity.
 enum Moment {
     Infinity(bool),
     At { days: i64, micros: i64, zone: Option<Zone> },
@@ -576,7 +576,7 @@ fn moment(text: &str, format: &TextFormat) -> Result<Moment, Refusal> {
     Ok(match special {
         Special::Infinity(positive) => Moment::Infinity(positive),
         Special::Now => {
-            // An instant: in UTC, so that an hour that occurs twice stays the one it is.
+            // Fix the offset, so that an ambiguous local hour maps back to the same instant.
             let zone = Zone::Fixed(format.zone.offset_at(format.now));
             Moment::At { days: today, micros: local.rem_euclid(DAY), zone: Some(zone) }
         }
@@ -611,7 +611,7 @@ pub fn parse_time(text: &str, format: &TextFormat) -> SqlResult<i64> {
     Ok(fields.time())
 }
 
-/// Reads a `timetz`. Without a zone in the text it is in the session's, as it is today.
+/// Parses a `timetz`. The zone defaults to the session zone's offset today.
 pub fn parse_timetz(text: &str, format: &TextFormat) -> SqlResult<TimeTz> {
     let refused = |refusal| refuse(refusal, "time with time zone", text);
     let fields = Fields::read(text, format.style.order, true).map_err(refused)?;
@@ -626,8 +626,8 @@ pub fn parse_timetz(text: &str, format: &TextFormat) -> SqlResult<TimeTz> {
     Ok(TimeTz { micros: fields.time(), east })
 }
 
-/// Seconds east of UTC of a time. What a zone's clocks show depends on the day, which is today's for the session's zone and for
-/// abbreviations.
+/// Returns a time's offset in seconds east of UTC. The offset depends on the date, which defaults
+/// to today for the session zone and abbreviations.
 fn zone_of_time(fields: &Fields, format: &TextFormat) -> Result<i32, Refusal> {
     let at = |days: i64| days.saturating_mul(DAY).saturating_add(fields.time());
     let today = || format.zone.to_local(format.now).map(|local| local.div_euclid(DAY));
@@ -638,7 +638,7 @@ fn zone_of_time(fields: &Fields, format: &TextFormat) -> Result<i32, Refusal> {
     let has_part = fields.days().is_none() && fields.seen.has_any(Seen::DATE);
     match (&fields.zone, fields.days()) {
         (Some(Zone::Fixed(east)), _) => Ok(*east),
-        // A day is whole, or not there.
+        // A partial date is invalid.
         _ if has_part => Err(Refusal::Syntax),
         (Some(zone @ Zone::Named(_)), Some(days)) => Ok(zone.offset_for_local(at(days))),
         (Some(Zone::Named(_)), None) => Err(Refusal::Syntax),
@@ -658,7 +658,7 @@ pub fn parse_timestamp(text: &str, format: &TextFormat) -> SqlResult<i64> {
     }
 }
 
-/// Reads a `timestamptz`; without a zone in the text it is in the session's.
+/// Parses a `timestamptz`. The zone defaults to the session's.
 pub fn parse_timestamptz(text: &str, format: &TextFormat) -> SqlResult<i64> {
     let kind = "timestamp with time zone";
     match moment(text, format).map_err(|refusal| refuse(refusal, kind, text))? {

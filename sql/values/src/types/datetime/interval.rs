@@ -30,12 +30,12 @@ impl Interval {
         Interval { months: 0, days: 0, micros }
     }
 
-    /// With 30 days to a month and 24 hours to a day: what comparisons go by.
+    /// Returns the comparison key in microseconds, assuming 30-day months and 24-hour days.
     pub fn span(self) -> i128 {
         interval_span(self.months, self.days, self.micros)
     }
 
-    /// Each part with the opposite sign.
+    /// Negates each field.
     pub fn checked_neg(self) -> Option<Interval> {
         Some(Interval {
             months: self.months.checked_neg()?,
@@ -44,7 +44,7 @@ impl Interval {
         })
     }
 
-    /// The sum of each part.
+    /// Adds field by field.
     pub fn checked_add(self, other: Interval) -> Option<Interval> {
         Some(Interval {
             months: self.months.checked_add(other.months)?,
@@ -53,18 +53,18 @@ impl Interval {
         })
     }
 
-    /// Times a number: what is left of months goes to days, of days to microseconds, never back.
+    /// Multiplies by a factor. Fractions carry down from months to days to microseconds, never up.
     pub fn checked_mul(self, factor: f64) -> Option<Interval> {
         self.scale(|part| part * factor)
     }
 
-    /// Divided by a number that is not zero.
+    /// Divides by a non-zero number.
     pub fn checked_div(self, divisor: f64) -> Option<Interval> {
         self.scale(|part| part / divisor)
     }
 
     fn scale(self, by: impl Fn(f64) -> f64) -> Option<Interval> {
-        // Rounded to millionths of a day and of a second, so that binary fractions do not leak.
+        // Round to millionths of a day or second to remove floating-point noise.
         let rounded = |value: f64| (value * 1e6).round_ties_even() / 1e6;
         let months_exact = by(f64::from(self.months));
         let days_exact = by(f64::from(self.days));
@@ -97,7 +97,7 @@ impl Interval {
         Some(Interval { months: self.months, days: i32::try_from(days).ok()?, micros })
     }
 
-    /// Both, and all signs are the same.
+    /// Justifies both hours and days, giving all fields the same sign.
     pub fn justify(self) -> Option<Interval> {
         let (mut months, mut days) = (i64::from(self.months), i64::from(self.days));
         let mut micros = self.micros;
@@ -105,7 +105,7 @@ impl Interval {
             *months += *days / 30;
             *days %= 30;
         };
-        // First of the days alone, so that what moves to them later does not pass their bounds.
+        // Carry days into months first, so that the carry from hours cannot overflow them.
         if (days > 0 && micros > 0) || (days < 0 && micros < 0) {
             carry(&mut months, &mut days);
         }
@@ -150,6 +150,6 @@ fn to_i32(value: f64) -> Option<i32> {
 }
 
 fn to_i64(value: f64) -> Option<i64> {
-    // The upper bound is not a float: the one below 2^63 is the greatest that fits.
+    // `i64::MAX` rounds up to 2^63 as a float, so the upper bound is exclusive.
     (value >= i64::MIN as f64 && value < i64::MAX as f64).then_some(value as i64)
 }

@@ -6,7 +6,7 @@ use super::{DAY, HOUR, Interval, IntervalFields, MINUTE, SECOND, interval_out_of
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::types::IntervalStyle;
 
-/// What a number in an interval counts.
+/// The unit of a number in an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unit {
     Microsecond,
@@ -41,7 +41,7 @@ fn unit(name: &str) -> Option<Unit> {
     })
 }
 
-/// Why text is no interval.
+/// An interval parse error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Refusal {
     Syntax,
@@ -55,7 +55,7 @@ struct Number {
     fraction: f64,
 }
 
-/// Reads `[-]n[.f]` off the front of a text: the number, and what is left.
+/// Parses a leading `[-]n[.f]` and returns it with the remaining text.
 fn number(text: &str) -> Result<(Number, &str), Refusal> {
     let (sign, bare) = match text.as_bytes().first() {
         Some(b'-') => (-1, &text[1..]),
@@ -81,7 +81,7 @@ fn number(text: &str) -> Result<(Number, &str), Refusal> {
     Ok((Number { whole, fraction: fraction * f64::from(sign) }, rest))
 }
 
-/// Parts of an interval while they are summed. Years are bounded by themselves.
+/// Accumulates interval fields. Years are range-checked separately from months.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sum {
     years: i32,
@@ -90,7 +90,7 @@ struct Sum {
     micros: i64,
 }
 
-/// Adds so many times a size.
+/// Adds `count * size` to `part`, checking for overflow.
 fn add(part: &mut i32, count: i64, size: i32) -> Result<(), Refusal> {
     let added = i32::try_from(count).ok().and_then(|count| count.checked_mul(size));
     *part = added.and_then(|added| part.checked_add(added)).ok_or(Refusal::Field)?;
@@ -139,7 +139,7 @@ impl Sum {
         self.add_fraction(days.fract(), DAY)
     }
 
-    /// Rounded to microseconds: halves go to zero.
+    /// Adds a fraction, rounded to microseconds with ties towards zero.
     fn add_fraction(&mut self, fraction: f64, size: i64) -> Result<(), Refusal> {
         let exact = fraction * size as f64;
         let rest = exact.fract();
@@ -158,7 +158,7 @@ impl Sum {
     }
 }
 
-/// What a number without a unit counts at the end, by the fields of the type that is read.
+/// Returns the unit of a trailing bare number, based on the type's declared fields.
 fn last_unit(fields: IntervalFields) -> Unit {
     use IntervalFields as F;
     match fields {
@@ -172,7 +172,7 @@ fn last_unit(fields: IntervalFields) -> Unit {
     }
 }
 
-/// `hh:mm`, `hh:mm:ss[.f]`, `mm:ss.f`; and `mm:ss` where that is meant.
+/// Parses `hh:mm`, `hh:mm:ss[.f]` or `mm:ss.f`, and `mm:ss` for MINUTE TO SECOND.
 fn clock(text: &str, fields: IntervalFields) -> Result<i64, Refusal> {
     let (whole, fraction) = match text.split_once('.') {
         Some((whole, fraction)) => (whole, Some(fraction)),
@@ -206,7 +206,7 @@ fn clock(text: &str, fields: IntervalFields) -> Result<i64, Refusal> {
     hours.checked_mul(HOUR).and_then(|hours| hours.checked_add(rest)).ok_or(Refusal::Field)
 }
 
-/// What an interval may have once: a bit for each unit. A time of day has hours, minutes and all of seconds.
+/// Returns a unit's bit for duplicate detection. A clock time covers hours and all smaller units.
 fn bit(unit: Unit) -> u16 {
     1 << unit as u16
 }
@@ -214,12 +214,12 @@ fn bit(unit: Unit) -> u16 {
 const SECONDS: u16 = 0b111;
 const CLOCK: u16 = 0b1_1111;
 
-/// Numbers and units, looked at from the end, so that a unit is known before its number.
-/// `of_all` says that the first sign is for all parts.
+/// Parses numbers and units from right to left, so that each unit precedes its number. With
+/// `of_all`, the leading sign applies to all fields.
 fn verbose(pieces: &[Piece], fields: IntervalFields, of_all: bool) -> Result<Sum, Refusal> {
     let (mut sum, mut seen, mut is_ago) = (Sum::default(), 0, false);
     let mut next: Option<Unit> = None;
-    // A number by itself may not stand before `ago`.
+    // A number without a unit may not precede `ago`.
     let mut is_bare = false;
     for piece in pieces.iter().rev() {
         let text = piece.text.as_str();
@@ -246,7 +246,7 @@ fn verbose(pieces: &[Piece], fields: IntervalFields, of_all: bool) -> Result<Sum
             let mut counted = next.unwrap_or_else(|| last_unit(fields));
             let (mut value, rest) = number(text)?;
             if let Some(months) = rest.strip_prefix('-') {
-                // SQL's years and months.
+                // The SQL year-month form.
                 let (months, rest) = number(months)?;
                 if !rest.is_empty() {
                     return Err(Refusal::Syntax);
@@ -315,7 +315,7 @@ fn iso(text: &str) -> Result<Sum, Refusal> {
     Ok(sum)
 }
 
-/// A number of ISO 8601's form, as exact as a float is, and with an exponent if it has one.
+/// Parses an ISO 8601 number with an optional exponent, at `f64` precision.
 fn iso_number(text: &str) -> Result<(Number, &str), Refusal> {
     let digits = |text: &str| text.bytes().take_while(|b| b.is_ascii_digit() || *b == b'.').count();
     let sign = usize::from(text.starts_with('-'));
@@ -332,7 +332,8 @@ fn iso_number(text: &str) -> Result<(Number, &str), Refusal> {
     Ok((Number { whole: value as i64, fraction: value.fract() }, &text[end..]))
 }
 
-/// The rest of a date or time without letters, after its first number: what is left of the text.
+/// Parses a date or time in the alternative format after its first number. Returns the remaining
+/// text.
 fn together<'t>(
     sum: &mut Sum,
     first: Number,
@@ -366,8 +367,8 @@ fn together<'t>(
     }
 }
 
-/// Reads an interval as a session of a style has it: where SQL's own form is the usual one, a sign at the beginning is for
-/// all parts, unless another has one. The fields that its type keeps say what a number without a unit counts.
+/// Parses an interval. In the SQL standard style, a leading sign applies to all fields unless
+/// another field is signed. `fields` determines the unit of a bare number.
 pub(crate) fn parse_interval_in(
     text: &str,
     fields: IntervalFields,
@@ -398,7 +399,7 @@ pub(crate) fn parse_interval_in(
     Ok(Interval { months, days, micros })
 }
 
-/// Reads an interval as it is read in most sessions.
+/// Parses an interval in the default `postgres` style.
 pub fn parse_interval(text: &str, fields: IntervalFields) -> SqlResult<Interval> {
     parse_interval_in(text, fields, IntervalStyle::Postgres)
 }

@@ -1,4 +1,4 @@
-//! Output, in the forms that DateStyle and IntervalStyle name.
+//! Date, time and interval output for each `DateStyle` and `IntervalStyle`.
 
 use std::fmt::Write;
 
@@ -37,7 +37,7 @@ fn write_era(out: &mut String, year: i64) {
     }
 }
 
-/// Seconds and their fraction, without zeros at its end.
+/// Appends seconds and their fraction, without trailing zeros.
 fn write_seconds(out: &mut String, micros: i64, width: usize) {
     put!(out, "{:0width$}", micros / SECOND);
     let fraction = micros % SECOND;
@@ -51,7 +51,7 @@ fn infinity(negative: bool) -> &'static str {
     if negative { "-infinity" } else { "infinity" }
 }
 
-/// `date`.
+/// Appends a `date`.
 pub fn write_date(out: &mut String, days: i32, style: &TextStyle) {
     if days == i32::MIN || days == i32::MAX {
         out.push_str(infinity(days < 0));
@@ -62,13 +62,13 @@ pub fn write_date(out: &mut String, days: i32, style: &TextStyle) {
     write_era(out, day.0);
 }
 
-/// `time`.
+/// Appends a `time`.
 pub fn write_time(out: &mut String, micros: i64) {
     put!(out, "{:02}:{:02}:", micros / HOUR, micros / MINUTE % 60);
     write_seconds(out, micros % MINUTE, 2);
 }
 
-/// `timestamp`.
+/// Appends a `timestamp`.
 pub fn write_timestamp(out: &mut String, micros: i64, style: &TextStyle) {
     if super::is_infinite(micros) {
         out.push_str(infinity(micros < 0));
@@ -79,7 +79,7 @@ pub fn write_timestamp(out: &mut String, micros: i64, style: &TextStyle) {
     write_era(out, civil.year);
 }
 
-/// `timestamptz`, in a zone.
+/// Appends a `timestamptz` in the session time zone.
 pub fn write_timestamptz(out: &mut String, micros: i64, format: &TextFormat) {
     if super::is_infinite(micros) {
         out.push_str(infinity(micros < 0));
@@ -95,7 +95,7 @@ pub fn write_timestamptz(out: &mut String, micros: i64, format: &TextFormat) {
     write_era(out, civil.year);
 }
 
-/// Day and time of day.
+/// Appends a date and time of day.
 fn write_moment(out: &mut String, civil: &Civil, style: &TextStyle) {
     if style.dates != DateStyle::Postgres {
         write_day(out, (civil.year, civil.month, civil.day), style);
@@ -115,7 +115,7 @@ fn write_moment(out: &mut String, civil: &Civil, style: &TextStyle) {
     put!(out, " {:04}", shown_year(civil.year));
 }
 
-/// How far a zone is east of UTC: `+01`, `-05:30`.
+/// Appends a UTC offset, such as `+01` or `-05:30`.
 pub fn write_offset(out: &mut String, offset: i32) {
     let (sign, seconds) = if offset < 0 { ('-', -offset) } else { ('+', offset) };
     put!(out, "{sign}{:02}", seconds / 3600);
@@ -127,7 +127,7 @@ pub fn write_offset(out: &mut String, offset: i32) {
     }
 }
 
-/// `interval`.
+/// Appends an `interval`.
 pub fn write_interval(out: &mut String, interval: Interval, style: IntervalStyle) {
     match style {
         IntervalStyle::Postgres => write_plain(out, interval),
@@ -137,7 +137,7 @@ pub fn write_interval(out: &mut String, interval: Interval, style: IntervalStyle
     }
 }
 
-/// An interval by its units; those of the months have one sign, those of the microseconds too.
+/// An interval split into units. Years and months share a sign, as do the time fields.
 struct Parts {
     years: i64,
     months: i64,
@@ -167,7 +167,7 @@ impl Parts {
 
 fn write_verbose(out: &mut String, parts: &Parts) {
     out.push('@');
-    // The first part that is not zero says whether all is `ago`.
+    // The sign of the first non-zero field decides whether to print `ago`.
     let first = parts.all().into_iter().find(|part| *part != 0);
     let Some(first) = first else {
         out.push_str(" 0");
@@ -199,7 +199,7 @@ fn write_sql(out: &mut String, parts: &Parts) {
     if !has_negative && !has_positive {
         out.push('0');
     } else if (has_negative && has_positive) || (has_months && has_time) {
-        // Not an interval of the standard: each part says its sign.
+        // This is not an SQL-standard interval, so print a sign for each group.
         let sign = |negative: bool| if negative { '-' } else { '+' };
         let of_months = sign(parts.years < 0 || parts.months < 0);
         let of_time = sign(parts.hours < 0 || parts.minutes < 0 || parts.micros < 0);
@@ -249,10 +249,10 @@ fn write_iso(out: &mut String, parts: &Parts) {
     }
 }
 
-/// In PostgreSQL's own style.
+/// Appends an interval in the `postgres` style.
 fn write_plain(out: &mut String, interval: Interval) {
     let start = out.len();
-    // After a negative part a positive one must say so.
+    // A positive field after a negative one needs an explicit plus sign.
     let mut after_negative = false;
     let parts = [
         (interval.months / 12, "year", "years"),

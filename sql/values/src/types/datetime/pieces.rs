@@ -1,12 +1,12 @@
-//! Cuts what is to be read as a date, a time or an interval into pieces, by PostgreSQL's rules: what a piece may mean shows in
-//! its first characters and in its delimiters, before anything else is known.
+//! Tokenizes date, time and interval input by PostgreSQL's rules. A token's first characters and
+//! delimiters determine its kind.
 
-/// Longer text is neither date nor interval: bounds the work before anything is looked at.
+/// Maximum input length, which bounds the parsing work.
 const TEXT_MAX: usize = 256;
-/// So many pieces has no date.
+/// Maximum number of tokens.
 const PIECES_MAX: usize = 25;
 
-/// What a piece looks like.
+/// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Digits, perhaps with a point.
@@ -15,20 +15,20 @@ pub(super) enum Kind {
     Date,
     /// Digits and colons.
     Time,
-    /// A sign, and digits behind it: an offset, or a number of an interval.
+    /// A sign followed by digits: a UTC offset or an interval field.
     Signed,
     /// Letters.
     Word,
 }
 
-/// A piece of a text, in lower case.
+/// A token, in lower case.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Piece {
     pub(super) kind: Kind,
     pub(super) text: String,
 }
 
-/// Takes characters off the front.
+/// Tokenizer state.
 struct Cutter<'a> {
     rest: &'a [u8],
     taken: String,
@@ -52,7 +52,7 @@ impl Cutter<'_> {
         }
     }
 
-    /// What begins with a digit.
+    /// Scans a token that starts with a digit.
     fn number(&mut self) -> Kind {
         self.take_while(|c| c.is_ascii_digit());
         let delimiter = self.peek();
@@ -80,8 +80,8 @@ impl Cutter<'_> {
         }
     }
 
-    /// What begins with a letter: with delimiters in it, it is a date or a zone's name. A word that dates know ends where its
-    /// letters do, whatever sign or digit follows.
+    /// Scans a token that starts with a letter. With delimiters it is a date or a zone name. A
+    /// known keyword ends before a following `+` or digit.
     fn word(&mut self, is_known: impl Fn(&str) -> bool) -> Kind {
         self.take_while(|c| c.is_ascii_alphabetic());
         let is_date = match self.peek() {
@@ -97,7 +97,7 @@ impl Cutter<'_> {
     }
 }
 
-/// The pieces of a text; none if it has what belongs in neither date nor interval. `is_known` says which words dates know.
+/// Tokenizes `text`, or returns `None` if it is invalid. `is_known` recognizes date keywords.
 pub(super) fn pieces(text: &str, is_known: impl Fn(&str) -> bool) -> Option<Vec<Piece>> {
     if text.len() > TEXT_MAX {
         return None;
@@ -133,7 +133,7 @@ pub(super) fn pieces(text: &str, is_known: impl Fn(&str) -> bool) -> Option<Vec<
                     return None;
                 }
             }
-            // Anything else that is printed delimits.
+            // Other punctuation only separates tokens.
             c if c.is_ascii_punctuation() => {
                 cutter.rest = &cutter.rest[1..];
                 continue;

@@ -1,4 +1,4 @@
-//! What the golden file cannot say: the calendar's laws. Results are in `testdata/values.tsv`.
+//! Tests of calendar properties. Expected results for specific inputs are in `testdata/values.tsv`.
 
 use super::*;
 use crate::types::TextFormat;
@@ -92,7 +92,7 @@ fn zones_are_found_by_any_of_their_names() {
         assert_eq!(Zone::find(name).unwrap().offset_at(summer), offset, "{name}");
     }
     assert!(Zone::find("Nowhere/Land").is_none());
-    // The rules go on where the database's years end.
+    // DST rules continue past the last year of the tz database.
     let berlin = Zone::find("Europe/Berlin").unwrap();
     let far = parse_timestamptz("100000-07-01 00:00:00Z", &TextFormat::UTC).unwrap();
     assert_eq!(berlin.offset_at(far), 7200);

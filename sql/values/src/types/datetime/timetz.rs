@@ -1,6 +1,7 @@
-//! `time with time zone`: a time of day and how far its zone is from UTC.
+//! `time with time zone`: a time of day with a UTC offset.
 //!
-//! Packed: the time in UTC, then the zone, seconds west; each with its sign turned, so that the order of the bytes is PostgreSQL's.
+//! The packed form is the UTC time followed by the offset in seconds west, each with its sign bit
+//! flipped, so that byte order matches PostgreSQL's order.
 
 use bytes::{BufMut, BytesMut};
 
@@ -84,14 +85,14 @@ const CODEC: Codec = Codec {
 /// A time of day in a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeTz {
-    /// Microseconds since midnight there.
+    /// Microseconds since local midnight.
     pub micros: i64,
     /// Seconds that the zone is east of UTC.
     pub east: i32,
 }
 
 impl TimeTz {
-    /// That of a value; none if it is of another type.
+    /// Unpacks a datum, or returns `None` if it has another type.
     pub fn of(value: &Datum) -> Option<TimeTz> {
         let Datum::Packed(TypeId::TimeTz, packed) = value else { return None };
         let (utc, west) = packed.split_first_chunk::<8>()?;

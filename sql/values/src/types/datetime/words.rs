@@ -1,6 +1,6 @@
-//! The words that dates and times know.
+//! Keywords of date and time input.
 
-/// What a word says.
+/// The meaning of a keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Word {
     Month(i64),
@@ -12,23 +12,23 @@ pub(super) enum Word {
     AllBalls,
     Afternoon(bool),
     BeforeChrist(bool),
-    /// Summer time of the zone that is named with it: an hour more.
+    /// `dst`: adds one hour to the preceding zone.
     Summer,
-    /// Says what the number behind it is.
+    /// Labels the number that follows.
     Label(Label),
 }
 
-/// A day by a word.
+/// A special date keyword.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Special {
     Now,
-    /// So many days from today.
+    /// An offset in days from today.
     Day(i64),
     Epoch,
     Infinity(bool),
 }
 
-/// What a number is.
+/// The field that a labelled number sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Label {
     Year,
@@ -43,15 +43,15 @@ pub(super) enum Label {
     Time,
 }
 
-/// Of longer words only so much counts.
+/// Number of significant characters in a keyword.
 pub(super) const SIGNIFICANT: usize = 10;
 
-/// The beginning of a word that counts.
+/// Returns the significant prefix of a word.
 pub(super) fn significant(word: &str) -> &str {
     word.get(..SIGNIFICANT).unwrap_or(word)
 }
 
-/// What a word in lower case says.
+/// Looks up a lower-case keyword.
 pub(super) fn word(word: &str) -> Option<Word> {
     Some(match significant(word) {
         "jan" | "january" => Word::Month(1),

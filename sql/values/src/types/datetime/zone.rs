@@ -12,29 +12,29 @@ use super::{DAY, SECOND, UNIX_EPOCH_DAYS};
 /// The tz database that is part of the binary: the same on every node.
 static DATABASE: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
 
-/// Offsets beyond a day and a half do not exist.
+/// Maximum UTC offset in seconds (15:59:59).
 const OFFSET_MAX: i32 = 15 * 3600 + 59 * 60 + 59;
 
-/// Hours from UTC of a setting are fewer.
+/// Exclusive bound on a numeric `TimeZone` setting, in hours.
 const SETTING_HOURS_END: f64 = 168.0;
 
 /// A time zone.
 #[derive(Clone, Debug)]
 pub enum Zone {
-    /// So many seconds east of UTC, always.
+    /// A fixed offset in seconds east of UTC.
     Fixed(i32),
-    /// With rules.
+    /// A zone with transition rules.
     Named(TimeZone),
-    /// What an abbreviation means in a zone, which has changed.
+    /// An abbreviation whose offset in this zone has changed over time.
     Abbreviated(&'static str, TimeZone),
 }
 
 impl Zone {
-    /// Greenwich.
+    /// UTC.
     pub const UTC: Zone = Zone::Fixed(0);
 
-    /// The zone that a session's setting, or text, names: of the database, an abbreviation, an offset (`+02`, hours
-    /// east), or a POSIX rule (hours west).
+    /// Resolves an abbreviation, an offset (`+02`, hours east), a tz database name or a POSIX rule
+    /// (hours west).
     pub fn find(name: &str) -> Option<Zone> {
         if let Some((zone, _)) = zone_of(name) {
             return Some(zone);
@@ -45,13 +45,14 @@ impl Zone {
         Zone::named(name)
     }
 
-    /// The zone of a name of the database, or of a POSIX rule.
+    /// Resolves a tz database name or a POSIX rule.
     pub(super) fn named(name: &str) -> Option<Zone> {
         DATABASE.get(name).or_else(|_| TimeZone::posix(name)).ok().map(Zone::Named)
     }
 
-    /// A POSIX rule as PostgreSQL reads it where it begins with its offset: whatever follows that is the name of a summer time, which
-    /// comes and goes as in the United States. So `-1.5` is an hour east in winter, and in summer, called `.`, five hours west.
+    /// Parses a POSIX rule that starts with its offset. As in PostgreSQL, the rest names a DST zone
+    /// with US transition dates. So `-1.5` is one hour east in winter, and five hours west under a
+    /// DST zone named `.`.
     pub fn of_nameless_rule(rule: &str) -> Option<Zone> {
         let is_offset = |c: char| c.is_ascii_digit() || matches!(c, '+' | '-' | ':');
         let (winter, rest) = rule.split_at(rule.find(|c: char| !is_offset(c))?);
@@ -62,13 +63,13 @@ impl Zone {
         TimeZone::posix(&format!("STD{winter}DST{summer},M3.2.0,M11.1.0")).ok().map(Zone::Named)
     }
 
-    /// What an abbreviation means in a zone of the database.
+    /// Creates an abbreviation that is defined by a tz database zone.
     pub(super) fn abbreviated(abbreviation: &'static str, zone: &str) -> Option<Zone> {
         Some(Zone::Abbreviated(abbreviation, DATABASE.get(zone).ok()?))
     }
 
-    /// A session's time zone: of the database, or a POSIX rule. Abbreviations are no zones here, so that CET has its
-    /// summer time, and an offset alone is POSIX's: hours west.
+    /// Resolves a `TimeZone` setting: a tz database name or a POSIX rule. Abbreviations are not
+    /// consulted, so CET observes DST. A bare offset means hours west.
     pub fn of_setting(name: &str) -> Option<Zone> {
         if let Ok(zone) = DATABASE.get(name) {
             return Some(Zone::Named(zone));
@@ -89,7 +90,8 @@ impl Zone {
         }
     }
 
-    /// A session's time zone as it is shown: names as the database writes them, hours east of UTC as POSIX's rule.
+    /// Normalizes a `TimeZone` setting for display: canonical names, and numeric hours as a POSIX
+    /// rule.
     pub fn shown(setting: &str) -> Option<String> {
         if let Ok(hours) = setting.parse::<f64>() {
             return (hours.abs() < SETTING_HOURS_END).then(|| Zone::posix((hours * 3600.0) as i32));
@@ -100,7 +102,7 @@ impl Zone {
         }
     }
 
-    /// The POSIX rule of so many seconds east of UTC, always: `<+02>-02`.
+    /// Formats a fixed offset in seconds east as a POSIX rule, such as `<+02>-02`.
     pub fn posix(east: i32) -> String {
         let (hours, minutes, seconds) = (east.abs() / 3600, east.abs() / 60 % 60, east.abs() % 60);
         let mut offset = format!("{hours:02}");
@@ -119,7 +121,7 @@ impl Zone {
         DATABASE.available().map(|name| name.to_string()).collect()
     }
 
-    /// True iff it has its summer time at an instant.
+    /// True if DST is in effect at an instant.
     pub fn is_summer_at(&self, utc_micros: i64) -> bool {
         match self {
             Zone::Fixed(_) | Zone::Abbreviated(..) => false,
@@ -143,8 +145,8 @@ impl Zone {
         }
     }
 
-    /// Seconds east of UTC for a local time. One that the clock skips counts as before the change, one that it
-    /// shows twice as after it, as PostgreSQL has it.
+    /// Returns seconds east of UTC for a local time. As in PostgreSQL, a skipped time uses the
+    /// offset before the transition, and a repeated time the offset after it.
     pub fn offset_for_local(&self, local_micros: i64) -> i32 {
         match self {
             Zone::Fixed(offset) => *offset,
@@ -165,7 +167,7 @@ impl Zone {
         }
     }
 
-    /// The abbreviation in use at an instant (`CET`), or the offset in figures.
+    /// Returns the abbreviation in use at an instant (`CET`), or the numeric offset.
     pub fn abbreviation_at(&self, utc_micros: i64) -> String {
         match self {
             Zone::Fixed(0) => "UTC".to_owned(),
@@ -182,11 +184,11 @@ impl Zone {
     }
 }
 
-/// Changes of a zone's clocks that are looked at: more than any zone has had.
+/// Maximum number of transitions to search, more than any zone has had.
 const CHANGES: usize = 1_000;
 
-/// Seconds east of UTC that an abbreviation meant in a zone when it was last used before an instant; if it was not, when it
-/// first was after it.
+/// Returns an abbreviation's offset in seconds east at its last use before an instant, or else at
+/// its first use after.
 fn meaning(abbreviation: &str, zone: &TimeZone, utc_micros: i64) -> i32 {
     let unix = within_rules(utc_micros).div_euclid(SECOND) + UNIX_EPOCH_DAYS * 86_400;
     let Ok(at) = jiff::Timestamp::from_second(unix) else { return 0 };
@@ -200,8 +202,8 @@ fn meaning(abbreviation: &str, zone: &TimeZone, utc_micros: i64) -> i32 {
     used.next().map_or(present.offset(), |change| change.offset()).seconds()
 }
 
-/// The same moment of a year that jiff can represent: the calendar repeats every 400 years, and rules do not change
-/// any more that far out.
+/// Maps a far-future time to an equivalent year that jiff can represent. The calendar repeats every
+/// 400 years, and the rules are constant by then.
 fn within_rules(micros: i64) -> i64 {
     const CYCLE: i64 = 146_097 * DAY;
     // The year 9000: rules repeat long before.
@@ -257,7 +259,7 @@ pub(super) fn parse_offset(text: &str) -> Option<i32> {
     (minutes < 60 && seconds < 60 && total <= OFFSET_MAX).then_some(sign * total)
 }
 
-/// The zone that an abbreviation means, however it is written, and whether that is summer time.
+/// Looks up an abbreviation, ignoring case. Returns its zone and DST flag.
 pub(super) fn zone_of(name: &str) -> Option<(Zone, bool)> {
     let upper = name.to_ascii_uppercase();
     let at = ABBREVIATIONS.binary_search_by_key(&upper.as_str(), |(name, ..)| *name).ok()?;

@@ -1,15 +1,17 @@
-//! A `jsonb` as bytes:
+//! The binary encoding of `jsonb`:
 //!
 //! ```text
 //!  value   00 null | 01 false | 02 true
-//!          03 length number        sign, weight, scale (2 bytes each), digits of 2 bytes: as in rows
+//!          03 length number      sign, weight, scale and digits (2 bytes each), as in rows
 //!          04 length text
-//!          05 count size value*    an array
-//!          06 count size (length text value)*     an object: keys ascending, shorter ones first, each once
-//!  length  a varint; count and size (the bytes behind it) 4 bytes, big-endian
+//!          05 count size value*                array
+//!          06 count size (length text value)*  object: unique keys, sorted by length, then bytes
+//!  length  varint
+//!  count   4 bytes, big-endian
+//!  size    4 bytes, big-endian: the number of bytes that follow
 //! ```
 //!
-//! So what is not wanted is passed over at once, and what is within a value is a value that can be copied as it is.
+//! A reader can skip a value in constant time, and a nested value can be copied as a document.
 
 use std::sync::Arc;
 
@@ -26,15 +28,15 @@ const STRING: u8 = 4;
 const ARRAY: u8 = 5;
 const OBJECT: u8 = 6;
 
-/// Bytes of an array or object before its first element.
+/// Header size of an array or object.
 const HEAD: usize = 9;
 
-/// A whole value.
+/// An owned `jsonb` value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Document(Arc<[u8]>);
 
 impl Document {
-    /// What a text means.
+    /// Parses JSON text.
     pub fn parse(text: &str) -> SqlResult<Document> {
         let mut writer = Writer::default();
         let mut reader = Reader::decoding(text);
@@ -53,22 +55,22 @@ impl Document {
         writer.finish()
     }
 
-    /// The value.
+    /// Borrows the root value.
     pub fn json(&self) -> Json<'_> {
         Json(&self.0)
     }
 
-    /// As rows have it.
+    /// Returns the bytes that rows store.
     pub fn into_bytes(self) -> Arc<[u8]> {
         self.0
     }
 }
 
-/// A value, or one within another.
+/// A borrowed `jsonb` value, possibly nested in another.
 #[derive(Clone, Copy, Debug)]
 pub struct Json<'a>(&'a [u8]);
 
-/// What a value is.
+/// The decoded top level of a value.
 #[derive(Clone, Copy, Debug)]
 pub enum Node<'a> {
     /// `null`
@@ -98,7 +100,7 @@ fn varint(bytes: &mut &[u8]) -> usize {
     0
 }
 
-/// Takes a text with its length off the front.
+/// Consumes a length-prefixed byte string.
 fn sized<'a>(bytes: &mut &'a [u8]) -> &'a [u8] {
     let len = varint(bytes).min(bytes.len());
     let (taken, rest) = bytes.split_at(len);
@@ -111,7 +113,7 @@ fn four(bytes: &[u8], at: usize) -> usize {
     four.map_or(0, |four| u32::from_be_bytes(four) as usize)
 }
 
-/// Takes a value off the front.
+/// Consumes one value.
 fn value<'a>(bytes: &mut &'a [u8]) -> Json<'a> {
     let len = match bytes.first() {
         Some(&(NUMBER | STRING)) => {
@@ -132,12 +134,12 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 impl<'a> Json<'a> {
-    /// Of the bytes of a [`Document`].
+    /// Wraps the bytes of a [`Document`].
     pub fn of(bytes: &'a [u8]) -> Json<'a> {
         Json(bytes)
     }
 
-    /// What it is.
+    /// Decodes the top level.
     pub fn node(self) -> Node<'a> {
         let Some((tag, mut rest)) = self.0.split_first() else { return Node::Null };
         match *tag {
@@ -155,7 +157,7 @@ impl<'a> Json<'a> {
         self.0.get(HEAD..).unwrap_or_default()
     }
 
-    /// The value of a number; zero of anything else.
+    /// Decodes a number, or returns zero if the bytes are not one.
     pub fn number(self) -> Numeric {
         let mut rest = self.0.get(1..).unwrap_or_default();
         let [sign, weight, scale, digits @ ..] = sized(&mut rest).as_chunks::<2>().0 else {
@@ -198,24 +200,24 @@ impl<'a> Json<'a> {
         None
     }
 
-    /// The element of an array at a place; negative ones count from its end.
+    /// Returns an array element. Negative indexes count from the end.
     pub fn at(self, place: i64) -> Option<Json<'a>> {
         let Node::Array(mut elements) = self.node() else { return None };
         let place = if place < 0 { place + elements.len() as i64 } else { place };
         elements.nth(usize::try_from(place).ok()?)
     }
 
-    /// A value by itself.
+    /// Copies the value into its own document.
     pub fn to_document(self) -> Document {
         Document(self.0.into())
     }
 
-    /// Its bytes as a document has them: how long it is.
+    /// Returns the encoded bytes.
     pub fn bytes(self) -> &'a [u8] {
         self.0
     }
 
-    /// All that is within it, from the first to the last.
+    /// Traverses the value depth-first.
     pub fn steps(self) -> Steps<'a> {
         Steps { rest: self.0, open: Vec::new(), done: false }
     }
@@ -240,7 +242,7 @@ impl<'a> Iterator for Elements<'a> {
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        // Each has a byte.
+        // Every element takes at least one byte.
         let left = self.left.min(self.rest.len());
         (left, Some(left))
     }
@@ -275,25 +277,25 @@ impl<'a> Iterator for Members<'a> {
 
 impl ExactSizeIterator for Members<'_> {}
 
-/// A part of a value, as one comes by it.
+/// An event of a depth-first traversal.
 #[derive(Clone, Copy, Debug)]
 pub enum Step<'a> {
-    /// An array of so many elements begins.
+    /// The start of an array, with its element count.
     Array(usize),
-    /// An object of so many members begins.
+    /// The start of an object, with its member count.
     Object(usize),
     /// The innermost array or object ends.
     End,
     /// The key of a member, whose value is next.
     Key(&'a str),
-    /// What is neither array nor object.
+    /// A scalar value.
     Scalar(Json<'a>),
 }
 
 /// See [`Json::steps`].
 pub struct Steps<'a> {
     rest: &'a [u8],
-    /// What is open: how many elements are left, and whether it is an object whose key is next.
+    /// For each open container: the remaining count and, for an object, whether a key is next.
     open: Vec<(usize, Option<bool>)>,
     done: bool,
 }
@@ -334,7 +336,7 @@ impl<'a> Iterator for Steps<'a> {
     }
 }
 
-/// Makes a value from its first part to its last. Members may come in any order; of equal keys the last counts.
+/// Builds a document sequentially. Members may come in any order, and the last duplicate key wins.
 #[derive(Default)]
 pub struct Writer {
     out: Vec<u8>,
@@ -343,10 +345,10 @@ pub struct Writer {
 }
 
 struct Open {
-    /// Where its tag is.
+    /// Offset of the container's tag.
     start: usize,
     count: u32,
-    /// Where the members of an object begin.
+    /// Offsets of the members, for an object.
     members: Option<Vec<usize>>,
 }
 
@@ -398,13 +400,13 @@ impl Writer {
         if let Some(members) = members {
             count = self.in_order(members) as u32;
         }
-        // No value has so many bytes: they are counted before.
+        // `finish` rejects documents whose size exceeds `u32`.
         let size = (self.out.len() - start - HEAD) as u32;
         self.out[start + 1..start + 5].copy_from_slice(&count.to_be_bytes());
         self.out[start + 5..start + HEAD].copy_from_slice(&size.to_be_bytes());
     }
 
-    /// Puts the last members in the order of their keys, each once: how many are left.
+    /// Sorts and deduplicates the current object's members. Returns their count.
     fn in_order(&mut self, members: Vec<usize>) -> usize {
         let key = |at: usize| text(sized(&mut &self.out[at..]));
         let ascending = |pair: &[usize]| order::key_order(key(pair[0]), key(pair[1])).is_lt();
@@ -459,7 +461,7 @@ impl Writer {
         self.out.extend_from_slice(text.as_bytes());
     }
 
-    /// A value as it is.
+    /// Appends an encoded value verbatim.
     pub fn copy(&mut self, json: Json<'_>) {
         self.value();
         match json.0 {
@@ -468,7 +470,7 @@ impl Writer {
         }
     }
 
-    /// How many bytes there are.
+    /// Returns the number of bytes written.
     pub fn len(&self) -> usize {
         self.out.len()
     }
@@ -478,7 +480,7 @@ impl Writer {
         self.out.is_empty()
     }
 
-    /// The value. An error if it is nested too deeply, or has too many bytes.
+    /// Closes open containers and returns the document. Fails if it is too deep or too large.
     pub fn finish(mut self) -> SqlResult<Document> {
         while !self.open.is_empty() {
             self.end();

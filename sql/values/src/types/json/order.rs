@@ -1,5 +1,5 @@
-//! The order of `jsonb` values: null, strings, numbers, booleans, arrays, objects; of arrays and objects those with fewer elements
-//! come first. An empty array comes before everything, but only by itself.
+//! The `jsonb` sort order: null, strings, numbers, booleans, arrays, objects. Containers with fewer
+//! elements sort first. A top-level empty array sorts before everything.
 
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
@@ -48,7 +48,7 @@ impl Json<'_> {
         Ordering::Equal
     }
 
-    /// Feeds it to a hasher: what is equal feeds the same.
+    /// Hashes the value consistently with `compare`.
     pub fn hash_value(self, state: &mut impl Hasher) {
         for step in self.steps() {
             rank(step).hash(state);

@@ -1,7 +1,7 @@
-//! Reads the text of a `json`: RFC 8259, with PostgreSQL's words for what is wrong.
+//! A JSON parser (RFC 8259) with PostgreSQL's error messages.
 //!
-//! Why not a crate: errors name the token and what was expected instead, functions of `json` give pieces of the text as they were
-//! written, and numbers and repeated keys must come as they are.
+//! A custom parser is needed because errors name the found and expected tokens, `json` functions
+//! return slices of the original text, and numbers and duplicate keys must be preserved.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -9,7 +9,7 @@ use std::ops::Range;
 use super::DEPTH_MAX;
 use crate::error::{ErrorObject, SqlError, SqlResult, SqlState};
 
-/// What comes next in a text.
+/// A parser event.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event<'t> {
     /// An array begins.
@@ -30,19 +30,19 @@ pub enum Event<'t> {
     String(Cow<'t, str>),
 }
 
-/// Reads a text from its beginning to its end.
+/// A pull parser over JSON text.
 pub struct Reader<'t> {
     text: &'t str,
     at: usize,
-    /// Strings are to be understood, not only checked: escapes may stand for no character.
+    /// True to decode strings, which also rejects escapes that are not valid characters.
     decodes: bool,
-    /// What is open: true for objects.
+    /// The stack of open containers: true for an object.
     open: Vec<bool>,
     expected: Expected,
     last: Range<usize>,
 }
 
-/// What may come.
+/// The expected next token.
 #[derive(Clone, Copy, PartialEq)]
 enum Expected {
     Value,
@@ -50,7 +50,7 @@ enum Expected {
     FirstElement,
     /// The first key of an object, or its end.
     FirstKey,
-    /// A comma, or the end of the innermost.
+    /// A comma or the end of the innermost container.
     Next,
     End,
 }
@@ -65,7 +65,7 @@ enum Token<'t> {
     End,
 }
 
-/// Part of a word, however wrong it is: errors show it whole.
+/// True for a byte that continues a word, so that errors show the whole invalid token.
 fn is_wordy(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_' || byte >= 0x80
 }
@@ -75,18 +75,18 @@ fn is_blank(byte: u8) -> bool {
 }
 
 impl<'t> Reader<'t> {
-    /// Reads a text to see that it is one. Strings come as they are written, without their quotes.
+    /// Creates a validating parser. Strings are returned unquoted but not unescaped.
     pub fn checking(text: &'t str) -> Self {
         let (open, expected) = (Vec::new(), Expected::Value);
         Reader { text, at: 0, decodes: false, open, expected, last: 0..0 }
     }
 
-    /// Reads a text for what it means.
+    /// Creates a parser that decodes string escapes.
     pub fn decoding(text: &'t str) -> Self {
         Reader { decodes: true, ..Reader::checking(text) }
     }
 
-    /// Where the last event stands in the text.
+    /// Returns the byte range of the last event.
     pub fn place(&self) -> Range<usize> {
         self.last.clone()
     }
@@ -96,7 +96,7 @@ impl<'t> Reader<'t> {
         self.open.len()
     }
 
-    /// The next event; none at the end of the text. (No iterator: an error ends it.)
+    /// Returns the next event, or `None` at the end. This is not an `Iterator` because it can fail.
     #[expect(clippy::should_implement_trait, reason = "it fails")]
     pub fn next(&mut self) -> SqlResult<Option<Event<'t>>> {
         let mut token = self.token()?;
@@ -138,7 +138,7 @@ impl<'t> Reader<'t> {
         Event::End
     }
 
-    /// A value is complete.
+    /// Updates the state after a complete value.
     fn settle(&mut self) {
         self.expected = if self.open.is_empty() { Expected::End } else { Expected::Next };
     }
@@ -214,14 +214,14 @@ impl<'t> Reader<'t> {
         Ok(token)
     }
 
-    /// A string, whose opening quote is next.
+    /// Parses a string, starting at its opening quote.
     fn string(&mut self) -> SqlResult<Cow<'t, str>> {
         let start = self.at;
         let bytes = self.text.as_bytes();
         self.at += 1;
         let mut decoded = String::new();
         let mut copied = self.at;
-        // The first half of a character beyond the basic plane.
+        // A pending high surrogate.
         let mut high = None;
         loop {
             let Some(byte) = bytes.get(self.at) else { return Err(self.invalid_token(start)) };
@@ -282,7 +282,7 @@ impl<'t> Reader<'t> {
         Ok(Cow::Owned(decoded))
     }
 
-    /// What follows a backslash.
+    /// Parses the escape after a backslash.
     fn escape(&mut self, start: usize) -> SqlResult<Escape> {
         let Some(c) = self.text[self.at..].chars().next() else {
             return Err(self.invalid_token(start));
@@ -324,7 +324,7 @@ impl<'t> Reader<'t> {
         self.error(start, &format!("Token \"{}\" is invalid.", &self.text[start..self.at]))
     }
 
-    /// The last token is not what was expected.
+    /// Returns the error for an unexpected token.
     fn found(&self, expected: &str) -> SqlError {
         let Range { start, end } = self.last.clone();
         if start == self.text.len() {
@@ -341,7 +341,7 @@ impl<'t> Reader<'t> {
             .about(ErrorObject { context: Some(self.context(start)), ..ErrorObject::default() })
     }
 
-    /// The line up to where reading has come, or its last fifty bytes.
+    /// Returns the error context: up to 50 bytes of the line before the current position.
     fn context(&self, start: usize) -> String {
         const SHOWN: usize = 50;
         let before = &self.text[..start];
@@ -351,7 +351,7 @@ impl<'t> Reader<'t> {
         while !self.text.is_char_boundary(from) {
             from += 1;
         }
-        // A few letters more are shorter than the dots for them.
+        // Do not elide a prefix that is no longer than the ellipsis.
         if from - line <= 3 {
             from = line;
         }
@@ -365,7 +365,7 @@ impl<'t> Reader<'t> {
 
 enum Escape {
     Char(char),
-    /// Of UTF-16, by its number.
+    /// A UTF-16 code unit.
     Unit(u32),
 }
 
@@ -374,7 +374,7 @@ fn word_end(bytes: &[u8], from: usize) -> usize {
     from + bytes[from..].iter().take_while(|byte| is_wordy(**byte)).count()
 }
 
-/// Where a number ends that begins here; or, if there is none, how far it looks like one.
+/// Returns the end of the number at `start`, or as `Err` the offset where it becomes invalid.
 fn number_end(bytes: &[u8], start: usize) -> Result<usize, usize> {
     let is_digit = |at: usize| bytes.get(at).is_some_and(u8::is_ascii_digit);
     let digits = |mut at: usize| {
@@ -398,12 +398,12 @@ fn number_end(bytes: &[u8], start: usize) -> Result<usize, usize> {
     Ok(at)
 }
 
-/// True iff a text is a number of JSON's: NaN is none.
+/// True if the text is a valid JSON number. NaN is not.
 pub fn is_number(text: &str) -> bool {
     !text.is_empty() && number_end(text.as_bytes(), 0) == Ok(text.len())
 }
 
-/// 54001, as PostgreSQL has it beyond its stack.
+/// Returns the 54001 error that PostgreSQL reports at its stack limit.
 pub(super) fn too_deep() -> SqlError {
     SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
         .detail(format!("A JSON value may be nested {DEPTH_MAX} levels deep."))

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use super::{Json, Node, Step};
 
-/// Blanks a level in what `jsonb_pretty` shows.
+/// Spaces per nesting level in `jsonb_pretty`.
 const INDENT: usize = 4;
 
 /// Appends a string with its quotes, escaped as PostgreSQL does.
@@ -39,13 +39,13 @@ impl Json<'_> {
         self.write_steps(out, false);
     }
 
-    /// Appends it in lines, with a level's indentation each.
+    /// Appends the value as indented lines.
     pub fn write_pretty(self, out: &mut String) {
         self.write_steps(out, true);
     }
 
     fn write_steps(self, out: &mut String, pretty: bool) {
-        // What is open: is it an object, and has it elements yet?
+        // For each open container: whether it is an object, and whether it has elements yet.
         let mut open: Vec<(bool, bool)> = Vec::new();
         let mut follows_key = false;
         for step in self.steps() {
@@ -98,14 +98,14 @@ impl Json<'_> {
         }
     }
 
-    /// Bytes that its text has at most.
+    /// Returns an upper bound on the text length.
     pub fn shown_bytes(self) -> usize {
         let of_step = |step| match step {
-            // A byte of a string may be six letters.
+            // An escaped byte takes up to six characters.
             Step::Key(key) => 6 * key.len() + 6,
             Step::Scalar(value) => match value.node() {
                 Node::String(text) => 6 * text.len() + 4,
-                // Four digits in two bytes, and zeros up to the point.
+                // Four decimal digits per base-10000 digit, plus zeros up to the decimal point.
                 Node::Number => {
                     let number = value.number();
                     let places = number.digits.len().max(number.weight.unsigned_abs().into());
@@ -118,7 +118,7 @@ impl Json<'_> {
         self.steps().map(of_step).sum()
     }
 
-    /// As text by itself: a string without its quotes; none of `null`.
+    /// Returns the value as text, with strings unquoted, or `None` for `null`.
     pub fn to_plain(self) -> Option<String> {
         match self.node() {
             Node::Null => None,

@@ -40,7 +40,8 @@ fn as_deep_as_it_may_be_and_no_deeper() {
     writer.array();
     writer.copy(deepest.json());
     writer.end();
-    // What functions put together may be one level deeper than what they took: it is read again, where it is a text.
+    // Wrapping a copied value may exceed the depth limit, which applies again when its text is
+    // parsed.
     assert!(writer.finish().is_ok());
 }
 

@@ -1,16 +1,16 @@
-//! Reads a path: words, then expressions by the precedence of their operators.
+//! Tokenizer and precedence-climbing parser for `jsonpath`.
 
 use super::{Accessor, Expr, Method, Operator, Path};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::stack::grow_stack;
 use crate::types::Numeric;
 
-/// Operators and parentheses around each other.
+/// Maximum number of operators and parentheses, which bounds the tree depth.
 const DEPTH_MAX: u32 = 1_000;
 
 #[derive(Clone, Debug, PartialEq)]
 enum Token {
-    /// A sign of one or two letters.
+    /// A symbol of one or two characters.
     Sign(&'static str),
     /// A word without quotes.
     Word(String),
@@ -20,7 +20,7 @@ enum Token {
     End,
 }
 
-/// The longer of two that begin alike first.
+/// Symbols, each listed before its own prefix.
 const SIGNS: [&str; 32] = [
     "&&", "||", "==", "!=", "<>", "<=", ">=", "**", "$", "@", "?", "%", ".", "[", "]", "{", "}",
     "(", ")", "|", "&", "!", "=", "<", ">", "#", ",", "*", ":", "-", "+", "/",
@@ -41,7 +41,7 @@ struct Parser<'t> {
     start: usize,
     token: Token,
     depth: u32,
-    /// How many filters and subscripts are around.
+    /// Nesting depth of filters and of subscripts.
     filters: u32,
     subscripts: u32,
 }
@@ -92,7 +92,7 @@ impl Parser<'_> {
         syntax(format!("{what} at or near \"{found}\" of jsonpath input"))
     }
 
-    /// Of a word at the very end PostgreSQL has seen the end too.
+    /// PostgreSQL reports an error at a final word as being at the end of input.
     fn token_ends_open(&self) -> bool {
         matches!(self.token, Token::End | Token::Word(_))
     }
@@ -178,7 +178,7 @@ impl Parser<'_> {
         Ok(number)
     }
 
-    /// A word without quotes, in which a backslash takes away what a letter means.
+    /// Scans an unquoted word, which may contain backslash escapes.
     fn word(&mut self) -> SqlResult<String> {
         let mut word = String::new();
         while let Some(c) = self.rest().chars().next().filter(|c| !is_special(*c)) {
@@ -208,7 +208,7 @@ impl Parser<'_> {
         }
     }
 
-    /// What follows a backslash.
+    /// Parses the escape after a backslash.
     fn escape(&mut self, out: &mut String) -> SqlResult<()> {
         let Some(c) = self.rest().chars().next() else {
             self.token = Token::End;
@@ -229,7 +229,7 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// A character by its number, of so many digits or within braces; one beyond the basic plane may come in halves.
+    /// Parses a code point given as `digits` hex digits, in braces, or as a surrogate pair.
     fn code(&mut self, digits: usize, error: &str, out: &mut String) -> SqlResult<()> {
         let mut units = vec![self.unit(digits, error)?];
         if (0xd800..0xdc00).contains(&units[0]) && self.rest().starts_with("\\u") {
@@ -295,9 +295,9 @@ impl Parser<'_> {
         }
     }
 
-    /// A word that the language has, in whatever letters.
+    /// True if the current token is this keyword, ignoring case.
     fn is_word(&self, word: &str) -> bool {
-        // What is a value in JSON too is written as there.
+        // JSON literals are case-sensitive.
         let exactly = matches!(word, "null" | "true" | "false");
         matches!(&self.token, Token::Word(found)
             if found == word || (!exactly && found.eq_ignore_ascii_case(word)))
@@ -324,7 +324,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Goes a level deeper, which drops and walks over the tree will do too.
+    /// Counts one level towards the limit, which also protects recursive drops and traversals.
     fn deeper(&mut self) -> SqlResult<()> {
         self.depth += 1;
         if self.depth <= DEPTH_MAX {
@@ -358,7 +358,7 @@ impl Parser<'_> {
         })
     }
 
-    /// An expression whose operators hold at least so tightly.
+    /// Parses an expression whose operators have precedence `least` or higher.
     fn expr(&mut self, least: u8) -> SqlResult<Expr> {
         let mut left = grow_stack(|| self.operand())?;
         loop {
@@ -418,7 +418,7 @@ impl Parser<'_> {
         for (sign, is_minus) in [("-", true), ("+", false)] {
             if self.eat(sign)? {
                 self.deeper()?;
-                // Tighter than all operators between two.
+                // Unary signs bind more tightly than all binary operators.
                 let inner = self.expr(5)?;
                 return match (is_minus, inner) {
                     (true, Expr::Number(number)) => Ok(Expr::Number(number.neg())),
@@ -540,13 +540,13 @@ impl Parser<'_> {
         Ok(Accessor::Elements(places))
     }
 
-    /// An expression that is no predicate.
+    /// Parses an expression that is not a predicate.
     fn item(&mut self) -> SqlResult<Expr> {
         let expr = self.expr(3)?;
         if expr.is_predicate() { Err(self.unexpected()) } else { Ok(expr) }
     }
 
-    /// What follows a dot.
+    /// Parses the accessor after a dot.
     fn member(&mut self) -> SqlResult<Accessor> {
         if self.eat("*")? {
             return Ok(Accessor::AnyKey);

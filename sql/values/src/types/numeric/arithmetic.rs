@@ -7,20 +7,21 @@ use super::{Numeric, NumericSign, SCALE_MAX};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::interrupt::Interrupt;
 
-/// Places that a number has before its point at most, and one: rounding further away gives zero.
+/// Maximum number of integer digits plus one. Rounding further left yields zero.
 const PLACES_MAX: i32 = 131_073;
 
-/// Significant decimal digits that a quotient has at least.
+/// Minimum number of significant digits in a quotient.
 pub(super) const SIGNIFICANT_MIN: i32 = 16;
 
-/// Scale that a computed result (quotient, root, logarithm) shows at most.
+/// Maximum scale of a quotient, root or logarithm.
 pub(super) const DISPLAY_SCALE_MAX: i32 = 1000;
 
 fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// The scale that PostgreSQL gives a quotient: 16 significant digits, and no less than either operand's.
+/// Returns PostgreSQL's quotient scale: enough for 16 significant digits, and at least either
+/// operand's scale.
 pub(super) fn quotient_scale(a: &Decimal, b: &Decimal) -> i32 {
     let first = |d: &Decimal| d.digits.first().copied().unwrap_or(0);
     let mut weight = a.weight - b.weight;
@@ -74,7 +75,7 @@ impl Numeric {
         }
     }
 
-    /// What becomes of an infinity times, or divided by, something of a sign.
+    /// Returns the result of multiplying or dividing an infinity, given the operands' signs.
     fn product_of_signs(a: Option<i32>, b: Option<i32>) -> Numeric {
         match (a, b) {
             (Some(a), Some(b)) => match (a * b).cmp(&0) {
@@ -100,7 +101,7 @@ impl Numeric {
         }
     }
 
-    /// The quotient cut to a whole number (`div(a, b)`).
+    /// Divides and truncates to an integer (`div(a, b)`).
     pub fn div_trunc(&self, other: &Numeric, within: &Interrupt) -> SqlResult<Numeric> {
         match (self.decimal(), other.decimal()) {
             (Some(a), Some(b)) if !b.is_zero() => {
@@ -110,7 +111,7 @@ impl Numeric {
         }
     }
 
-    /// The remainder of the cut division; it has the dividend's sign.
+    /// Returns the remainder of truncated division, with the dividend's sign.
     pub fn rem(&self, other: &Numeric, within: &Interrupt) -> SqlResult<Numeric> {
         match (self.decimal(), other.decimal()) {
             (Some(_), Some(b)) if b.is_zero() => Err(division_by_zero()),
@@ -127,18 +128,18 @@ impl Numeric {
         Numeric::from_decimal(value)
     }
 
-    /// Rounded half away from zero to so many places; negative ones are before the point.
+    /// Rounds half away from zero to `scale` places. A negative scale rounds left of the point.
     pub fn round(&self, scale: i32) -> SqlResult<Numeric> {
-        // Beyond these bounds nothing changes, and places fit an i32.
+        // Clamping does not change the result and prevents `i32` overflow.
         self.map(|value| value.round(scale.clamp(-PLACES_MAX, SCALE_MAX)))
     }
 
-    /// Cut to so many places.
+    /// Truncates to `scale` places.
     pub fn trunc(&self, scale: i32) -> SqlResult<Numeric> {
         self.map(|value| value.truncate(scale.clamp(-PLACES_MAX, SCALE_MAX)))
     }
 
-    /// The least whole number that is not less.
+    /// Rounds up to an integer.
     pub fn ceil(&self) -> SqlResult<Numeric> {
         self.map(|value| {
             let whole = floor(value, true);
@@ -146,7 +147,7 @@ impl Numeric {
         })
     }
 
-    /// The greatest whole number that is not greater.
+    /// Rounds down to an integer.
     pub fn floor(&self) -> SqlResult<Numeric> {
         self.map(|value| {
             let whole = floor(value, false);
@@ -154,7 +155,7 @@ impl Numeric {
         })
     }
 
-    /// Without the zeros at the end that are shown.
+    /// Removes trailing fractional zeros from the display scale.
     pub fn trim_scale(&self) -> Numeric {
         match self.decimal() {
             Some(value) => Numeric { scale: value.min_scale() as u16, ..self.clone() },
@@ -167,7 +168,7 @@ impl Numeric {
         self.decimal().map(|value| value.min_scale())
     }
 
-    /// Rounds to a declared precision and scale; an error if there are too many places before the point.
+    /// Rounds to a declared precision and scale. Fails if there are too many integer digits.
     pub fn apply_modifier(&self, precision: u16, scale: i16) -> SqlResult<Numeric> {
         let error = |detail: String| {
             SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "numeric field overflow")
@@ -193,7 +194,7 @@ impl Numeric {
     }
 }
 
-/// The whole number next to a value, up or down.
+/// Rounds up or down to an integer.
 fn floor(value: &Decimal, up: bool) -> Decimal {
     let mut whole = value.clone();
     whole.truncate(0);

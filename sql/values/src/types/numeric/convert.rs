@@ -1,4 +1,4 @@
-//! From and to text, integers, floats and the wire.
+//! Conversions between `numeric` and text, integers, floats and the wire format.
 
 use std::fmt;
 
@@ -30,14 +30,15 @@ macro_rules! from_ints {
 from_ints!(i16, i32, i64, u32);
 
 impl Numeric {
-    /// A whole number.
+    /// Converts from an integer.
     pub fn from_i128(value: i128) -> Numeric {
         let decimal = Decimal::from_u128(value.unsigned_abs(), value < 0);
-        // Ten digits of weight: it always fits.
+        // An `i128` has at most ten base-10000 digits, so this cannot fail.
         Numeric::from_decimal(decimal).unwrap_or(Numeric::NAN)
     }
 
-    /// Reads text: digits, a point, an exponent, or the name of a special value; blanks around are ignored.
+    /// Parses a decimal with an optional exponent, or a special value. Ignores surrounding
+    /// whitespace.
     pub fn parse(text: &str) -> SqlResult<Numeric> {
         let invalid = || {
             SqlError::new(
@@ -74,7 +75,7 @@ impl Numeric {
                 if bare.is_empty() || !digits(bare) {
                     return Err(invalid());
                 }
-                // What does not fit is too large in either direction.
+                // A huge exponent of either sign is an overflow.
                 text.parse::<i32>()
                     .ok()
                     .filter(|e| e.unsigned_abs() <= i32::MAX as u32 / 2)
@@ -95,7 +96,7 @@ impl Numeric {
         value.to_string().parse().ok()
     }
 
-    /// The nearest whole number as PostgreSQL's integer type of this name, or its error.
+    /// Rounds to an integer type. `name` is its SQL name for errors.
     fn to_int<T: TryFrom<i128>>(&self, name: &str) -> SqlResult<T> {
         if !self.is_finite() {
             let what = if self.is_nan() { "NaN" } else { "infinity" };
@@ -189,7 +190,8 @@ impl Numeric {
         let mut value =
             Decimal { negative, digits, weight: i32::from(weight), scale: i32::from(scale) };
         value.strip();
-        // Digits beyond the scale would be invisible and yet count: they are cut, as PostgreSQL does.
+        // Like PostgreSQL, drop digits beyond the scale, which would affect results without being
+        // shown.
         value.truncate(i32::from(scale));
         Numeric::from_decimal(value)
     }
@@ -206,7 +208,7 @@ impl Numeric {
     }
 }
 
-/// A decimal from the places before and after the point, and a power of ten.
+/// Builds a decimal from integer digits, fractional digits and an exponent.
 fn from_places(whole: &str, fraction: &str, exponent: i32, negative: bool) -> SqlResult<Decimal> {
     let scale = (fraction.len() as i64 - i64::from(exponent)).max(0);
     let places: Vec<u8> = whole.bytes().chain(fraction.bytes()).map(|b| b - b'0').collect();
@@ -218,7 +220,7 @@ fn from_places(whole: &str, fraction: &str, exponent: i32, negative: bool) -> Sq
     if scale > i64::from(SCALE_MAX) {
         return Err(overflow());
     }
-    // Decimal exponent of the first place that counts.
+    // Decimal exponent of the first significant digit.
     let top = whole.len() as i64 - 1 - first as i64 + i64::from(exponent);
     let weight = top.div_euclid(4);
     if weight > i64::from(i16::MAX) {

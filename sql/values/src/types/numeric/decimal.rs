@@ -16,14 +16,15 @@ pub(super) const DIGIT_PLACES: i32 = 4;
 
 const POWERS: [u16; 4] = [1, 10, 100, 1000];
 
-/// A finite decimal. Digits have no zeros at either end once [`Decimal::strip`]ped, which every operation does.
+/// A finite decimal. Every operation removes leading and trailing zero digits with
+/// [`Decimal::strip`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Decimal {
     pub(super) negative: bool,
     pub(super) digits: Vec<u16>,
     /// Weight of the first digit, as a power of the base.
     pub(super) weight: i32,
-    /// Decimal places that are shown.
+    /// The display scale.
     pub(super) scale: i32,
 }
 
@@ -65,7 +66,7 @@ impl Decimal {
         }
     }
 
-    /// The digit that counts `BASE.pow(weight)`.
+    /// Returns the digit with the given weight.
     fn digit(&self, weight: i32) -> u16 {
         usize::try_from(self.weight - weight)
             .ok()
@@ -156,7 +157,7 @@ impl Decimal {
         self.add(&other.clone().negate())
     }
 
-    /// The product. Takes time with the product of the lengths, and counts it.
+    /// Multiplies in quadratic time, checking for interrupts.
     pub(super) fn mul(&self, other: &Decimal, within: &Interrupt) -> SqlResult<Decimal> {
         let scale = self.scale + other.scale;
         if self.is_zero() || other.is_zero() {
@@ -171,8 +172,8 @@ impl Decimal {
         Ok(out)
     }
 
-    /// The quotient to `scale` decimal places (which may be negative), rounded half away from zero or cut. The
-    /// divisor is not zero.
+    /// Divides to `scale` decimal places (which may be negative), rounding half away from zero or
+    /// truncating. The divisor must not be zero.
     pub(super) fn div(
         &self,
         other: &Decimal,
@@ -184,7 +185,7 @@ impl Decimal {
         if self.is_zero() || other.is_zero() {
             return Ok(out);
         }
-        // One digit beyond those wanted decides the rounding: what follows a cut quotient cannot change it.
+        // One extra digit decides the rounding. Later digits cannot change it.
         let places = scale.div_euclid(DIGIT_PLACES) + 2;
         let shift = self.last_weight() - other.last_weight() + places;
         let mut dividend = self.digits.clone();
@@ -205,12 +206,12 @@ impl Decimal {
         Ok(out)
     }
 
-    /// Rounds to so many decimal places, half away from zero.
+    /// Rounds half away from zero to `scale` places.
     pub(super) fn round(&mut self, scale: i32) {
         self.cut(scale, true);
     }
 
-    /// Cuts to so many decimal places.
+    /// Truncates to `scale` places.
     pub(super) fn truncate(&mut self, scale: i32) {
         self.cut(scale, false);
     }
@@ -267,7 +268,7 @@ impl Decimal {
         self.weight += 1;
     }
 
-    /// The remainder of the division cut to an integer; it has the dividend's sign.
+    /// Returns the remainder of truncated division, with the dividend's sign.
     pub(super) fn rem(&self, other: &Decimal, within: &Interrupt) -> SqlResult<Decimal> {
         let quotient = self.div(other, 0, false, within)?;
         let mut out = self.sub(&quotient.mul(other, within)?);
@@ -297,7 +298,7 @@ impl Decimal {
     }
 
     pub(super) fn to_f64(&self) -> f64 {
-        // Correct rounding is the parser's.
+        // The float parser rounds correctly.
         self.to_string().parse().unwrap_or(f64::NAN)
     }
 }
@@ -336,7 +337,7 @@ fn push_digit(out: &mut String, digit: u16) {
     }
 }
 
-/// Digits two by two, from the last: half as many make a quarter of the work.
+/// Combines digits into pairs, aligned at the end. Halving the length quarters the work.
 fn pairs(digits: &[u16]) -> Vec<u32> {
     let (first, rest) = digits.split_at(digits.len() % 2);
     let pair = |pair: &[u16]| match pair {
@@ -346,15 +347,15 @@ fn pairs(digits: &[u16]) -> Vec<u32> {
     first.iter().map(|digit| u32::from(*digit)).chain(rest.chunks_exact(2).map(pair)).collect()
 }
 
-/// Pairs as digits.
+/// Splits pairs back into digits.
 fn singles(pairs: impl Iterator<Item = u64>) -> Vec<u16> {
     let base = u64::from(BASE);
     pairs.flat_map(|pair| [(pair / base) as u16, (pair % base) as u16]).collect()
 }
 
-/// Product of whole numbers, with zeros before it perhaps.
+/// Multiplies integers. The result may have leading zeros.
 fn multiply(a: &[u16], b: &[u16], within: &Interrupt) -> SqlResult<Vec<u16>> {
-    /// So many products of less than 10^16, and what was carried before, are less than 2^64.
+    /// This many products below 10^16, plus a carry, fit in a `u64`.
     const ROWS: usize = 1_800;
     let (a, b) = (pairs(a), pairs(b));
     let row_work = work(b.len());
@@ -379,7 +380,7 @@ fn multiply(a: &[u16], b: &[u16], within: &Interrupt) -> SqlResult<Vec<u16>> {
     Ok(singles(columns.into_iter()))
 }
 
-/// Brings columns of pairs below the base.
+/// Propagates carries, so that every column is below the base.
 fn carry(columns: &mut [u64]) {
     let mut carry = 0;
     for column in columns.iter_mut().rev() {
@@ -389,7 +390,7 @@ fn carry(columns: &mut [u64]) {
     }
 }
 
-/// Quotient of whole numbers, cut. Long division with a normalised divisor (Knuth's algorithm D), of pairs of digits.
+/// Divides integers, truncating. Uses Knuth's algorithm D on digit pairs.
 fn divide(dividend: &[u16], divisor: &[u16], within: &Interrupt) -> SqlResult<Vec<u16>> {
     let (dividend, divisor) = (pairs(dividend), pairs(divisor));
     if let [single] = divisor.as_slice() {
@@ -404,8 +405,8 @@ fn divide(dividend: &[u16], divisor: &[u16], within: &Interrupt) -> SqlResult<Ve
     if dividend.len() < divisor.len() {
         return Ok(Vec::new());
     }
-    // Scaled so that the divisor's first pair is at least half the base: an estimate from two pairs then errs by at most
-    // two.
+    // Normalize so that the divisor's first pair is at least half the base. An estimate from two
+    // pairs is then off by at most two.
     let scale = PAIR_BASE / (u64::from(divisor[0]) + 1);
     let scaled = |pairs: &[u32]| -> Vec<i64> {
         let mut out = vec![0i64; pairs.len() + 1];
@@ -451,12 +452,13 @@ fn divide(dividend: &[u16], divisor: &[u16], within: &Interrupt) -> SqlResult<Ve
     Ok(singles(quotient.into_iter()))
 }
 
-/// Takes a multiple of a number away from one that is a pair longer. True iff that was once too often.
+/// Subtracts `times * number` from `from`, which is one pair longer. Returns true if the result is
+/// negative.
 fn subtract(from: &mut [i64], number: &[i64], times: i64) -> bool {
     let base = PAIR_BASE as i64;
     let mut borrow = 0;
     for (place, pair) in from[1..].iter_mut().zip(number).rev() {
-        // Not negative: what is borrowed is at most the base.
+        // The value is non-negative, and the borrow is at most the base.
         let value = times * pair + borrow;
         let (above, below) = (value / base, value % base);
         let rest = *place - below;
@@ -468,7 +470,7 @@ fn subtract(from: &mut [i64], number: &[i64], times: i64) -> bool {
     from[0] < 0
 }
 
-/// Work of a pass over so many pairs of digits.
+/// Returns the work units for one pass over `pairs` digit pairs.
 fn work(pairs: usize) -> u32 {
     (pairs / 512) as u32
 }

@@ -124,7 +124,7 @@ fn send(value: &Datum, ty: SqlType, out: &mut BytesMut) {
     out.put_u16(value.digits.len() as u16);
     out.put_i16(value.weight);
     out.put_u16(value.wire_sign());
-    // What PostgreSQL's infinities have there means nothing, and is part of what is sent.
+    // PostgreSQL sends a meaningless scale of 32 for infinities. Match it.
     let is_infinite = !value.is_finite() && !value.is_nan();
     out.put_u16(if is_infinite { 32 } else { value.scale });
     value.digits.iter().for_each(|digit| out.put_u16(*digit));

@@ -1,4 +1,5 @@
-//! What the golden file cannot say: sizes, bounds and laws. Results are in `testdata/values.tsv`.
+//! Tests of limits and algebraic properties. Expected results for specific inputs are in
+//! `testdata/values.tsv`.
 
 use super::*;
 use crate::interrupt::Interrupt;
@@ -51,7 +52,7 @@ fn quotient_and_remainder_make_the_dividend() {
     }
 }
 
-/// Numbers of all lengths, of any digits or of those that estimates of a quotient err most with.
+/// Returns numbers of many lengths, with random digits or worst cases for quotient estimation.
 fn long_numbers() -> Vec<Numeric> {
     let mut state = 88_172_645_463_325_252u64;
     let mut next = move |below: u64| {
@@ -99,11 +100,11 @@ fn roots_are_rounded_as_their_squares_say() {
         assert!(square(&root.add(&half).unwrap()).compare(&a).is_gt(), "{a}");
         assert!(square(&a).sqrt(within).unwrap().compare(&a).is_eq(), "{a}");
     }
-    // Halves go up: these squares have roots that end with a five where the rounding is.
+    // A root that ends in 5 at the rounding position rounds up.
     assert_eq!(number("0.25").sqrt(within).unwrap().round(0).unwrap().to_string(), "1");
 }
 
-/// The work of the last step, and of all steps before it once more: not of twenty steps like the last.
+/// A square root should cost about twice its last Newton step, not twenty full-precision steps.
 #[test]
 fn a_root_takes_no_more_work_than_a_division() {
     let long = number(&"7".repeat(131_000));
@@ -112,7 +113,7 @@ fn a_root_takes_no_more_work_than_a_division() {
     long.sqrt(&Interrupt::bounded(300_000)).unwrap();
 }
 
-/// The logarithm of a long number takes as many places as are shown, not as the number has.
+/// A logarithm's cost depends on the result's precision, not on the argument's length.
 #[test]
 fn logarithms_of_long_numbers_are_those_of_their_first_places() {
     let within = Interrupt::bounded(20_000);

@@ -8,10 +8,10 @@ use super::{Numeric, NumericSign, overflow};
 use crate::error::{SqlError, SqlResult, SqlState};
 use crate::interrupt::Interrupt;
 
-/// Places that are computed beyond those shown.
+/// Number of guard digits.
 const GUARD: i32 = 24;
 
-/// Natural exponents from which on PostgreSQL refuses.
+/// The smallest `exp` argument that PostgreSQL rejects.
 const EXPONENT_MAX: f64 = 6000.0;
 
 fn power_error(what: &str) -> SqlError {
@@ -34,17 +34,18 @@ fn small(value: i64) -> Decimal {
     out
 }
 
-/// The product, to so many places.
+/// Multiplies and rounds to `places`.
 fn mul(a: &Decimal, b: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> {
     let mut out = a.mul(b, within)?;
     out.round(places);
     Ok(out)
 }
 
-/// Significant places of a root that a float of its square gives.
+/// Number of correct digits in a floating-point square root estimate.
 const FLOAT_PLACES: i32 = 14;
 
-/// The square root to so many places and [`GUARD`] more, by Newton's method; the argument is greater than zero.
+/// Computes the square root of a positive value to `places` plus [`GUARD`] digits, by Newton's
+/// method.
 fn sqrt(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> {
     let places = places + GUARD;
     let exponent = value.exponent();
@@ -52,8 +53,8 @@ fn sqrt(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> 
     let mut root = rough_root(value)?;
     let mut right = FLOAT_PLACES;
     let wanted = places + half + 2;
-    // Each step doubles the places that are right, and computes no more than those: so the last costs as much as all
-    // others together.
+    // Each step doubles the number of correct digits and computes only those, so the last step
+    // costs as much as all others together.
     while right < wanted {
         right = (2 * right - 1).min(wanted);
         let step_places = right + 4 - half;
@@ -68,17 +69,17 @@ fn sqrt(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> 
     Ok(root)
 }
 
-/// The square root of a number greater than zero, to the places of a float ([`FLOAT_PLACES`]).
+/// Estimates the square root of a positive value to [`FLOAT_PLACES`] digits.
 fn rough_root(value: &Decimal) -> SqlResult<Decimal> {
-    // The number is this times a power of 10,000, which has a root.
+    // The value is this mantissa times a power of 10,000, whose root is exact.
     let first = value.digits.iter().take(5).rev();
     let mantissa = first.fold(0.0, |rest, digit| rest / 10_000.0 + f64::from(*digit));
     let guess = format!("{:.15}e{}", mantissa.sqrt(), DIGIT_PLACES / 2 * value.weight);
     Numeric::parse(&guess)?.decimal().ok_or_else(|| SqlError::internal("a root that is no number"))
 }
 
-/// Rounds a root of [`GUARD`] more places. Where they do not tell on which side of a half it is squares do, which are
-/// exact.
+/// Rounds a root that has [`GUARD`] extra digits. Near a tie, it decides by comparing exact
+/// squares.
 fn round_root(
     mut root: Decimal,
     value: &Decimal,
@@ -113,15 +114,15 @@ fn round_root(
     Ok(rounded)
 }
 
-/// Weight beyond which a logarithm is computed without the power of ten.
+/// Beyond this weight, `ln` first factors out the power of ten.
 const WEIGHT_MAX: i32 = 2;
 
-/// The natural logarithm to so many places and [`GUARD`] more; the argument is greater than zero.
+/// Computes the natural logarithm of a positive value to `places` plus [`GUARD`] digits.
 fn ln(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> {
     if value.weight.abs() <= WEIGHT_MAX {
         return ln_of_small(value, places, within);
     }
-    // ln(m · 10^e) = ln(m) + e · ln(10), which needs no places of m beyond those of the result.
+    // ln(m · 10^e) = ln(m) + e · ln(10), so m needs only the result's precision.
     let mut mantissa = Decimal { weight: 0, ..value.clone() };
     mantissa.round(places + 2 * GUARD);
     let tens = i64::from(value.weight) * i64::from(DIGIT_PLACES);
@@ -129,10 +130,10 @@ fn ln(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> {
     Ok(ln_of_small(&mantissa, places, within)?.add(&ten.mul(&small(tens), within)?))
 }
 
-/// The same, of a number whose power of ten is small.
+/// Computes `ln` for a value with a small decimal exponent.
 fn ln_of_small(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> {
     let places = places + GUARD;
-    // Roots bring it near one; each halves the logarithm.
+    // Take square roots until the value is near 1. Each one halves the logarithm.
     let mut reduced = value.clone();
     let mut doublings = 0;
     let (low, high) = (Numeric::parse("0.9"), Numeric::parse("1.1"));
@@ -163,9 +164,9 @@ fn ln_of_small(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<De
     sum.mul(&factor, within)
 }
 
-/// e to a power, to so many significant-enough places: `places` after the point.
+/// Computes `e^value` to at least `places` fractional digits.
 fn exp(value: &Decimal, places: i32, within: &Interrupt) -> SqlResult<Decimal> {
-    // Halved until it is small; the result is squared as often.
+    // Halve the argument until it is small, then square the result as many times.
     let magnitude = value.to_f64().abs();
     let halvings = if magnitude > 0.01 { (magnitude / 0.01).log2().ceil() as i32 } else { 0 };
     let whole_places = (value.to_f64() * LOG10_E).max(0.0) as i32;
@@ -204,7 +205,7 @@ fn ln_weight(value: &Decimal) -> i32 {
         // ln(x) is about x - 1 near one.
         return distance.exponent();
     }
-    // The mantissa's float and the exponent of ten.
+    // Estimate with a float, or from the decimal exponent if out of float range.
     let exponent = value.exponent();
     let approximate = value.to_f64();
     let logarithm = if approximate.is_finite() && approximate > 0.0 {
@@ -222,13 +223,13 @@ impl Numeric {
             return Err(power_error("cannot take square root of a negative number"));
         }
         let Some(value) = self.decimal() else { return Ok(self.clone()) };
-        // About half as many places before the point as the argument has.
+        // The root has about half as many integer digits as the argument.
         let weight = (value.weight + 1) * DIGIT_PLACES / 2 - 1;
         let scale = (SIGNIFICANT_MIN - weight).max(value.scale).clamp(0, DISPLAY_SCALE_MAX);
         self.root(scale, within)
     }
 
-    /// The square root of a number above zero, to so many places.
+    /// Returns the square root of a non-negative value, rounded to `scale`.
     pub fn root(&self, scale: i32, within: &Interrupt) -> SqlResult<Numeric> {
         let Some(value) = self.decimal() else { return Ok(self.clone()) };
         if value.is_zero() {
@@ -244,7 +245,7 @@ impl Numeric {
             let negative = self.sign == NumericSign::NegativeInfinity;
             return Ok(if negative { Numeric::ZERO } else { self.clone() });
         };
-        // PostgreSQL's bounds: beyond them it gives up, or zero.
+        // As in PostgreSQL, very large arguments overflow and very negative ones yield zero.
         if value.to_f64() >= EXPONENT_MAX {
             return Err(overflow());
         }
@@ -266,7 +267,7 @@ impl Numeric {
         finish(ln(&value, scale, within)?, scale)
     }
 
-    /// The finite argument of a logarithm; None is infinite or NaN.
+    /// Validates a logarithm's argument. Returns `None` for infinity and NaN.
     fn logarithm_argument(&self) -> SqlResult<Option<Decimal>> {
         match self.signum() {
             Some(-1) => Err(log_error("cannot take logarithm of a negative number")),
@@ -326,7 +327,8 @@ impl Numeric {
         let odd = whole
             && power.digits.len() as i32 == power.weight + 1
             && power.digits.last().is_some_and(|d| d % 2 == 1);
-        // The exponent by a logarithm of 8 places, as PostgreSQL estimates it: the result's scale depends on it.
+        // Like PostgreSQL, estimate the exponent with an 8-digit logarithm. The result's scale
+        // depends on it.
         let rough_places = (8 - ln_weight(&magnitude)).max(0);
         let mut logarithm = ln(&magnitude, rough_places, within)?;
         logarithm.round(rough_places);
@@ -350,7 +352,7 @@ impl Numeric {
     }
 
     fn power_of_special(&self, exponent: &Numeric, one: &Numeric) -> SqlResult<Numeric> {
-        // One to any power is one, and anything to the power of zero.
+        // 1^x and x^0 are both 1.
         if self.compare(one).is_eq() || exponent.is_zero() {
             return Ok(one.clone());
         }
@@ -391,14 +393,14 @@ impl Numeric {
     }
 }
 
-/// A whole power, by squaring.
+/// Raises to an integer power by repeated squaring.
 fn whole_power(
     base: &Decimal,
     times: i32,
     scale_min: i32,
     within: &Interrupt,
 ) -> SqlResult<Numeric> {
-    // The places of the result, from the base's logarithm.
+    // Estimate the result's decimal exponent from the base's logarithm.
     let exponent = if base.is_zero() {
         0.0
     } else {
@@ -418,7 +420,7 @@ fn whole_power(
     }
     let negative = times < 0;
     let mut left = times.unsigned_abs();
-    // Relative errors add up with every product; a power below one is inverted at the end.
+    // Relative errors accumulate with each product. A negative power is inverted at the end.
     let guard = GUARD + 2 * (32 - left.leading_zeros() as i32);
     let keep = |mut value: Decimal| {
         let kept = scale + guard + places.abs() - value.exponent().min(0);
