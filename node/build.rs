@@ -7,8 +7,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("cargo::rerun-if-changed={proto}");
     }
     let descriptors = protox::compile(protos, ["proto"])?;
-    // `bytes`: payloads are slices of the received frame, not copies of it. kv's messages are its own, so that each is
-    // encoded once, within its frame.
+    // `bytes` makes payloads zero-copy slices of the received frame. Using kv's own message types
+    // encodes each message once, within its frame.
     tonic_prost_build::configure()
         .bytes(".meridian.node.v1")
         .extern_path(".meridian.kv.v1", "::kv::rpc")

@@ -1,9 +1,9 @@
-//! What does a put cost, measured against what it cannot do without: a synced write, and a round trip?
+//! Compares put latency with its lower bound: one synced write plus one round trip.
 //!
-//! Three real nodes live in this process, on one disk, so the syncs of one put are in each other's way: the
-//! synced write is measured alone and three at once, and ratios are to the former. The floors and the cluster are measured in turn, round
-//! after round, so that all of them see the same machine. Run with `cargo bench -p node --bench put_latency`;
-//! it ends within 40 seconds however slow the machine is. The figures are in `docs/performance.md`.
+//! Three real nodes share this process and one disk, so a put's syncs contend. The synced write is
+//! measured alone and three at once; ratios use the former. Baselines and cluster alternate each
+//! round, so both see the same machine load. Run with `cargo bench -p node --bench put_latency`; it
+//! ends within 40 seconds on any machine. Results are in `docs/performance.md`.
 
 #![expect(clippy::print_stdout, reason = "the table is the result")]
 #![expect(clippy::unwrap_used, reason = "a benchmark that fails may simply stop")]
@@ -36,7 +36,7 @@ use tokio::net::TcpListener;
 use crate::common::{Cluster, NODES};
 
 const ROUNDS: usize = 6;
-/// One measurement of one round ends at its number of operations or after this, whichever comes first.
+/// Time limit for one measurement in one round.
 const TIME_MAX: Duration = Duration::from_millis(700);
 const SYNCS: usize = 500;
 const CALLS: usize = 1_000;
@@ -46,7 +46,7 @@ const PUTTERS: usize = 16;
 const PUTS_PER_PUTTER: usize = 100;
 /// Bytes of a value, of a synced write, of a request.
 const PAYLOAD: usize = 128;
-/// Nothing is measured before the cluster has elected a leader and acknowledged this many puts.
+/// Number of warm-up puts per node.
 const WARM_UP: usize = 100;
 
 /// The latencies of one kind of operation, and how long they took together.
@@ -114,7 +114,7 @@ async fn measure<F: Future<Output = ()>>(
     figures.add(micros, begin.elapsed());
 }
 
-/// A file that is as long as it will ever be.
+/// Creates a file at its final size.
 fn presized(directory: &Path, name: &str) -> File {
     let file = File::create(directory.join("floor-".to_owned() + name)).unwrap();
     file.set_len((ROUNDS * SYNCS * PAYLOAD) as u64).unwrap();
@@ -187,7 +187,7 @@ fn value() -> Bytes {
     Bytes::from(vec![b'v'; PAYLOAD])
 }
 
-/// Several clients of one gateway, each with keys of its own. All latencies of the round, in one list.
+/// Runs concurrent clients with disjoint keys on one gateway. Returns all latencies.
 async fn concurrent_puts(cluster: &Arc<Cluster>, gateway: NodeId, round: usize) -> Vec<f64> {
     let putter = |putter: usize| {
         let cluster = cluster.clone();
@@ -216,7 +216,7 @@ struct Results {
     get_near: Figures,
     get_far: Figures,
     put_many: Figures,
-    /// Rounds that are not counted, because the lease moved.
+    /// Number of rounds in which the lease moved.
     moved: usize,
 }
 
@@ -256,7 +256,7 @@ async fn run() -> Results {
         ] {
             let put = |n| cluster.put(gateway, key(family, round * PUTS + n), value());
             measure(puts, PUTS, put).await;
-            // The first key of the round: however early the puts had to stop, it is there.
+            // The round's first key exists even if the puts stopped early.
             let get = |_| async move {
                 let found = cluster.get(gateway, key(family, round * PUTS)).await;
                 assert!(found.is_some(), "an acknowledged put is there");
@@ -274,7 +274,7 @@ async fn run() -> Results {
 
 fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    // On a worker, where a gateway's clients would be too; the thread of `main` would add its own wake-ups.
+    // Run on a worker, like a gateway's clients. The main thread would add wake-ups.
     let mut results = runtime.block_on(runtime.spawn(run())).unwrap();
     let floor = results.sync.percentile(0.5) + results.call.percentile(0.5);
     println!("{ROUNDS} rounds; floor = fdatasync p50 + round trip p50 = {floor:.0} us");

@@ -1,14 +1,16 @@
-//! What arrives at a node: the receiving half of [`kv::env::Transport`], the same in both worlds.
+//! The receiving half of [`kv::env::Transport`], shared by production and simulation.
 //!
-//! - I1. Every message between nodes carries a reading of its sender's hybrid logical clock, taken after the
-//!   message was made. [`ClockGate`] admits it and moves the own clock beyond it before the message is seen. That spares
-//!   readers uncertainty, and no promise rests on it: the simulated world also runs without.
-//! - I2. A message from a clock beyond the maximum offset is refused without effect, and counted.
-//! - I3. Before a node has registered its [`Inbound`], and after it was unregistered, nothing is delivered.
-//! - I4. Every message says by how much its sender's clock is off the receiver's ([`ClockReading`]): a node whose clock
-//!   agrees with no majority stops (`kv::clock`).
-//! - I5. Whoever dials a node, or sends to it, hears its reading in a second or so, although what they send is refused and
-//!   the node has nothing to say to them: the refusal says it, or what comes back on an open stream does.
+//! - I1. Every message carries a timestamp from the sender's hybrid logical clock, taken after the
+//!   message was built. [`ClockGate`] advances the local clock past it before delivery. This
+//!   reduces read uncertainty but is not needed for correctness: the simulator also runs without
+//!   it.
+//! - I2. A message from a clock beyond the maximum offset is rejected and counted.
+//! - I3. Messages are delivered only while an [`Inbound`] is registered.
+//! - I4. Every message carries a [`ClockReading`] to measure the offset between the two clocks. A
+//!   node whose clock agrees with no majority stops (`kv::clock`).
+//! - I5. A peer that dials or sends to a node receives its clock reading within about a second,
+//!   even if the node rejects its messages and has none to send. The reading travels in the
+//!   rejection or on the open stream.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -19,13 +21,14 @@ use kv::ids::NodeId;
 use kv::rpc::{RaftMessage, RpcRequest, RpcResponse};
 use kv::store::StoreHandle;
 
-/// Where a node takes what other nodes send. Implemented by the node's wiring.
+/// Handles messages from other nodes.
 pub trait Inbound: Send + Sync {
     /// Raft messages of a peer, in the order in which they arrived. Must not block.
     fn raft(&self, from: NodeId, messages: Vec<RaftMessage>);
-    /// Answers one request of a node. The future is polled in the node's task scope, and dropped with it.
+    /// Handles a peer's request. The future runs in the node's task scope and is dropped with it.
     fn serve(&self, from: NodeId, request: RpcRequest) -> BoxFuture<'static, RpcResponse>;
-    /// Completes when the node cannot be relied on to answer, at once while that goes on: peers are to go elsewhere.
+    /// Completes when the node is stalled (immediately if it already is), so that peers can fail
+    /// over.
     fn stalled(&self) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())
     }
@@ -35,7 +38,7 @@ pub trait Inbound: Send + Sync {
     }
 }
 
-/// The place where a node registers its [`Inbound`]; starts empty. Clones share it.
+/// Holds a node's [`Inbound`]. Initially empty; shared by clones.
 #[derive(Clone, Default)]
 pub struct InboundSlot(Arc<RwLock<Option<Arc<dyn Inbound>>>>);
 
@@ -50,7 +53,7 @@ impl InboundSlot {
         self.replace(None);
     }
 
-    /// Who takes messages at this moment.
+    /// Returns the registered handler.
     pub fn get(&self) -> Option<Arc<dyn Inbound>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -61,7 +64,7 @@ impl InboundSlot {
     }
 
     fn replace(&self, inbound: Option<Arc<dyn Inbound>>) {
-        // The old one is dropped after the lock: it may own whatever called us.
+        // Drop the old handler after releasing the lock: it may own the caller.
         let _old = std::mem::replace(
             &mut *self.0.write().unwrap_or_else(PoisonError::into_inner),
             inbound,
@@ -73,7 +76,7 @@ impl InboundSlot {
 pub struct ClockGate {
     clock: Clock,
     refused: AtomicU64,
-    /// The clock follows what is admitted.
+    /// Whether admitted timestamps advance the clock.
     forwards: bool,
 }
 
@@ -83,7 +86,7 @@ impl ClockGate {
         ClockGate { clock, refused: AtomicU64::new(0), forwards: true }
     }
 
-    /// A gate that admits the same, and leaves the clock where it is.
+    /// Creates a gate that checks timestamps without advancing the clock.
     pub(crate) fn without_forwarding(clock: Clock) -> Self {
         ClockGate { forwards: false, ..ClockGate::new(clock) }
     }
@@ -93,8 +96,8 @@ impl ClockGate {
         &self.clock
     }
 
-    /// True iff a message that `from` sent at `ts` may be looked at. What it says of its sender's clock is noted either
-    /// way: it is by messages that are refused that a wrong clock is found out (I4).
+    /// Returns whether a message that `from` sent at `ts` may be delivered. Always records the
+    /// clock reading, because rejected messages are what reveals a faulty clock (I4).
     pub fn admit(&self, from: NodeId, ts: Timestamp, reading: Option<ClockReading>) -> bool {
         if let Some(reading) = reading {
             self.clock.observe(from, reading);

@@ -1,10 +1,10 @@
-//! node: a process of the cluster, and the two worlds that it can live in.
+//! node: a cluster node and its production and simulated environments.
 //!
-//! Everything that is not a pure function of its inputs is decided here: the real world (the operating
-//! system's clock, randomness, tasks and sockets) in [`real`], and a simulated one in which a whole cluster
-//! runs on one thread and one seed in [`sim`]. The crates below see only the traits of [`kv::env`].
+//! This crate supplies all nondeterminism. [`real`] uses the operating system's clock, randomness,
+//! tasks and sockets. [`sim`] runs a whole cluster on one thread from one seed. Lower crates see
+//! only the traits of [`kv::env`].
 //!
-//! The modules in reading order, which is the order of use: each uses those above it alone.
+//! The modules are listed in reading order: each uses only those above it.
 
 mod rng;
 pub mod scope;

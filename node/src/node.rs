@@ -1,6 +1,6 @@
-//! One node of a cluster, wired: a store, a transaction server, a router, and the gateway's database handle.
+//! Assembles a node from a store, a transaction server, a router and the gateway's database handle.
 //!
-//! The same wiring runs in both worlds; only [`kv::env::Env`], the engine and the log differ.
+//! Production and simulation differ only in [`kv::env::Env`], the engine and the log.
 
 use std::sync::Arc;
 
@@ -41,17 +41,17 @@ impl SplitKeyPolicy for EveryKey {
 /// Settings of a node.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Of its store.
+    /// Store settings.
     pub store: StoreConfig,
-    /// Of the transactions that begin on it.
+    /// Settings for transactions coordinated by this node.
     pub txn: Config,
-    /// When old versions go.
+    /// MVCC garbage collection settings.
     pub garbage: GarbageConfig,
-    /// The nodes that are known when it starts. One without a replica of the meta range asks them where that is.
+    /// Nodes known at startup, used to locate the meta range if it has no local replica.
     pub members: Vec<NodeId>,
-    /// What it says of itself to the others, as far as that never changes.
+    /// The static part of the node's status report.
     pub own: NodeReport,
-    /// Where replicas are to live. `None`: where they are, and nobody is told of the node either.
+    /// Replica placement policy. `None` disables placement and the node's status reports.
     pub placement: Option<Policy>,
 }
 
@@ -110,8 +110,8 @@ impl Inbound for Wiring {
 }
 
 impl Node {
-    /// Opens a bootstrapped store and starts its loops. The node hears nothing before [`Node::inbound`] is
-    /// registered with its transport.
+    /// Opens a bootstrapped store and starts its loops. The node receives no messages until
+    /// [`Node::inbound`] is registered with its transport.
     pub fn start(
         env: Env,
         config: NodeConfig,
@@ -176,7 +176,7 @@ impl Node {
         Ok(Node { env, store: handle, router, db, inbound, cancels })
     }
 
-    /// Where the node takes messages.
+    /// Returns the handler for peer messages.
     pub fn inbound(&self) -> Arc<dyn Inbound> {
         self.inbound.clone()
     }
@@ -196,23 +196,23 @@ impl Node {
         &self.store
     }
 
-    /// Administration of ranges, wherever they are.
+    /// Returns the router, for cluster-wide range administration.
     pub fn router(&self) -> &Router {
         &self.router
     }
 
-    /// Why clients had better not be sent to this node now, if so.
+    /// Returns the reason why the node is not ready for clients, if any.
     pub fn trouble(&self) -> Option<String> {
         self.store.trouble()
     }
 
-    /// The injected world that the node lives in.
+    /// Returns the node's environment.
     pub fn env(&self) -> &Env {
         &self.env
     }
 }
 
-/// Where the meta range is, or who may know: every node says what it knows of it.
+/// Returns the local meta range descriptor, or a guess that lists `members`, which can redirect.
 fn meta_range(store: &StoreHandle, members: &[NodeId]) -> Result<RangeDescriptor, OpenError> {
     let here = store.descriptors().into_iter().find(|descriptor| descriptor.id() == META_RANGE);
     let guess = || initial_ranges(members).into_iter().find(|range| range.id() == META_RANGE);

@@ -1,4 +1,4 @@
-//! ChaCha20 behind [`kv::env::Rng`], for both worlds; they differ only in where the seed comes from.
+//! ChaCha20 implementation of [`kv::env::Rng`]. Production and simulation differ only in the seed.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -1,4 +1,4 @@
-//! Where SQL's sessions meet the protocol: sql knows no messages, and the protocol knows no SQL.
+//! Adapts `sql` sessions to the wire protocol, keeping the two layers independent.
 
 use std::sync::Arc;
 
@@ -20,9 +20,9 @@ use crate::node::Node;
 use crate::pg::codec::frontend::{Bind, Format};
 use crate::pg::session::{Description, PgSession, SessionFactory, Startup, Step};
 
-/// The database that a cluster begins with, and that of clients that name none.
+/// The initial database, and the default for clients.
 pub const DATABASE: &str = sql::catalog::descriptor::database::FIRST_NAME;
-/// The user that a cluster begins with, and may do everything. Others are roles (CREATE ROLE).
+/// The initial superuser. Other users are created with CREATE ROLE.
 pub const USER: &str = "root";
 
 /// Makes the sessions of a node's clients.
@@ -31,7 +31,7 @@ pub struct Sessions {
 }
 
 impl Sessions {
-    /// Sessions whose transactions begin on this node, and whose statements hold so many bytes at most, together.
+    /// Creates a session factory for `node`. All statements share a budget of `memory` bytes.
     pub fn new(node: &Node, memory: usize) -> Self {
         let memory = Memory::new(memory);
         let engine = SqlEngine::new(node.db().clone(), node.env().clone(), memory);
@@ -53,7 +53,8 @@ impl Sessions {
     async fn admit(&self, startup: Startup) -> SqlResult<NodeSession> {
         let Startup { user, database, settings, number } = &startup;
         let database = database.as_deref().unwrap_or(DATABASE);
-        // Nothing has to be read for the first role in the first database: whoever repairs a cluster gets in.
+        // Root can enter the initial database without any reads, so an operator can repair a broken
+        // cluster.
         let (login, engine) = match user == USER {
             true => (None, self.engine.of_database(database).await?),
             false => {
@@ -95,7 +96,7 @@ fn values(bind: &Bind) -> Vec<Value> {
     let format = |index: usize| match bind.formats.as_slice() {
         [] => Format::Text,
         [all] => *all,
-        // The decoder has seen to it that there is one for each.
+        // The decoder has checked that each value has a format.
         each => each.get(index).copied().unwrap_or(Format::Text),
     };
     let value = |(index, value): (usize, &Option<Bytes>)| match (value, format(index)) {

@@ -1,4 +1,4 @@
-//! Three real nodes in one process, over tonic and real disks.
+//! Three nodes in one process, with real sockets and disks.
 
 #![expect(
     clippy::disallowed_methods,
@@ -116,7 +116,7 @@ async fn a_range_that_has_grown_splits_by_itself_and_all_of_it_is_served() {
     }
 }
 
-/// The system's clock, moved.
+/// The system clock with an adjustable offset.
 struct Moved(RealTime, AtomicI64);
 
 impl TimeSource for Moved {
@@ -153,7 +153,7 @@ async fn a_node_whose_clock_is_wrong_stops_itself_and_the_others_go_on() {
         assert_eq!(failure.kind, FailureKind::Clock);
         let direction = if wrong_ms > 0 { "ahead of n1's" } else { "behind n1's" };
         assert!(failure.what.contains(direction), "{failure}");
-        // Its gateway says so at once; the others need it for nothing.
+        // The failed node's gateway returns an error immediately; the other nodes keep working.
         let mut txn = cluster.nodes[&NODES[2]].node().db().begin(TxnOptions::default());
         let error = txn.get(Bytes::from("\x03a")).await.unwrap_err();
         assert_eq!(error.sqlstate(), "57P02");
@@ -202,7 +202,7 @@ async fn a_node_that_was_away_for_long_comes_back_by_a_snapshot() {
     let value = Bytes::from(vec![b'x'; 20_000]);
     cluster.put(NODES[0], "\x03a", "1").await;
     cluster.nodes.remove(&NODES[2]).expect("it runs").stop().await;
-    // Until its leader has given the node up, and cut the log; a megabyte of data at least.
+    // Write at least 1 MB, and until the leader has truncated its log past the stopped node.
     let begin = std::time::Instant::now();
     let mut count = 0;
     while count < 50 || begin.elapsed() < Duration::from_secs(6) {
@@ -214,7 +214,7 @@ async fn a_node_that_was_away_for_long_comes_back_by_a_snapshot() {
     while cluster.nodes[&NODES[2]].node().store().snapshots_installed() == 0 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // From here on nothing is acknowledged without it.
+    // Every quorum now needs the restored node.
     cluster.nodes.remove(&NODES[1]).expect("it runs").stop().await;
     for node in [NODES[0], NODES[2]] {
         cluster.put(node, "\x03c", "2").await;
@@ -225,7 +225,7 @@ async fn a_node_that_was_away_for_long_comes_back_by_a_snapshot() {
         assert_eq!(cluster.get(NODES[2], format!("\x03b{n}")).await, Some(value.clone()));
     }
     assert_eq!(cluster.get(NODES[1], "\x03c").await, Some(Bytes::from("2")));
-    // And again, over what it has on its disk now.
+    // Restart from the installed snapshot.
     cluster.nodes.remove(&NODES[2]).expect("it runs").stop().await;
     cluster.restart(NODES[2]).await;
     cluster.put(NODES[2], "\x03d", "3").await;

@@ -1,8 +1,8 @@
-//! Cancel requests, and the stop of a node: signals from outside to a connection's task.
+//! Cancel and shutdown signals for connection tasks.
 //!
-//! A cancel request comes on a connection of its own and names another one by a number and a secret. Nothing is ever
-//! answered to it, so that nobody can find out which numbers are in use.
-//! Behind a load balancer it may reach any node, which forwards it to the session's node.
+//! A cancel request arrives on its own connection and identifies the target by pid and secret. It
+//! gets no reply, so clients cannot discover which pids are in use. Behind a load balancer it may
+//! reach any node, which forwards it to the session's node.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -23,25 +23,25 @@ pub const KEY_BYTES: usize = 4;
 /// Length of a secret from version 3.2 on.
 pub const LONG_KEY_BYTES: usize = 32;
 
-/// Numbers that each node has for its connections, so that no two nodes give the same: who waits for whom is known across nodes by them,
-/// and whoever ends a session by its number must not hit another's. Nodes whose ids are so many apart share theirs.
+/// Size of each node's block of pids. Lock wait reporting and session termination need pids that
+/// are unique across the cluster. Nodes whose IDs are equal modulo `NODES` share a block.
 const NUMBERS: u32 = 1 << 20;
 const NODES: u64 = 1 << 11;
 
 // Positive as a signed number, as a process id is.
 const _: () = assert!(NODES * NUMBERS as u64 == 1 << 31);
 
-/// Something that somebody else may raise.
+/// A flag that another task can raise.
 #[derive(Default)]
 pub struct Signal {
     raised: AtomicBool,
     changed: Notify,
-    /// What hears of it where nobody waits: a statement that computes.
+    /// Interrupts a CPU-bound statement, which does not await the signal.
     interrupt: OnceLock<Interrupt>,
 }
 
 impl Signal {
-    /// Raises it, and wakes whoever waits.
+    /// Raises the signal and wakes all waiters.
     pub fn raise(&self) {
         self.raised.store(true, Ordering::SeqCst);
         if let Some(interrupt) = self.interrupt.get() {
@@ -50,7 +50,7 @@ impl Signal {
         self.changed.notify_waiters();
     }
 
-    /// Takes it back.
+    /// Clears the signal.
     pub fn clear(&self) {
         self.raised.store(false, Ordering::SeqCst);
         if let Some(interrupt) = self.interrupt.get() {
@@ -58,14 +58,14 @@ impl Signal {
         }
     }
 
-    /// Ends the statement that computes, if one does: the node stops.
+    /// Interrupts any CPU-bound statement for shutdown.
     fn shut_down(&self) {
         if let Some(interrupt) = self.interrupt.get() {
             interrupt.raise(Reason::Shutdown);
         }
     }
 
-    /// From now on statements of a session hear of it, too. Once.
+    /// Forwards the signal to a session's interrupt. Only the first call has an effect.
     pub(super) fn attach(&self, interrupt: Interrupt) {
         // A connection has one session.
         let _ = self.interrupt.set(interrupt);
@@ -85,7 +85,7 @@ impl Signal {
     pub async fn wait(&self) {
         loop {
             let mut changed = pin!(self.changed.notified());
-            // Before the look, or a raise between look and wait would be missed.
+            // Register before checking, so that a concurrent raise is not missed.
             changed.as_mut().enable();
             if self.is_raised() {
                 return;
@@ -105,7 +105,7 @@ pub struct CancelTable {
 
 #[derive(Default)]
 struct State {
-    /// Numbers begin behind it.
+    /// This node's pids start after this value.
     before: u32,
     last_pid: u32,
     connections: BTreeMap<u32, Entry>,
@@ -116,16 +116,16 @@ struct Entry {
     signals: Signals,
 }
 
-/// What a connection listens to.
+/// The signals of one connection.
 #[derive(Clone, Default)]
 pub struct Signals {
-    /// Its statement is to stop.
+    /// Cancels the current statement.
     pub cancel: Arc<Signal>,
-    /// It is to end when its statement has.
+    /// Closes the connection after the current statement.
     pub end: Arc<Signal>,
 }
 
-/// A connection as sessions know it.
+/// The handle through which other sessions cancel or terminate a connection.
 pub(super) struct Reach {
     pub(super) signals: Signals,
     pub(super) addresses: Option<Addresses>,
@@ -152,7 +152,7 @@ impl CancelTable {
         CancelTable { rng, state: Arc::default(), transport: None }
     }
 
-    /// The same with the numbers of a node. Before the first connection.
+    /// Selects the pid block of `node`. Call before the first connection.
     #[must_use]
     pub fn of_node(self, node: NodeId) -> Self {
         {
@@ -181,7 +181,7 @@ impl CancelTable {
         futures::future::join_all(calls).await;
     }
 
-    /// Enters a connection; it is removed when the registration is dropped.
+    /// Registers a connection until the returned value is dropped.
     pub fn register(&self, key_bytes: usize) -> Registration {
         let mut key = Vec::with_capacity(key_bytes + 8);
         while key.len() < key_bytes {
@@ -190,7 +190,7 @@ impl CancelTable {
         key.truncate(key_bytes);
         let signals = Signals::default();
         let mut state = self.lock();
-        // Connections are far fewer than numbers.
+        // The loop ends because there are far fewer connections than pids.
         let mut pid = state.last_pid;
         loop {
             pid = if pid - state.before == NUMBERS - 1 { state.before } else { pid } + 1;
@@ -208,19 +208,19 @@ impl CancelTable {
     pub fn request(&self, pid: u32, key: &[u8]) {
         let state = self.lock();
         let Some(entry) = state.connections.get(&pid) else { return };
-        // In a time that does not depend on where the two differ.
+        // Compare in constant time.
         let differs = entry.key.iter().zip(key).fold(0, |differs, (a, b)| differs | (a ^ b));
         if entry.key.len() == key.len() && differs == 0 {
             entry.signals.cancel.raise();
         }
     }
 
-    /// Ends what computes, on every connection: the node stops, and cannot wait.
+    /// Interrupts all CPU-bound statements for immediate shutdown.
     pub fn shut_down(&self) {
         self.lock().connections.values().for_each(|entry| entry.signals.cancel.shut_down());
     }
 
-    /// Every connection is to end when its present statement has.
+    /// Closes every connection after its current statement.
     pub fn end(&self) {
         self.lock().connections.values().for_each(|entry| entry.signals.end.raise());
     }
@@ -240,14 +240,14 @@ impl CancelTable {
     }
 }
 
-/// A connection's place in the table.
+/// A connection's entry in the cancel table.
 pub struct Registration {
     table: CancelTable,
-    /// The connection's number.
+    /// The connection's pid.
     pub pid: u32,
-    /// Its secret.
+    /// The secret cancel key.
     pub key: Vec<u8>,
-    /// What it is to listen to.
+    /// The signals that the connection must watch.
     pub signals: Signals,
 }
 

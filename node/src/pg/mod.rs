@@ -1,4 +1,4 @@
-//! PostgreSQL's protocol: how a client's bytes become calls of a session, and a session's results bytes.
+//! The PostgreSQL wire protocol: turns client messages into session calls and encodes the results.
 //!
 //! ```text
 //!  socket ─▶ Wire (input buffer) ─▶ codec::frontend ─▶ connection ─▶ PgSession (sql)
@@ -6,26 +6,29 @@
 //!  socket ◀─ Wire (output buffer) ◀─ codec::backend ◀────┴── WireSink ◀─┘
 //! ```
 //!
-//! A connection is one task and one loop: it reads a message, does what it says, and appends the answer to the
-//! output buffer. Nothing is read while a statement runs, so a client that pipelines is held back by its socket.
-//! The buffer leaves at Flush, at Sync, at the end of a simple query, when a COPY asks for data, and when it is
-//! full; so the answer of a whole batch is one write.
+//! Each connection is one task that reads a message, executes it and buffers the response.
+//! Read-ahead during a statement is bounded, so the socket applies backpressure to pipelining
+//! clients. Output is flushed at Flush, at Sync, after a simple query, when COPY requests data and
+//! when the buffer is full, so a batch normally takes one write.
 //!
-//! - I1. Nothing that a client sends makes the server panic or allocate more than it has received: lengths are
-//!   checked before they are believed, and a buffer grows with what arrives, never with what is announced.
-//! - I2. A message whose frame cannot be trusted ends the connection with a FATAL 08P01; one whose content is wrong
-//!   is an error like any other.
-//! - I3. After an error in the extended protocol everything up to Sync is skipped, except Terminate.
-//! - I4. What a statement gave can be taken back until its first byte has left ([`sink`]).
-//! - I5. A stop waits for the running statement, and for its Sync if that is here. A cancel request drops it, and the session is asked
-//!   what has become of it: an outcome that is unknown is reported as unknown (40003), never as an abort.
-//! - I6. A connection is known to the table of cancel keys exactly as long as it lives.
-//! - I7. What statements outside of a block have done is committed by the Sync behind them, or with the last of them when that Sync is here
-//!   already; ReadyForQuery comes after that. Of a client that leaves before nothing is committed.
+//! - I1. Client input cannot cause a panic or an allocation beyond the data received. Lengths are
+//!   validated, and buffers grow with received bytes, never with declared lengths.
+//! - I2. Invalid framing closes the connection with FATAL 08P01. An invalid body is an ordinary
+//!   error.
+//! - I3. After an extended-protocol error, all messages except Terminate are skipped until Sync.
+//! - I4. A statement's output can be discarded until its first byte is sent ([`sink`]).
+//! - I5. Shutdown waits for the running statement, and for its Sync if already received. A cancel
+//!   request drops the statement and asks the session for the outcome. An unknown outcome is
+//!   reported as 40003, never as an abort.
+//! - I6. A connection is in the cancel table for exactly its lifetime.
+//! - I7. An implicit transaction commits at Sync, or with its last statement if Sync has already
+//!   arrived. ReadyForQuery follows the commit. Nothing commits if the client disconnects without
+//!   Sync.
 //!
-//! The loop is generic over its stream: the real world gives it a TCP socket, the simulated one a duplex in memory.
+//! The stream is a TCP socket in production and an in-memory duplex in simulation.
 //!
-//! Not here: TLS (an SSLRequest is answered with N), passwords (everybody is trusted), replication, function calls.
+//! Not supported: TLS (SSLRequest is answered with N), passwords (all clients are trusted),
+//! replication and function calls.
 
 pub mod cancel;
 pub mod codec;

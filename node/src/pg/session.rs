@@ -1,4 +1,4 @@
-//! What a connection needs of a session. The real one is sql's; tests script one.
+//! The session interface used by connections. Backed by `sql` in production and by a fake in tests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::sync::{Notify, watch};
 
 use super::codec::frontend::{Bind, Format};
 
-/// What a client has asked for when it connected.
+/// A client's startup parameters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Startup {
     /// The user.
@@ -28,7 +28,7 @@ pub struct Startup {
     pub settings: Vec<(String, String)>,
 }
 
-/// What a prepared statement takes and gives.
+/// A prepared statement's parameters and result columns.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Description {
     /// Types of its parameters.
@@ -37,10 +37,10 @@ pub struct Description {
     pub columns: Option<Vec<OutputColumn>>,
 }
 
-/// How far a statement has come.
+/// Execution state of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// It is done, and so is everything after it.
+    /// All statements have completed.
     Done,
     /// It is a COPY that waits for data.
     CopyIn {
@@ -53,48 +53,49 @@ pub enum Step {
 
 /// Makes sessions.
 pub trait SessionFactory: Send + Sync + 'static {
-    /// What it makes.
+    /// The session type.
     type Session: PgSession;
     /// Opens a session, or says why the client gets none.
     fn open(&self, startup: Startup) -> BoxFuture<'_, SqlResult<Self::Session>>;
 }
 
-/// A session as the protocol sees it.
+/// A session as seen by the protocol.
 ///
-/// A future that is returned here is dropped only when the connection breaks (then comes [`PgSession::close`] at most)
-/// or on a cancel request (then comes [`PgSession::cancelled`] at once).
+/// Returned futures are dropped early only on disconnect (followed at most by [`PgSession::close`])
+/// or on cancellation (followed immediately by [`PgSession::cancelled`]).
 pub trait PgSession: Send + 'static {
     /// The settings that clients are told at the start.
     fn parameters(&self) -> Vec<(String, String)>;
-    /// What stops a statement that computes, from another task; none if it never computes for long.
+    /// Returns a handle that interrupts CPU-bound statements, if the session needs one.
     fn interrupt(&self) -> Option<Interrupt> {
         None
     }
-    /// Other sessions may stop its statements, and end it, by this.
+    /// Sets the handle through which other sessions cancel or terminate this one.
     fn reached_by(&mut self, _connection: Arc<dyn Remote>) {}
     /// True iff a deliberate bug is selected, which it never is in the real world.
     fn mutation(&self, _mutant: Mutant) -> bool {
         false
     }
-    /// What ReadyForQuery says.
+    /// Returns the transaction status for ReadyForQuery.
     fn status(&self) -> TxnStatus;
     /// Why the connection has to end before its next message, if it has.
     fn must_end(&self) -> Option<SqlError> {
         None
     }
-    /// For how long the client may be silent now, after ReadyForQuery; then the connection ends with 25P03.
+    /// Returns the current idle timeout after ReadyForQuery. Expiry closes the connection with
+    /// 25P03.
     fn idle_limit(&self) -> Option<Duration>;
     /// The session's TCP keepalive settings, updated by [`PgSession::rest`].
     fn keepalive(&self) -> Option<watch::Receiver<Keepalive>> {
         None
     }
-    /// What tells the connection that there may be a notification, or that the session has to end; none if it does not listen.
+    /// Returns the wake-up signal for notifications and termination, or `None` if not listening.
     fn told(&self) -> Option<Arc<Notify>> {
         None
     }
-    /// ReadyForQuery is next: the session has nothing to do until its client says something.
+    /// Marks the session idle, just before ReadyForQuery.
     fn rest(&mut self) {}
-    /// Before ReadyForQuery: completes when the session has been told of what it has said itself, or soon.
+    /// Waits briefly for the session's own notifications to arrive, before ReadyForQuery.
     fn hear_itself(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
@@ -117,16 +118,16 @@ pub trait PgSession: Send + 'static {
     ) -> BoxFuture<'a, SqlResult<()>>;
     /// Makes a portal.
     fn bind<'a>(&'a mut self, bind: &'a Bind) -> BoxFuture<'a, SqlResult<()>>;
-    /// Tells about a statement.
+    /// Describes a prepared statement.
     fn describe_statement<'a>(&'a mut self, name: &'a str)
     -> BoxFuture<'a, SqlResult<Description>>;
-    /// Tells about a portal's columns.
+    /// Describes a portal's columns.
     fn describe_portal<'a>(
         &'a mut self,
         name: &'a str,
     ) -> BoxFuture<'a, SqlResult<Option<Vec<OutputColumn>>>>;
-    /// Runs a portal, to its end or for so many rows (zero is all). `last` says that Sync is next: the session may commit
-    /// an implicit transaction at once.
+    /// Runs a portal for up to `max_rows` rows (zero: all). `last` means that Sync follows, so an
+    /// implicit transaction may commit immediately.
     fn execute<'a>(
         &'a mut self,
         portal: &'a str,
@@ -140,15 +141,15 @@ pub trait PgSession: Send + 'static {
     fn close_portal(&mut self, name: &str);
     /// The end of a batch: commits the implicit transaction, or rolls it back after an error.
     fn sync(&mut self) -> BoxFuture<'_, SqlResult<()>>;
-    /// What is done from here on may be done again as a whole; false if a transaction is open, so that it cannot.
+    /// Begins a retry scope. Returns false if an open transaction prevents that.
     fn begin_stretch(&mut self) -> bool {
         false
     }
-    /// May all of it succeed if it is done again?
+    /// Returns whether retrying the scope may succeed after this error.
     fn can_repeat(&self, _error: &SqlError) -> bool {
         false
     }
-    /// Undoes all of it; then its statements come once more.
+    /// Rolls back the retry scope so that the caller can replay it.
     fn repeat<'a>(
         &'a mut self,
         _attempt: u32,
@@ -156,18 +157,17 @@ pub trait PgSession: Send + 'static {
     ) -> BoxFuture<'a, SqlResult<()>> {
         Box::pin(std::future::ready(Ok(())))
     }
-    /// Something went wrong in the extended protocol outside of the session (or in it): everything up to Sync is
-    /// skipped now.
+    /// Records an extended-protocol error from any source. Messages are now skipped until Sync.
     fn batch_failed(&mut self);
     /// Data of the COPY that is under way.
     fn copy_data(&mut self, data: Bytes) -> BoxFuture<'_, SqlResult<()>>;
-    /// The end of the data: finishes the COPY, and goes on with what follows it in the text.
+    /// Finishes the COPY and runs the query's remaining statements.
     fn copy_done<'a>(&'a mut self, sink: &'a mut dyn ResultSink) -> BoxFuture<'a, SqlResult<Step>>;
-    /// The client (or the protocol) gives the COPY up. Returns what to report.
+    /// Aborts the COPY and returns the error to report.
     fn copy_fail(&mut self, why: SqlError) -> BoxFuture<'_, SqlError>;
-    /// The future of the last call was dropped because the client wants the statement cancelled. Returns what to
-    /// report: 57014, or 40003 if the outcome is unknown.
+    /// Handles a call dropped by a cancel request. Returns 57014, or 40003 if the outcome is
+    /// unknown.
     fn cancelled(&mut self) -> BoxFuture<'_, SqlError>;
-    /// The connection is gone: rolls back, and gives back what is held.
+    /// Rolls back and releases resources after a disconnect.
     fn close(&mut self) -> BoxFuture<'_, ()>;
 }

@@ -13,16 +13,16 @@ use super::codec::frontend::Format;
 use super::values::ValueFormat;
 use super::wire::Writer;
 
-/// So much of a statement is held back, so that it can run again.
+/// Bytes of output buffered so that a statement can be retried.
 const HELD_BYTES_MAX: usize = 16 << 10;
-/// Once it cannot run again, rows are collected up to this.
+/// Flush threshold once the statement can no longer be retried.
 const WRITE_BYTES: usize = 64 << 10;
 
 /// Takes a statement's results.
 pub(super) struct WireSink<'a, T> {
     wire: &'a mut Writer<T>,
     values: &'a mut ValueFormat,
-    /// Formats of the columns as Bind gave them; `None` in a simple query, which describes its rows, too.
+    /// Result formats from Bind. `None` for a simple query, which also sends RowDescription.
     formats: Option<&'a [Format]>,
     columns: Vec<(SqlType, Format)>,
 }
@@ -44,7 +44,7 @@ impl<'a, T: AsyncRead + AsyncWrite + Unpin + Send> WireSink<'a, T> {
         WireSink { wire, values, formats: Some(formats), columns: Vec::new() }
     }
 
-    /// Rows follow: as Bind has said, or in a simple query in this format.
+    /// Starts a result set in Bind's formats, or in `of_simple` for a simple query.
     fn begin_rows(&mut self, columns: &[OutputColumn], of_simple: Format) -> SqlResult<()> {
         let all = [of_simple];
         if self.formats.is_none() {
@@ -80,7 +80,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
         let before = out.len();
         let result = data_row(out, row, &self.columns, self.values);
         if result.is_err() {
-            // Half a row is no message.
+            // Discard the partial message.
             out.truncate(before);
         }
         result
@@ -184,11 +184,11 @@ pub(super) fn row_description(
     for (index, column) in columns.iter().enumerate() {
         let format = format_of(formats, index, columns.len())?;
         let (table, attnum) = match column.source {
-            // A column beyond PostgreSQL's numbers is told as none.
+            // Report zero if the attribute number exceeds PostgreSQL's range.
             Some((table, attnum)) => (table.0, i16::try_from(attnum.0).unwrap_or(0)),
             None => (0, 0),
         };
-        // Of a domain clients are told what it is over, as PostgreSQL does.
+        // Report a domain's base type, as PostgreSQL does.
         let ty = column.ty.underlying();
         fields.push(Field {
             name: &column.name,

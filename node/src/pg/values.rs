@@ -1,14 +1,14 @@
-//! Values as clients want them.
+//! Encodes values in text or binary format.
 
 use bytes::{BufMut, BytesMut};
 use sql::types::{Datum, SqlType, TextFormat, TextStyle};
 
 use super::codec::frontend::Format;
 
-/// The setting that text of points in time depends on.
+/// The setting that affects timestamp output.
 const TIME_ZONE: &str = "TimeZone";
 
-/// What values as text depend on, and room to write them.
+/// Text output settings and a scratch buffer.
 pub(super) struct ValueFormat {
     text: TextFormat,
     scratch: String,
@@ -19,7 +19,7 @@ impl ValueFormat {
         ValueFormat { text: TextFormat::UTC, scratch: String::new() }
     }
 
-    /// A setting has changed, of those that clients are told about.
+    /// Applies a setting reported through ParameterStatus.
     pub(super) fn setting(&mut self, name: &str, value: &str) {
         if name.eq_ignore_ascii_case(TIME_ZONE) {
             // The present time matters to input only.
@@ -27,7 +27,7 @@ impl ValueFormat {
         }
     }
 
-    /// What the session chooses of how values look.
+    /// Sets the session's text output style.
     pub(super) fn style(&mut self, style: TextStyle) {
         self.text.style = style;
     }

@@ -1,7 +1,7 @@
-//! The two buffers of a connection, and the stream behind them.
+//! A connection's stream and its input and output buffers.
 //!
-//! That a client has gone is heard by reading alone, behind everything that came before it: what a client has sent is
-//! done in its order, whether somebody still listens or not. What can no longer be written is dropped without a word.
+//! Only the reader detects a disconnect, after all earlier input, so received messages run in order
+//! even if the client has left. Output that cannot be written is silently dropped.
 
 use std::io;
 
@@ -10,9 +10,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, Wr
 
 use super::codec::{Frame, FrameError, Taken, tags, take_frame, take_startup};
 
-/// What a buffer may keep between two messages; one that had to grow beyond is given back.
+/// Buffers above this capacity are freed between messages.
 const BUFFER_BYTES_KEPT: usize = 256 << 10;
-/// What is read of further messages while a statement runs.
+/// Read-ahead limit while a statement runs.
 const READ_AHEAD_BYTES: usize = 64 << 10;
 /// Room for each read.
 const READ_BYTES: usize = 8 << 10;
@@ -23,12 +23,12 @@ pub(super) enum WireError {
     /// The stream is broken, or ends in the middle of a message.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The stream makes no sense.
+    /// Invalid framing.
     #[error(transparent)]
     Frame(#[from] FrameError),
 }
 
-/// What is left of a message that is too long.
+/// The remainder of an oversized message.
 struct Excess {
     tag: u8,
     length: usize,
@@ -36,32 +36,32 @@ struct Excess {
     left: usize,
 }
 
-/// A stream with its buffers: two halves, so that one can listen while the other is written to.
+/// A buffered stream, split for concurrent reading and writing.
 pub(super) struct Wire<T> {
     pub(super) reader: Reader<T>,
     pub(super) writer: Writer<T>,
 }
 
-/// What has come.
+/// The input half.
 pub(super) struct Reader<T> {
     io: ReadHalf<T>,
     input: BytesMut,
     /// A message that is too long, and is being thrown away.
     excess: Option<Excess>,
-    /// Nothing more will come.
+    /// The stream has ended.
     ended: bool,
 }
 
-/// What is to be sent.
+/// The output half.
 pub(super) struct Writer<T> {
     io: WriteHalf<T>,
     /// Whole messages that wait to be sent.
     pub(super) out: BytesMut,
     /// Where the present statement's messages begin in `out`.
     statement: usize,
-    /// Some of the present statement's messages have left.
+    /// Part of the current statement's output has been sent.
     left: bool,
-    /// Where the messages begin that may be taken back together, and whether some of them have left.
+    /// Start of the retry scope's output in `out`. `mark_left` is set once any of it is sent.
     mark: usize,
     mark_left: bool,
     /// The client can no longer be written to.
@@ -85,7 +85,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
         }
     }
 
-    /// The same conversation on what becomes of the stream.
+    /// Replaces the stream with the result of `change`, keeping the buffers.
     pub(super) fn map_io<U: AsyncRead + AsyncWrite + Unpin + Send>(
         self,
         change: impl FnOnce(T) -> io::Result<U>,
@@ -96,7 +96,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
         Ok(wire)
     }
 
-    /// The last bytes, and the end of the stream.
+    /// Flushes and shuts down the stream.
     pub(super) async fn shutdown(&mut self) -> io::Result<()> {
         self.writer.flush().await;
         self.writer.io.shutdown().await
@@ -104,7 +104,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Wire<T> {
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
-    /// The next message; `None` at the end of the stream. Nothing is lost when the future is dropped.
+    /// Reads the next message, or `None` at end of stream. Cancel-safe.
     pub(super) async fn frame(&mut self) -> Result<Option<Frame>, WireError> {
         loop {
             if let Some(excess) = &mut self.excess {
@@ -153,15 +153,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         }
     }
 
-    /// Completes when the stream has ended, and nothing that would be run is left of it. A Sync that is left runs nothing:
-    /// it belongs to the statement before it, whose transaction it would end. What comes before the end is kept, up to a
-    /// bound: behind so much the end is not seen. Nothing is lost when the future is dropped.
+    /// Completes when the stream has ended and no executable message remains. A trailing Sync does
+    /// not count: it belongs to the preceding statement. An end of stream beyond `READ_AHEAD_BYTES`
+    /// of input is not detected. Cancel-safe.
     pub(super) async fn hung_up(&mut self) {
         while self.input.len() < READ_AHEAD_BYTES {
             if matches!(self.fill().await, Ok(true)) {
                 continue;
             }
-            // Once it has been told, an error may not be told again.
+            // The stream may report an error only once.
             self.ended = true;
             let mut left = tags(&self.input).take_while(|tag| *tag != b'X');
             if left.any(|tag| matches!(tag, b'Q' | b'E' | b'F' | b'd' | b'c')) {
@@ -179,13 +179,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
         if self.input.is_empty() && self.input.capacity() > BUFFER_BYTES_KEPT {
             self.input = BytesMut::new();
         }
-        // Never what a message announces: only what has come.
+        // Grow with received data, never with a declared length.
         self.input.reserve(READ_BYTES);
         let count = self.io.read_buf(&mut self.input).await?;
         if count == 0 { self.end() } else { Ok(true) }
     }
 
-    /// Nothing more has come: an error in the middle of a message.
+    /// Handles end of stream, which is an error within a message.
     fn end(&self) -> io::Result<bool> {
         match self.input.is_empty() {
             true => Ok(false),
@@ -195,8 +195,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Reader<T> {
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
-    /// Sends everything, or drops it if nobody can be told any more. What was sent when the future is dropped is not
-    /// sent again.
+    /// Sends all output, or drops it if the client is unreachable. Cancel-safe.
     pub(super) async fn flush(&mut self) {
         if !self.lost
             && let Err(error) = self.send().await
@@ -248,12 +247,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
         self.left = false;
     }
 
-    /// What comes from here on may be taken back together.
+    /// Marks the start of output that a retry may discard.
     pub(super) fn mark(&mut self) {
         (self.mark, self.mark_left) = (self.out.len(), false);
     }
 
-    /// True iff nothing has left since the mark.
+    /// Returns whether all output since the mark is unsent.
     pub(super) fn can_take_back(&self) -> bool {
         !self.mark_left
     }
@@ -269,7 +268,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
         self.out.len() - self.statement
     }
 
-    /// True iff nothing of the present statement has left.
+    /// Returns whether all of the current statement's output is unsent.
     pub(super) fn can_discard(&self) -> bool {
         !self.left
     }

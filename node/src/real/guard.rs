@@ -32,7 +32,7 @@ pub(super) async fn accept(listener: &TcpListener) -> TcpStream {
     loop {
         match listener.accept().await {
             Ok((io, _)) => {
-                // Only slower without it.
+                // A failure only costs latency.
                 let _ = io.set_nodelay(true);
                 return io;
             }
@@ -89,7 +89,7 @@ impl axum::serve::Listener for GuardedListener {
 /// A socket that breaks when the scope stops.
 pub(super) struct Guarded {
     io: TcpStream,
-    /// What was read of it already.
+    /// Bytes already read from the socket.
     first: Bytes,
     stopped: BoxFuture<'static, ()>,
     is_stopped: bool,
@@ -98,7 +98,7 @@ pub(super) struct Guarded {
 }
 
 impl Guarded {
-    /// Of the connection `first` was read already.
+    /// Wraps a socket from which `first` was already read.
     pub(super) fn new(
         io: TcpStream,
         first: Bytes,
@@ -110,7 +110,8 @@ impl Guarded {
         Guarded { io, first, stopped, is_stopped: false, idle, _permit: permit }
     }
 
-    /// Also registers for the wake-up. HTTP/2 always has a read pending, so a stop is noticed at once.
+    /// Fails if stopped or idle, and registers the waker. HTTP/2 always has a read pending, so it
+    /// notices a stop immediately.
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         self.is_stopped = self.is_stopped
             || self.stopped.as_mut().poll(cx).is_ready()

@@ -24,15 +24,15 @@ use super::guard::GuardedListener;
 /// Whether clients may be sent here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// Yes.
+    /// Ready for clients.
     Ready,
-    /// Yes, but some ranges are under-replicated, as described.
+    /// Ready, but some ranges are under-replicated, as described.
     Degraded(String),
-    /// No, and why not.
+    /// Not ready, with the reason.
     NotReady(String),
 }
 
-/// What tells others how the node is. Dropping it closes the port.
+/// The health endpoint. Dropping it closes the port.
 pub struct Health {
     readiness: watch::Sender<Readiness>,
     address: SocketAddr,
@@ -40,8 +40,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// Answers from now on, for a node that is not ready. On the current runtime: the process has a health before it has
-    /// a node, so the task is not of a node's scope.
+    /// Starts the endpoint in the not-ready state. It has its own scope on the current runtime,
+    /// because it starts before the node.
     pub async fn listen(address: SocketAddr, connections: usize) -> io::Result<Health> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
@@ -58,12 +58,12 @@ impl Health {
         Ok(Health { readiness, address, _scope: scope })
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Says from now on whether clients may be sent here.
+    /// Updates the reported readiness.
     pub fn set(&self, readiness: Readiness) {
         self.readiness.send_replace(readiness);
     }

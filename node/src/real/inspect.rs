@@ -1,4 +1,4 @@
-//! The store of a node that does not run, opened to be looked at.
+//! Opens a stopped node's store for inspection.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,21 +11,21 @@ use kv::log::LogError;
 use kv::log::raft_engine::RaftEngineLog;
 pub use txn::mvcc::describe;
 
-/// Why a store cannot be opened to be looked at.
+/// An error opening a store for inspection.
 #[derive(Debug, thiserror::Error)]
 pub enum ViewError {
-    /// There is none.
+    /// The directory holds no store.
     #[error("{} holds no store", .0.display())]
     Missing(PathBuf),
-    /// The engine cannot be opened: its node runs, say.
+    /// The engine cannot be opened, for example because its node is running.
     #[error("{0} (a node that runs has its store for itself)")]
     Engine(#[from] EngineError),
-    /// Nor the log.
+    /// The Raft log cannot be opened.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
-/// Opens a store. As when its node starts, what a power loss has torn is cut.
+/// Opens a store. Torn writes are truncated, as at node startup.
 pub fn open(directory: &Path) -> Result<StoreView, ViewError> {
     let (data, log) = (directory.join("data"), directory.join("log"));
     if !data.is_dir() || !log.is_dir() {

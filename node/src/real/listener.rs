@@ -1,4 +1,4 @@
-//! PostgreSQL's clients, over TCP.
+//! The TCP listener for SQL clients.
 
 use std::io;
 use std::net::SocketAddr;
@@ -18,11 +18,11 @@ use crate::scope::ScopeHandle;
 
 /// After a failure to accept (no file descriptors left, mostly) the next attempt waits this long.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-/// How often a stop looks whether the sessions have ended.
+/// Polling interval while shutdown waits for sessions.
 const STOP_POLL: Duration = Duration::from_millis(10);
 
-/// A node's SQL port. Its tasks live in the node's scope: those that accept and greet with the node's own, a session with
-/// its statements, and its socket with it.
+/// A node's SQL port. Accepts and handshakes run on the process runtime; sessions and their sockets
+/// move to the work runtime. All tasks belong to the node's scope.
 pub struct SqlListener<F> {
     server: Arc<Server<F>>,
     env: Env,
@@ -49,7 +49,7 @@ impl<F: SessionFactory> SqlListener<F> {
         Ok(SqlListener { server, env, address })
     }
 
-    /// Where it listens.
+    /// Returns the listen address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -59,9 +59,9 @@ impl<F: SessionFactory> SqlListener<F> {
         self.server.sessions()
     }
 
-    /// Accepts nobody any more and ends every session with 57P01 after its present statement; waits for that, but
-    /// not longer than `patience`. A statement that takes longer loses its connection with the node's scope, and
-    /// its client does not know the outcome: nothing claims that it was rolled back.
+    /// Stops accepting and ends each session with 57P01 after its current statement, waiting up to
+    /// `patience`. Slower statements lose their connection when the node's scope stops; their
+    /// outcome is unknown and is not reported as a rollback.
     pub async fn stop(&self, patience: Duration) {
         self.server.stop();
         let clock = &self.env.clock;
@@ -77,12 +77,12 @@ impl<F: SessionFactory> SqlListener<F> {
     }
 }
 
-/// Where clients come in.
+/// State of the accept loop.
 struct Doors<F> {
     server: Arc<Server<F>>,
-    /// Where clients are greeted.
+    /// Runs handshakes.
     tasks: ScopeHandle,
-    /// Where their sessions are.
+    /// Runs sessions.
     work: Arc<dyn TaskScope>,
     sockets: Arc<Semaphore>,
 }
@@ -99,7 +99,7 @@ impl<F: SessionFactory> Doors<F> {
             match accepted {
                 Ok((io, peer)) => {
                     tracing::debug!(%peer, "client connected");
-                    // Only slower without it.
+                    // A failure only costs latency.
                     let _ = io.set_nodelay(true);
                     self.greet(io, permit);
                 }
@@ -118,7 +118,7 @@ impl<F: SessionFactory> Doors<F> {
             let addresses = ends.map(|(client, server)| Addresses { client, server });
             let Some(greeted) = server.greet(io, addresses).await else { return };
             let serve = async move {
-                // From here on the socket is looked after by the threads that its session runs on.
+                // Re-register the socket with the session's runtime.
                 let keepalive = greeted.session().keepalive();
                 let moved = greeted.map_io(|io| {
                     Ok(ClientSocket::new(TcpStream::from_std(io.into_std()?)?, keepalive))

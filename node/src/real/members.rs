@@ -1,16 +1,15 @@
-//! Who the other nodes are and where they listen, kept true while a process runs.
+//! Keeps peer addresses up to date in the transport and the store file.
 //!
-//! Two sources say so. Whoever connects says where it listens: so nodes that have moved find each other again although the meta
-//! range has no majority before they do. And the meta range has all nodes written down: so everybody hears of one that comes.
-//! What is known is told to the transport, and remembered in the store's file.
+//! Peers advertise their address when they connect, so moved nodes can find each other while the
+//! meta range has no quorum. The meta range lists all nodes, so every node learns of new ones.
 //!
-//! Nodes that have both moved look for each other in vain, and the lease holder that would write down where one of them is may be
-//! the other. So whoever has not connected yet is asked about among those that have.
+//! Two nodes that have both moved cannot dial each other, and one may be the leaseholder that would
+//! record the other's address. A node therefore asks connected peers about unconnected ones.
 //!
-//! What is written down may be from before a node moved: as it was when this process ended, or earlier, while the meta range's log is
-//! applied again. So it overrules neither what the node has said itself since this process
-//! began, nor, when that begins, what the file and the operator say. If that is old the node says so itself: of two that look
-//! for each other one has not moved, or is written down where it is by now.
+//! Meta range entries can be stale after a restart, especially during log replay. They never
+//! override an address that the peer advertised to this process or, at startup, one from the store
+//! file or the operator. If that address is stale, the peer corrects it by connecting: of any two
+//! nodes, one has not moved or has had its new address recorded.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -24,13 +23,13 @@ use super::setup::{Membership, StoreFile, members_by, who_is};
 use super::transport::RealTransport;
 use crate::node::Node;
 
-/// How often somebody looks who is at the addresses that the operator has told.
+/// Interval between probes of the `--join` addresses.
 const SEEK_PAUSE: Duration = Duration::from_secs(1);
 
-/// How often somebody who has connected is asked about those who have not.
+/// Interval between queries about unconnected peers.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
 
-/// Goes on until the node's scope ends. At the addresses `told` there are nodes of the cluster, or will be.
+/// Tracks addresses until the node's scope stops. `told` holds the `--join` addresses.
 pub(super) async fn keep_up(
     node: Node,
     transport: Arc<RealTransport>,
@@ -96,7 +95,7 @@ pub(super) async fn keep_up(
     }
 }
 
-/// Waits until one of the nodes at these addresses says where the others are, each in its turn.
+/// Polls the addresses in turn until a node returns its membership.
 async fn ask_about(there: &[SocketAddr], turn: usize, cluster_id: u64) -> Membership {
     if there.is_empty() {
         return std::future::pending().await;
@@ -125,7 +124,7 @@ async fn seek(told: &BTreeSet<SocketAddr>, cluster_id: u64) -> (SocketAddr, Node
     }
 }
 
-/// The meta range has another entry of a node; where that is may be known better.
+/// Applies a changed node descriptor. With `is_known`, the local address takes precedence.
 fn take(
     membership: &mut Membership,
     transport: &RealTransport,
@@ -133,7 +132,7 @@ fn take(
     is_known: bool,
 ) {
     let is_gone = changed.standing() == Standing::Removed;
-    // Who has never said where it is may be known from the beginning.
+    // A founder that has never reported (identity 0) keeps its initial address.
     let is_nowhere = changed.address.is_empty() && changed.identity != 0 && !is_known;
     if is_gone || is_nowhere {
         membership.forget(changed.id());

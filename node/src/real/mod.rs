@@ -1,4 +1,4 @@
-//! The real world: the operating system's clock, randomness, threads and sockets.
+//! The production environment: the operating system's clock, randomness, threads and sockets.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,4 +1,4 @@
-//! A node of the real world: a directory, an address, threads.
+//! A production node with its store directory, transport and threads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -30,25 +30,26 @@ use super::{RealScope, RealTime, WorkRuntime, os_rng};
 use crate::node::{Node, NodeConfig};
 use crate::scope::ScopeHandle;
 
-/// What a node needs to know.
+/// Node startup options.
 #[derive(Clone, Debug)]
 pub struct RealOptions {
     /// The cluster that it belongs to.
     pub cluster_id: u64,
-    /// Itself.
+    /// This node's ID.
     pub node_id: NodeId,
     /// All members that are known, itself included, and where they listen.
     pub members: BTreeMap<NodeId, SocketAddr>,
     /// Where its store lives; created if it is not there.
     pub directory: PathBuf,
-    /// An empty store is given its initial state. Without this it is taken for a lost one, and refused: a member
-    /// that has forgotten its votes must not vote again.
+    /// Whether to bootstrap an empty store. Otherwise it is rejected as lost: a member that has
+    /// forgotten its votes must not vote again.
     pub found: bool,
-    /// Who founded the cluster, and what a node that has not heard of it yet is told. Without it all members have founded it.
+    /// Identifies the founders and is served to joining nodes. If `None`, all `members` are
+    /// founders.
     pub membership: Option<Membership>,
     /// Largest difference between two clocks; one value for the cluster.
     pub max_offset: Duration,
-    /// Settings of its store, and of what is above it.
+    /// Settings of the store and the layers above it.
     pub config: NodeConfig,
     /// How many files it may keep open.
     pub files: FileBudget,
@@ -63,13 +64,13 @@ pub enum StartError {
     /// The engine cannot be opened.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The store is another build's.
+    /// The store was written by an incompatible build.
     #[error(transparent)]
     Ident(#[from] IdentError),
     /// The log cannot be opened.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The socket, the directory or the system's randomness cannot be had.
+    /// The socket, directory or system entropy is unavailable.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// One of the store's loops has no thread.
@@ -87,7 +88,7 @@ pub enum StartError {
     /// The store belongs to another cluster.
     #[error("the store belongs to another cluster")]
     WrongCluster,
-    /// The store was founded before, and is empty now.
+    /// A previously bootstrapped store is empty.
     #[error(
         "the store has lost its data: start the node with an empty store, and it joins as a new one"
     )]
@@ -110,7 +111,7 @@ impl RealNode {
         Self::start_by(options, listener, Arc::new(RealTime::new())).await
     }
 
-    /// As [`RealNode::start`], by another clock than the system's.
+    /// Like [`RealNode::start`], with a custom time source.
     pub async fn start_by(
         options: RealOptions,
         listener: TcpListener,
@@ -195,18 +196,18 @@ impl RealNode {
         self.scope.handle()
     }
 
-    /// Its end of the network.
+    /// Returns the transport.
     pub(crate) fn transport(&self) -> Arc<RealTransport> {
         self.transport.clone()
     }
 
-    /// The wiring within.
+    /// Returns the inner node.
     pub fn node(&self) -> &Node {
         &self.node
     }
 
-    /// Stops all tasks where they are, as a crash of the process would, and waits until they are gone. What
-    /// was acknowledged is on disk; nothing is flushed in farewell.
+    /// Aborts all tasks, as a crash would, and waits for them. Does not flush: acknowledged writes
+    /// are already durable.
     pub async fn stop(self) {
         self.scope.stop().await;
     }

@@ -1,4 +1,4 @@
-//! Ports that are kept for somebody who will listen later.
+//! Port reservations.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
@@ -6,11 +6,11 @@ use std::ops::Range;
 
 use tokio::net::TcpSocket;
 
-/// Below the ports that systems hand out by themselves (from 32768 on Linux, from 49152 elsewhere), and below those of nodes and scripts.
+/// Below the ephemeral range (32768 on Linux, 49152 elsewhere) and the ports of nodes and scripts.
 const SPARE: Range<u16> = 20_000..25_000;
 
-/// Takes an address without listening: clients are refused and not left to wait, and nobody else can have it. Only where connections of
-/// an earlier process linger, it cannot be kept from others.
+/// Binds without listening, so clients are refused instead of waiting. The reservation is exclusive
+/// unless an earlier process's connections linger.
 pub(super) fn hold(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if socket.bind(address).is_err() {
@@ -20,25 +20,27 @@ pub(super) fn hold(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// A loopback address for a node that a test starts, ends and starts again. One that the system has chosen will not do: whenever the
-/// node does not listen, the system may give it to anybody.
+/// A loopback address for a test node that restarts. An ephemeral port could be reassigned while
+/// the node is down.
 #[derive(Debug)]
 pub struct SparePort {
     address: SocketAddr,
-    /// The UDP port of the same number tells all processes that it is taken, and goes with this one however that ends.
+    /// The matching UDP port acts as a cross-process lock, released on any exit.
     _claim: UdpSocket,
 }
 
 impl SparePort {
-    /// One that nobody listens on, and that is no other `SparePort` of this machine for as long as this is there.
+    /// Claims a port that has no listener and no other `SparePort` on this machine.
     ///
     /// # Errors
-    /// When none is left.
+    ///
+    /// Fails if no port is free.
     pub fn claim() -> io::Result<SparePort> {
         let claim = |port| {
             let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
             let claim = UdpSocket::bind(address).ok()?;
-            // Not by listening for a moment: a child that another thread is starting would keep that socket a little longer.
+            // Probe by connecting: a child spawned by another thread could briefly inherit a
+            // listener.
             TcpStream::connect(address).is_err().then_some(SparePort { address, _claim: claim })
         };
         let none = || io::Error::other(format!("none of the ports {SPARE:?} is to be had"));

@@ -33,12 +33,12 @@ use crate::pg::SessionFactory;
 
 /// How long a stop waits for running statements.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
-/// How long it takes at most until others have the node's leases.
+/// Timeout for transferring the node's leases at shutdown.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
-/// How often somebody looks whether the store has failed, and whether the node can serve.
+/// Polling interval for store failure and readiness.
 const FAILURE_POLL: Duration = Duration::from_millis(100);
 
-/// What an operator says about a node.
+/// The operator's settings for a node.
 #[derive(Clone, Debug)]
 pub struct ProcessOptions {
     /// Where its store lives; created if it is not there.
@@ -47,29 +47,29 @@ pub struct ProcessOptions {
     pub sql_address: SocketAddr,
     /// Where it listens for other nodes.
     pub rpc_address: SocketAddr,
-    /// Where other nodes are told to connect, if it is not that.
+    /// The address advertised to peers, if different from `rpc_address`.
     pub advertised: Option<SocketAddr>,
-    /// The founding members of its cluster, or some nodes of a cluster that exists; `None` for a cluster that begins with this
-    /// node alone. Once the store belongs to a cluster, nodes of that which may be found there.
+    /// The founding members, or some nodes of an existing cluster. `None` creates a single-node
+    /// cluster. For a store that is already a member, these are addresses to probe for peers.
     pub join: Option<BTreeSet<SocketAddr>>,
-    /// Where it is.
+    /// The node's locality.
     pub locality: Locality,
-    /// How it keeps its ranges.
+    /// Range maintenance settings.
     pub upkeep: Upkeep,
     /// How many files it may keep open.
     pub files: FileBudget,
 }
 
-/// How a node keeps the ranges that it holds. To be the same on all nodes, or a range is treated as its lease holder likes.
+/// Range maintenance settings. Keep them equal on all nodes: each range follows its leaseholder's.
 #[derive(Clone, Debug)]
 pub struct Upkeep {
     /// Bytes of versions beyond which a range is split.
     pub range_bytes_max: u64,
-    /// Requests a second beyond which a range is split; zero: however many.
+    /// Requests per second above which a range is split. Zero disables load-based splitting.
     pub range_requests_max: u64,
     /// How long old versions are kept.
     pub garbage_age: Duration,
-    /// Where replicas live.
+    /// Replica placement policy.
     pub placement: Policy,
 }
 
@@ -97,7 +97,7 @@ pub enum ProcessError {
     /// An address cannot be listened on.
     #[error("cannot listen on {0}: {1}")]
     Bind(SocketAddr, io::Error),
-    /// Something of the operating system.
+    /// An operating system error.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// It cannot become a member.
@@ -117,7 +117,8 @@ pub struct Process<F> {
 }
 
 impl<F: SessionFactory> Process<F> {
-    /// Starts a node; waits until its cluster is created, or lets it in. `sessions` makes what serves its clients.
+    /// Starts a node, waiting for cluster creation or admission. `sessions` builds the session
+    /// factory.
     pub async fn start(
         options: ProcessOptions,
         sessions: impl FnOnce(&Node) -> F,
@@ -125,7 +126,7 @@ impl<F: SessionFactory> Process<F> {
         let rng = os_rng()?;
         let mut file = StoreFile::open(&options.store, &*rng)?;
         let mut rpc = bind(options.rpc_address).await?;
-        // Before it becomes a member: the cluster would count on a node that cannot start.
+        // Reserve the port before joining, so the cluster does not admit a node that cannot start.
         let held = ports::hold(options.sql_address)
             .map_err(|error| ProcessError::Bind(options.sql_address, error))?;
         let listens = rpc.local_addr()?;
@@ -162,7 +163,8 @@ impl<F: SessionFactory> Process<F> {
         };
         membership.hear(node_id, address);
         drop(held);
-        // Before the node serves its peers: who hears from them that it does may connect.
+        // Listen before serving peers: clients may connect as soon as a peer reports this node as
+        // up.
         let sql = bind(options.sql_address).await?;
         let mut config = options.upkeep.config();
         config.own.locality = options.locality.to_string();
@@ -185,8 +187,8 @@ impl<F: SessionFactory> Process<F> {
         self.rpc
     }
 
-    /// Completes when the store has stopped, and says why: its disk is broken or full, say. The process is to end then;
-    /// its peers go on without it. Until then `health` is told whether clients may be sent here.
+    /// Updates `health` until the store fails, for example on a broken or full disk, then returns
+    /// the failure. The process should then exit; its peers continue.
     pub async fn failed(&self, health: Option<&Health>) -> Failure {
         let node = self.node.node();
         loop {
@@ -205,7 +207,7 @@ impl<F: SessionFactory> Process<F> {
         }
     }
 
-    /// Ends the sessions, gives the node's leases to others, then ends the node.
+    /// Closes sessions, transfers leases and stops the node.
     pub async fn stop(self) {
         self.sql.stop(STOP_PATIENCE).await;
         self.node.node().store().drain(DRAIN_PATIENCE).await;
@@ -213,8 +215,8 @@ impl<F: SessionFactory> Process<F> {
     }
 }
 
-/// Starts a cluster within this process: every node with a store of its own below `directory`, on ports that are
-/// free, and as if it were in a zone of its own. The first of them listens for clients on `sql_address`, if it can.
+/// Starts an in-process cluster. Each node gets a store under `directory`, free ports and its own
+/// zone. The first uses `sql_address` if available.
 pub async fn start_cluster<F: SessionFactory>(
     directory: &Path,
     nodes: u64,

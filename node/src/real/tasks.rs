@@ -1,15 +1,15 @@
-//! The tasks of a process, or of one node of several in a process, and where they run.
+//! A node's task scope and runtimes.
 //!
 //! ```text
-//!  the process's runtime: listeners, greetings and cancel requests, health, Raft links,
-//!                         control links, lease support, closed timestamps
-//!  threads of their own:  consensus, apply, sync (their timers are the process's)
-//!  the work runtime:      sessions and their sockets, calls to peers, requests that are served
+//!  process runtime:    listeners, handshakes and cancel requests, health, Raft links,
+//!                      control links, store liveness, closed timestamps
+//!  dedicated threads:  consensus, apply, sync (using the process runtime's timers)
+//!  work runtime:       sessions and their sockets, calls to peers, incoming requests
 //! ```
 //!
-//! Statements compute. Whatever they do to the threads of the work runtime, the operating system lets the others run, so
-//! that a node is heard, can be connected to, asked to cancel, and asked how it is. A session and the requests that it
-//! makes share a runtime: a read by a key of its own node changes no thread, and one of another node none before the socket.
+//! CPU-bound statements can saturate only the work runtime, so heartbeats, new connections, cancel
+//! requests and health checks keep working. A session and its requests share a runtime: a local
+//! point read needs no thread switch, and a remote one needs none before the socket.
 
 use std::io;
 
@@ -28,7 +28,7 @@ impl RealScope {
         RealScope { handle: ScopeHandle::new(Some(runtime)) }
     }
 
-    /// What tasks are spawned through. Does not keep the tasks alive.
+    /// Returns a spawn handle, which does not keep the tasks alive.
     pub fn handle(&self) -> ScopeHandle {
         self.handle.clone()
     }
@@ -50,7 +50,7 @@ impl Drop for RealScope {
 pub(super) struct WorkRuntime(Option<Runtime>);
 
 impl WorkRuntime {
-    /// With a thread for each processor. They have room for what statements recurse into.
+    /// Starts one thread per CPU, with stacks sized for statement recursion.
     pub(super) fn start() -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .thread_name("work")
@@ -60,7 +60,7 @@ impl WorkRuntime {
         Ok(WorkRuntime(Some(runtime)))
     }
 
-    /// What tasks are spawned through.
+    /// Returns a spawn handle.
     pub(super) fn handle(&self) -> Option<Handle> {
         self.0.as_ref().map(|runtime| runtime.handle().clone())
     }

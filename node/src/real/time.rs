@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 use futures::future::BoxFuture;
 use kv::clock::TimeSource;
 
-/// From here on the periods of all loops of the process are counted.
+/// The common origin that aligns all periodic loops in the process.
 static FIRST_BEAT: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Wall clock, monotonic clock and tokio's timers.

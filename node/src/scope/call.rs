@@ -1,8 +1,8 @@
-//! Calls: work of a node within a task that may be anybody's, which lives and stops with the node's scope.
+//! Calls: futures that run in the caller's task but stop with the node's scope.
 //!
-//! A call that is done when it is first polled costs the scope nothing but two looks. One that has to wait is entered, so
-//! that the end of the scope finds it: it is dropped there and then (I1 and I2 of `node::scope` hold for it as for tasks), and
-//! its caller is woken.
+//! A call that completes on its first poll costs two atomic loads. A pending call is registered, so
+//! that aborting the scope drops it immediately and wakes its caller. The abort and cleanup
+//! guarantees (I1 and I2 of `node::scope`) thus also hold for calls.
 
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 
 use super::Inner;
 
-/// A call as the scope knows it.
+/// A pending call's registration in the scope.
 #[derive(Default)]
 pub(super) struct Slot(Mutex<Waiting>);
 
@@ -30,14 +30,15 @@ impl Slot {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The scope has ended. True iff the call is dropped now: one that is being polled is when it has been.
+    /// Aborts the call and returns whether it was dropped. A call being polled is dropped after
+    /// that poll.
     pub(super) fn end(&self) -> bool {
         let mut waiting = self.waiting();
         waiting.ended = true;
         let (call, caller) = (waiting.call.take(), waiting.caller.take());
         drop(waiting);
         let is_dropped = call.is_some();
-        // Its drop may look at the scope, or at this.
+        // Drop outside the lock: the destructor may access the scope or this slot.
         drop(call);
         caller.into_iter().for_each(Waker::wake);
         is_dropped
@@ -47,7 +48,7 @@ impl Slot {
 /// The future of a call. Completes when the call has, or when the scope has ended.
 pub(super) struct Call {
     scope: Arc<Inner>,
-    /// Before it is entered.
+    /// The future, until it is registered.
     call: Option<BoxFuture<'static, ()>>,
     entered: Option<(u64, Arc<Slot>)>,
 }
@@ -57,8 +58,8 @@ impl Call {
         Call { scope, call: Some(call), entered: None }
     }
 
-    /// Puts the call to where the end of the scope finds it, and returns its number there. None: the scope has ended, and
-    /// the call is dropped.
+    /// Parks the call in the scope and returns its ID. Drops it and returns `None` if the scope has
+    /// ended.
     fn wait(&mut self, call: BoxFuture<'static, ()>, cx: &Context<'_>) -> Option<u64> {
         if self.entered.is_none() {
             let mut state = self.scope.state();
@@ -114,7 +115,7 @@ impl Future for Call {
             let Some(id) = this.wait(call, cx) else { return Poll::Ready(()) };
             this.scope.state().held.insert(id, cx.waker().clone());
             if !this.scope.paused.load(Ordering::SeqCst) {
-                // A resume between the look and the insertion has not seen the waker.
+                // A resume between the check and the insertion missed the waker.
                 cx.waker().wake_by_ref();
             }
             return Poll::Pending;
@@ -144,7 +145,7 @@ mod tests {
     use super::super::ScopeHandle;
     use super::*;
 
-    /// Pending for ever, and tells that it was dropped.
+    /// Returns a future that never completes and holds `alive` until dropped.
     fn endless(alive: &Arc<()>) -> BoxFuture<'static, ()> {
         let alive = alive.clone();
         async move {

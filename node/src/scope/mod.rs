@@ -1,17 +1,15 @@
-//! The tasks of one node, kept together so that they can be stopped together; and the calls to it that run within other
-//! tasks ([`call`]).
+//! Groups a node's tasks, and calls running in other tasks ([`call`]), so that they stop together.
 //!
-//! Both worlds' scopes are this one; the real one adds an owner that stops it, the simulated one crashes
-//! and pauses.
+//! The production wrapper stops the scope on drop. The simulation wrapper adds crashes and pauses.
 //!
-//! - I1. After [`ScopeHandle::abort`] no task of the scope is started, and none is polled again except one
-//!   that is being polled at that moment.
-//! - I2. When [`ScopeHandle::gone`] has returned, every task of the aborted scope has been dropped: whatever
-//!   a task owned (files, sockets, locks) is free for a restarted node.
-//! - I3. Finished tasks are forgotten: the memory of a scope is bounded by its live tasks.
+//! - I1. After [`ScopeHandle::abort`] no task starts or is polled again. A poll in progress
+//!   finishes.
+//! - I2. When [`ScopeHandle::gone`] returns, every task has been dropped, so its files, sockets and
+//!   locks are free for a restarted node.
+//! - I3. Finished tasks are removed, so memory is bounded by the live tasks.
 //!
-//! HAZARD: tokio turns the panic of a task into a value nobody looks at. [`ScopeHandle::panicked`] tells;
-//! whoever owns the scope has to look, because a broken invariant ends only the task that found it.
+//! HAZARD: tokio catches task panics, so a broken invariant ends only the task that found it. The
+//! scope's owner must check [`ScopeHandle::panicked`].
 
 mod call;
 
@@ -30,7 +28,7 @@ use tokio::task::AbortHandle;
 
 use self::call::{Call, Slot};
 
-/// What it takes to wake a thread.
+/// Time needed to wake a thread.
 const HAND_OVER: Duration = Duration::from_micros(50);
 
 /// How many names of panicked tasks are kept.
@@ -45,13 +43,13 @@ pub struct ScopeHandle {
 }
 
 struct Inner {
-    /// What drives the timers of loops that have a thread of their own: that of the scope, wherever its tasks run.
+    /// The scope's original runtime, which drives the timers of dedicated threads.
     runtime: Option<Handle>,
     state: Mutex<State>,
     paused: AtomicBool,
-    /// What the state says, for who only looks.
+    /// Lock-free copy of `State::aborted`.
     ended: AtomicBool,
-    /// Wakes whoever waits for the end: of all work, or of all tasks.
+    /// Signalled on abort and when the last task is dropped.
     changed: Notify,
 }
 
@@ -59,9 +57,10 @@ struct Inner {
 struct State {
     aborted: bool,
     next_id: u64,
-    /// Live tasks in the order of their start. Without a handle while tokio is still being told.
+    /// Live tasks in start order. The handle is `None` while a spawn is in progress, and for
+    /// dedicated threads.
     live: BTreeMap<u64, Option<AbortHandle>>,
-    /// Calls that wait for something, in the order of their beginning.
+    /// Pending calls in registration order.
     calls: BTreeMap<u64, Arc<Slot>>,
     /// Tasks and calls that wanted to be polled during a pause.
     held: BTreeMap<u64, Waker>,
@@ -143,7 +142,7 @@ impl ScopeHandle {
         self.inner.paused.store(true, Ordering::SeqCst);
     }
 
-    /// Ends a pause: what wanted to be polled meanwhile is, in the order of the tasks' start.
+    /// Resumes the scope and wakes held tasks in start order.
     pub(crate) fn resume(&self) {
         self.inner.paused.store(false, Ordering::SeqCst);
         let held = std::mem::take(&mut self.inner.state().held);
@@ -155,7 +154,7 @@ impl ScopeHandle {
     async fn wait_until(&self, condition: impl Fn(&State) -> bool) {
         loop {
             let mut changed = pin!(self.inner.changed.notified());
-            // Before the look, or a change between look and wait would be missed.
+            // Register before checking, so that a concurrent change is not missed.
             changed.as_mut().enable();
             if condition(&self.inner.state()) {
                 return;
@@ -175,7 +174,7 @@ impl ScopeHandle {
         name: &'static str,
         task: BoxFuture<'static, ()>,
     ) {
-        // One thread is all that the simulation has.
+        // The simulation is single-threaded.
         let Some(runtime) = self.inner.runtime.clone() else { return self.spawn(name, task) };
         let Some((_, tracked)) = self.track(name, task) else { return };
         let scope = self.clone();
@@ -186,7 +185,7 @@ impl ScopeHandle {
                     futures::future::select(aborted, tracked).await;
                 });
             });
-            // The entry has remembered the panic, as for any task; the thread has nothing to add.
+            // `Entry` has already recorded any panic.
             let _ = std::panic::catch_unwind(ended);
         };
         #[expect(clippy::disallowed_methods, reason = "this is where a node's threads are started")]
@@ -197,11 +196,11 @@ impl ScopeHandle {
         }
     }
 
-    /// Enters a task; `None` when the scope has ended.
+    /// Registers a task. Returns `None` if the scope has ended.
     fn track(&self, name: &'static str, task: BoxFuture<'static, ()>) -> Option<(u64, Tracked)> {
         let mut state = self.inner.state();
         if state.aborted {
-            // The task is dropped after the lock: its drop may look at the scope.
+            // Unlock before dropping the task: its destructor may access the scope.
             drop(state);
             return None;
         }
@@ -281,7 +280,7 @@ impl State {
 
 impl Inner {
     fn state(&self) -> MutexGuard<'_, State> {
-        // Nothing panics under this lock; and were it so, stopping would matter all the more.
+        // Ignore poisoning: the scope must remain stoppable.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -299,7 +298,7 @@ impl Future for Tracked {
         let scope = &self.entry.scope;
         if scope.paused.load(Ordering::SeqCst) {
             scope.state().held.insert(self.entry.id, cx.waker().clone());
-            // A resume between the look and the insertion has not seen the waker.
+            // Recheck: a resume between the check and the insertion missed the waker.
             if scope.paused.load(Ordering::SeqCst) {
                 return Poll::Pending;
             }

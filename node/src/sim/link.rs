@@ -1,4 +1,4 @@
-//! One direction between two nodes: how long a message takes, and what may befall it.
+//! Latency and faults of a directed link.
 
 use std::time::Duration;
 
@@ -7,21 +7,20 @@ use tokio::time::Instant;
 
 use crate::liveness::RETRY_MAX;
 
-/// What the network does to the messages of a directed link. Probabilities are in per mille.
+/// Latency and fault settings of a directed link. Probabilities are per mille.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkProfile {
-    /// Every message takes at least this.
+    /// Minimum latency.
     pub base: Duration,
-    /// And a random time with this mean on top: roughly exponential, at most ten times the mean.
+    /// Mean of the additional random delay: roughly exponential, at most ten times the mean.
     pub tail: Duration,
-    /// How many messages vanish.
+    /// Probability of loss.
     pub loss: u16,
-    /// How many messages arrive twice.
+    /// Probability of duplication.
     pub duplicate: u16,
-    /// How many messages are taken out of the line and arrive later than those behind them. With zero a link
-    /// delivers in the order of sending.
+    /// Probability that a message is delayed out of order. Zero gives FIFO delivery.
     pub reorder: u16,
-    /// How much later at most.
+    /// Maximum extra delay of a reordered message.
     pub reorder_delay: Duration,
 }
 
@@ -36,7 +35,7 @@ impl LinkProfile {
         reorder_delay: Duration::ZERO,
     };
 
-    /// A bad day: slow, lossy, repeating and out of order.
+    /// A slow network that loses, duplicates and reorders messages.
     pub const ROUGH: LinkProfile = LinkProfile {
         base: Duration::from_millis(1),
         tail: Duration::from_millis(10),
@@ -65,27 +64,26 @@ impl Default for LinkProfile {
     }
 }
 
-/// Messages of a link are kept in order within a lane: the real world has a connection for each.
+/// An ordered message stream, modelling one production connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lane {
     /// Raft messages.
     Raft,
     /// Requests and answers.
     Calls,
-    /// Requests that bring much, and for which nobody waits.
+    /// Large background requests.
     Bulk,
 }
 
 /// State of one directed link.
 pub(super) struct Link {
     pub(super) cut: bool,
-    /// A cut that nobody is told of: nothing is refused, nothing is closed.
+    /// The cut is silent: connections are neither refused nor closed.
     pub(super) black_hole: bool,
-    /// The other end was silent for too long: calls are refused until it answers. When it is called next after this
-    /// time, it is dialled, too.
+    /// Set after a silence timeout; calls fail until the peer responds. Holds the earliest redial
+    /// time.
     pub(super) silent_until: Option<Instant>,
-    /// The other end's Raft messages were refused for its clock, and it was told so. Next after this time, as when it
-    /// dials again.
+    /// The earliest time to send the peer another clock rejection, modelling its redial interval.
     refused_until: Option<Instant>,
     pub(super) profile: LinkProfile,
     /// Raft messages under way, which are bounded.
@@ -114,7 +112,7 @@ impl Link {
         }
     }
 
-    /// True iff the other end is to be told now that its Raft messages are refused: at most every [`RETRY_MAX`].
+    /// Returns whether to report rejected Raft messages now, at most once per [`RETRY_MAX`].
     pub(super) fn tells_refusal(&mut self) -> bool {
         let now = Instant::now();
         if self.refused_until.is_some_and(|until| now < until) {
@@ -132,7 +130,7 @@ impl Link {
         }
         let first = self.arrival(lane, rng);
         if chance(rng, profile.duplicate) {
-            // The repetition is a straggler: it does not hold up the line.
+            // The duplicate does not delay later messages.
             return Fate::ArrivesTwice(first, first + profile.delay(rng));
         }
         Fate::Arrives(first)

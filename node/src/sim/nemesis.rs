@@ -1,4 +1,4 @@
-//! What a nemesis can do to the links of a [`SimNetwork`]. Crashes are [`SimNetwork::crash`].
+//! Link fault injection for a [`SimNetwork`]. For crashes, see [`SimNetwork::crash`].
 
 use kv::ids::NodeId;
 
@@ -13,7 +13,7 @@ impl SimNetwork {
         state.link(from, to).cut = true;
     }
 
-    /// Cuts the link in this direction so that nobody notices but by the silence.
+    /// Silently drops traffic in this direction, so only a timeout reveals the cut.
     pub fn black_hole(&self, from: NodeId, to: NodeId) {
         let mut state = self.state();
         self.trace(|| format!("black hole {from}>{to}"));
@@ -21,7 +21,7 @@ impl SimNetwork {
         (link.cut, link.black_hole) = (true, true);
     }
 
-    /// Mends a cut link.
+    /// Restores a cut link.
     pub fn heal(&self, from: NodeId, to: NodeId) {
         let mut state = self.state();
         self.trace(|| format!("heal {from}>{to}"));
@@ -29,7 +29,7 @@ impl SimNetwork {
         (link.cut, link.black_hole) = (false, false);
     }
 
-    /// Mends every cut link. Profiles stay.
+    /// Restores all cut links, keeping their profiles.
     pub fn heal_all(&self) {
         let mut state = self.state();
         self.trace(|| "heal all".to_owned());

@@ -1,20 +1,20 @@
-//! The simulated network: one heap of messages under way, ordered by their arrival.
+//! The simulated network: a queue of in-flight messages ordered by arrival time.
 //!
-//! Promised: what happens to a message is decided by the injected generator, by the links' state when it is
-//! sent and when it arrives, and by nothing else.
+//! Delivery depends only on the injected generator and on link state at send and arrival time.
 //!
-//! - I1. A message sent on a cut link, or under way when its link is cut, does not arrive. Links are directed.
-//! - I2. Without `reorder`, messages of one lane of a link arrive in the order of sending (a repetition may
-//!   come late).
-//! - I3. What was sent to one life of a node never reaches its next one.
-//! - I4. `NotSent` is answered only when no copy of the request was, or will be, looked at by the other node.
-//! - I5. What is larger than [`kv::rpc::MAX_MESSAGE_BYTES`] is not sent; an answer arrives as unknown then.
-//! - I6. Every node hears what the others' clocks show, as in the real world: it has a call stream to each, which carries
-//!   something every [`KEEPALIVE`] while it is open, and is dialled every [`RETRY_MAX`] while it is not. Also who is
-//!   refused for its clock hears that: requests and dials are answered each, Raft messages once in [`RETRY_MAX`].
-//! - I7. Under way are at most [`IN_FLIGHT_MAX`] Raft messages and as many calls per directed link.
+//! - I1. A message is dropped if its link is cut when it is sent or due. Links are directed.
+//! - I2. Without `reorder`, each lane of a link is FIFO, except that duplicates may arrive late.
+//! - I3. A message sent to one incarnation (`life`) of a node never reaches the next.
+//! - I4. `NotSent` is returned only if the receiver never processes any copy of the request.
+//! - I5. Messages over [`kv::rpc::MAX_MESSAGE_BYTES`] are not sent. An oversized response becomes
+//!   an unknown outcome.
+//! - I6. Every node receives its peers' clock readings, as in production. An open call stream
+//!   carries a message every [`KEEPALIVE`]; a closed one is redialled every [`RETRY_MAX`]. Clock
+//!   rejections also carry readings: one per request or dial, and one per [`RETRY_MAX`] for Raft
+//!   messages.
+//! - I7. A directed link has at most [`IN_FLIGHT_MAX`] Raft messages and as many calls in flight.
 //!
-//! HAZARD: the trace sink is called under the network's lock and must not call back.
+//! HAZARD: the trace sink runs under the network's lock and must not call back.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -32,26 +32,26 @@ use super::parcel::{Body, CallResult, Parcel};
 use crate::inbound::{ClockGate, InboundSlot};
 use crate::liveness::{KEEPALIVE, RETRY_MAX};
 
-/// Bound on what is under way on a directed link; the same as the real transport's queues.
+/// In-flight limit per directed link, matching the production transport's call limit.
 const IN_FLIGHT_MAX: usize = 4_096;
 /// Deliveries between two chances for the nodes' tasks to run.
 const DELIVERIES_MAX: usize = 256;
-/// How often a dead connection is noticed at once, in per mille. Else the caller runs into its timeout.
+/// Probability (per mille) that a dead connection is detected immediately instead of by timeout.
 const NOTICED: u16 = 500;
 
 /// Takes one line per event of the network.
 pub type TraceSink = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// What the network has done so far.
+/// Network counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NetworkStats {
     /// Messages that nodes tried to send: Raft messages, requests and answers.
     pub sent: u64,
-    /// Messages that were looked at by the receiver.
+    /// Messages delivered to the receiver.
     pub delivered: u64,
-    /// Messages (and repetitions) that were not.
+    /// Messages dropped, including duplicates.
     pub dropped: u64,
-    /// Messages under way twice.
+    /// Messages duplicated.
     pub duplicated: u64,
 }
 
@@ -69,7 +69,7 @@ pub struct SimNetwork {
 pub(super) struct State {
     next_number: u64,
     under_way: BTreeMap<(Instant, u64), Box<Parcel>>,
-    /// Of links that do not exist yet.
+    /// The profile for new links.
     pub(super) profile: LinkProfile,
     pub(super) links: BTreeMap<(NodeId, NodeId), Link>,
     nodes: BTreeMap<NodeId, Arc<Endpoint>>,
@@ -79,7 +79,7 @@ pub(super) struct State {
     keeps_clocks_apart: bool,
 }
 
-/// One life of a node, as the network knows it.
+/// The endpoint of one node incarnation.
 pub(super) struct Endpoint {
     pub(super) life: u64,
     pub(super) gate: ClockGate,
@@ -91,7 +91,7 @@ struct PendingCall {
     from: NodeId,
     to: NodeId,
     answer: Option<oneshot::Sender<CallResult>>,
-    /// Told when the other node shows that it is there.
+    /// Notified by the callee's keepalives.
     alive: Arc<Notify>,
 }
 
@@ -117,13 +117,13 @@ impl SimNetwork {
         network
     }
 
-    /// Messages do not move the clocks of the lives that are connected from now on. Where they do, clocks are as good as one, and what the
-    /// protocols do about those that are not is hardly ever needed.
+    /// Stops messages from advancing the clocks of nodes connected from now on. Otherwise clocks
+    /// converge and clock skew handling is rarely exercised.
     pub fn keep_clocks_apart(&self) {
         self.state().keeps_clocks_apart = true;
     }
 
-    /// Ends the life that `node` has, and begins another.
+    /// Replaces the current incarnation of `node` with a new one.
     pub(super) fn begin_life(
         self: &Arc<Self>,
         node: NodeId,
@@ -150,8 +150,9 @@ impl SimNetwork {
         endpoint
     }
 
-    /// Ends the life of `node` on the network: what is under way to it is lost. Crash its scope, too. At the end
-    /// of a simulation crash every node: what it registered usually owns its transport, and would never be freed.
+    /// Disconnects `node` and loses the messages in flight to it. The caller must also crash its
+    /// scope. Crash every node at the end of a simulation: its handler usually owns its transport,
+    /// and that cycle would leak.
     pub fn crash(&self, node: NodeId) {
         let endpoint = {
             let mut state = self.state();
@@ -159,7 +160,7 @@ impl SimNetwork {
             self.trace(|| format!("crash {node}"));
             let State { calls, links, .. } = &mut *state;
             for call in calls.values_mut().filter(|call| call.to == node) {
-                // The dead machine's kernel may or may not still say that the connection is gone.
+                // The crashed machine may or may not reset the connection.
                 let cut = links.get(&(node, call.from)).is_some_and(|link| link.cut);
                 if !cut && chance(&*self.rng, NOTICED) {
                     answer(call, Err(RpcError::Unknown));
@@ -167,7 +168,7 @@ impl SimNetwork {
             }
             endpoint
         };
-        // Not under the lock: what was registered may own calls, whose end takes the lock.
+        // Unregister outside the lock: the handler may own calls that lock on drop.
         endpoint.slot.unregister();
     }
 
@@ -176,7 +177,7 @@ impl SimNetwork {
         self.state().stats
     }
 
-    /// Sends Raft messages from a life of a node.
+    /// Sends Raft messages from a node incarnation.
     pub(super) fn send_raft(
         &self,
         from: NodeId,
@@ -201,7 +202,7 @@ impl SimNetwork {
         }
     }
 
-    /// Sends a request from a life of a node. The call must be ended with [`SimNetwork::end_call`].
+    /// Sends a request from a node incarnation. Must be paired with [`SimNetwork::end_call`].
     pub(super) fn begin_call(
         &self,
         from: NodeId,
@@ -248,7 +249,7 @@ impl SimNetwork {
         Ok(Begun { call, answer, alive })
     }
 
-    /// Looks whether a silent node is back, at most every [`RETRY_MAX`]. No call waits for it.
+    /// Redials a silent node in the background, at most once per [`RETRY_MAX`].
     fn dial_again(&self, state: &mut State, from: NodeId, to: NodeId, clock: &Clock) {
         let link = state.link(from, to);
         let now = Instant::now();
@@ -265,7 +266,7 @@ impl SimNetwork {
         }
     }
 
-    /// A life of a node shows itself to those who have a call stream to it, and dials where it has none.
+    /// Sends keepalives on open call streams and redials closed ones.
     fn keep_alive(&self, node: NodeId, life: u64, clock: &Clock) {
         let mut state = self.state();
         if !state.is_alive(node, life) {
@@ -284,7 +285,7 @@ impl SimNetwork {
         }
     }
 
-    /// `to` has been silent for too long while `from` waited for it. All other calls to it have no answer either.
+    /// Marks `to` as silent and fails all pending calls to it from `from`.
     pub(super) fn fell_silent(&self, from: NodeId, to: NodeId) {
         let mut state = self.state();
         self.trace(|| format!("silent {from}>{to}"));
@@ -315,7 +316,7 @@ impl SimNetwork {
         self.trace(|| format!("{} ({why})", parcel.line("drop")));
     }
 
-    /// Puts a message on its way, unless its fate is otherwise.
+    /// Applies link faults and schedules delivery.
     fn dispatch(&self, state: &mut State, parcel: Box<Parcel>, lane: Lane) {
         let (from, to) = (parcel.from, parcel.to);
         if from == to {
@@ -328,7 +329,7 @@ impl SimNetwork {
         match link.send(lane, &*self.rng) {
             Fate::Lost => self.drop_parcel(state, &parcel, "lost"),
             Fate::Arrives(at) => self.enqueue(state, at, parcel),
-            // A call is made on a connection, which repeats nothing: only messages without one arrive twice.
+            // Calls use a connection and are never duplicated; only Raft messages are.
             Fate::ArrivesTwice(at, _) if lane != Lane::Raft => self.enqueue(state, at, parcel),
             Fate::ArrivesTwice(first, second) => {
                 state.stats.duplicated += 1;
@@ -343,7 +344,7 @@ impl SimNetwork {
         if matches!(parcel.body, Body::Raft(_)) {
             state.link(parcel.from, parcel.to).raft_in_flight += 1;
         }
-        // Parcels of one instant arrive in the order of sending; a repetition has its own place.
+        // Break ties by send order. A duplicate gets its own key.
         state.next_number += 1;
         let key = (at, state.next_number);
         let earliest = state.under_way.first_key_value().is_none_or(|(first, _)| key < *first);
@@ -353,7 +354,7 @@ impl SimNetwork {
         }
     }
 
-    /// Delivers what is due, some of it at most. Returns when to come again.
+    /// Delivers up to `DELIVERIES_MAX` due messages. Returns the next wake-up time.
     fn deliver_due(self: &Arc<Self>) -> Option<Instant> {
         let now = Instant::now();
         for _ in 0..DELIVERIES_MAX {
@@ -413,8 +414,8 @@ impl SimNetwork {
                 self.drop_parcel(&mut state, &parcel, "unregistered");
             } else {
                 state.stats.delivered += 1;
-                // Only an answer shows that both ways are open, as a handshake does. A refusal opens nothing: the next dial may come
-                // when it would have come without.
+                // Only a response proves that both directions work. A rejection neither reopens the
+                // link nor changes the redial time.
                 if matches!(parcel.body, Body::Alive { .. } | Body::Answer { .. }) {
                     state.link(parcel.to, parcel.from).silent_until = None;
                 }
@@ -496,7 +497,7 @@ impl SimNetwork {
         if let Body::Answer { call, .. } = parcel.body
             && parcel.is_too_large()
         {
-            // The caller hears that there is no answer to be had.
+            // Report an unknown outcome instead.
             self.drop_parcel(&mut state, &parcel, "too large");
             parcel.body = Body::Answer { call, result: Err(RpcError::Unknown) };
         }
@@ -537,7 +538,7 @@ impl State {
     }
 }
 
-/// The first answer counts.
+/// Completes a call, unless it already has a result.
 fn answer(call: &mut PendingCall, result: CallResult) {
     if let Some(sender) = call.answer.take() {
         // The caller may be gone.

@@ -1,4 +1,4 @@
-//! A message under way, and how the trace shows it.
+//! In-flight messages and their trace format.
 
 use kv::clock::{ClockReading, Timestamp};
 use kv::env::RpcError;
@@ -8,7 +8,7 @@ use kv::rpc::{MAX_MESSAGE_BYTES, RaftMessage, RequestBody, RpcRequest, RpcRespon
 use prost::Message;
 use txn::api::BatchRequest;
 
-/// What a caller gets.
+/// The result of a call.
 pub(super) type CallResult = Result<RpcResponse, RpcError>;
 
 #[derive(Clone)]
@@ -17,7 +17,7 @@ pub(super) struct Parcel {
     pub(super) number: u64,
     pub(super) from: NodeId,
     pub(super) to: NodeId,
-    /// The receiver's life when this was sent.
+    /// The receiver's incarnation at send time.
     pub(super) life: u64,
     /// The sender's clock.
     pub(super) ts: Timestamp,
@@ -38,19 +38,18 @@ pub(super) enum Body {
         call: u64,
         result: CallResult,
     },
-    /// The call is being served: the node is there. Zero is no call.
+    /// A keepalive for a call being served, or for the link if `call` is zero.
     Alive {
         call: u64,
     },
-    /// Is the node there? It shows by an answer to no call.
+    /// A connection attempt, accepted with `Alive { call: 0 }`.
     Dial,
-    /// A dial, or what was sent on a Raft stream, was refused for its sender's clock. All that this says is what the
-    /// other clock shows.
+    /// Rejects a dial or Raft message because of the sender's clock. Carries only a clock reading.
     Refused,
 }
 
 impl Parcel {
-    /// No transport takes it; see [`MAX_MESSAGE_BYTES`].
+    /// Returns whether the body exceeds [`MAX_MESSAGE_BYTES`].
     pub(super) fn is_too_large(&self) -> bool {
         let bytes = match &self.body {
             Body::Raft(message) => message.encoded_len(),
@@ -64,7 +63,7 @@ impl Parcel {
         bytes > MAX_MESSAGE_BYTES
     }
 
-    /// Its line in the trace.
+    /// Formats the message's trace line.
     pub(super) fn line(&self, event: &str) -> String {
         let Parcel { number, from, to, ts, .. } = self;
         let body = match &self.body {
@@ -91,7 +90,7 @@ impl Parcel {
     }
 }
 
-/// Of a batch: its range, what it begins with, and whose it is. Enough to see who waits, and who is silent.
+/// Summarizes a batch's range, first request and transaction, to diagnose waits in a trace.
 fn gist(request: &RpcRequest) -> Option<String> {
     let Some(RequestBody::Range(request)) = &request.body else { return None };
     let batch = BatchRequest::decode(request.payload.clone()).ok()?;

@@ -1,4 +1,4 @@
-//! A simulated node's tasks: they crash together, and pause together; and each may lose its processor for a while.
+//! A simulated node's task scope, with crashes, pauses and per-task preemption.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use kv::env::{Rng, TaskScope};
 use super::link::chance;
 use crate::scope::ScopeHandle;
 
-/// The longest preemptions, with how many of a thousand are up to so long: a slice of the scheduler, a page fault on a busy disk. The rest
-/// last until all that is ready has run.
+/// Per-mille probability and maximum duration of long preemptions: a page fault on a busy disk, and
+/// a scheduler time slice. Other preemptions only yield.
 const PREEMPTIONS: [(u16, Duration); 2] =
     [(10, Duration::from_millis(200)), (300, Duration::from_millis(4))];
 
-/// One life of a simulated node: a restarted node gets a new scope. Clones share it.
+/// The tasks of one node incarnation, shared by clones. A restarted node gets a new scope.
 #[derive(Clone)]
 pub struct SimScope {
     handle: ScopeHandle,
@@ -29,7 +29,7 @@ impl SimScope {
         SimScope { handle: ScopeHandle::new(None), preemptions: None }
     }
 
-    /// Its tasks lose their processor at so many of a thousand of the places that ask ([`TaskScope::preemption`]).
+    /// Preempts tasks at each [`TaskScope::preemption`] point with probability `per_mille`.
     pub fn preempted(self, rng: Arc<dyn Rng>, per_mille: u16) -> Self {
         SimScope { preemptions: Some((rng, per_mille)), ..self }
     }

@@ -1,4 +1,4 @@
-//! The simulated cluster as a whole: what the nemesis can do, and that it is the same every time.
+//! Tests of simulated faults and determinism.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -91,7 +91,7 @@ impl Node {
     }
 }
 
-/// A bad hour in the life of three nodes; returns what the network saw.
+/// Runs three nodes under random faults and returns the network trace.
 fn trace_of(seed: u64) -> Vec<String> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
@@ -172,7 +172,7 @@ async fn a_cut_works_in_one_direction_and_on_what_is_under_way() {
     // The request arrives, the answer does not.
     assert_eq!(n2.call(&n1).await, Err(RpcError::Unknown));
     assert_eq!(*n1.served.lock().unwrap(), 1);
-    // The request does not arrive: known at once, or never.
+    // The request is lost, giving either an immediate `NotSent` or `Unknown`.
     let mut outcomes = Vec::new();
     for _ in 0..20 {
         outcomes.push(n1.call(&n2).await);
@@ -182,7 +182,7 @@ async fn a_cut_works_in_one_direction_and_on_what_is_under_way() {
     );
     assert_eq!(*n2.served.lock().unwrap(), 0);
     network.heal_all();
-    // Whoever was found silent is dialled again after a while, and called only then.
+    // Calls to a silent peer succeed only after a redial.
     assert_eq!(n1.call(&n2).await, Err(RpcError::NotSent));
     pass(1_600).await;
     assert_eq!(n1.call(&n2).await, Ok(1));
@@ -215,7 +215,7 @@ async fn a_crash_ends_calls_and_what_was_sent_to_one_life_never_reaches_the_next
     let (outcome, reborn) = futures::future::join(call, crash).await;
     assert_eq!(outcome, Err(RpcError::Unknown));
     assert_eq!((*n2.served.lock().unwrap(), n2.scope.live()), (0, 0));
-    // The old life's transport is mute, the new one's is not.
+    // Only the new incarnation's transport can send.
     n2.transport.send_raft(n1.id, messages(1));
     assert_eq!(n2.call(&n1).await, Err(RpcError::NotSent));
     pass(100).await;
@@ -247,7 +247,7 @@ fn finds_out([n1, n2, n3]: &[Node; 3]) {
     assert_eq!((n2.clock.complaint(), n3.clock.complaint()), (None, None));
 }
 
-/// The first node's clock runs ahead, between two times at which nodes show themselves.
+/// Runs the first node's clock ahead between two keepalives.
 async fn run_ahead(nodes: &[Node; 3]) {
     for node in nodes {
         node.clock.set_members(3);

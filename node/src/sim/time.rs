@@ -8,7 +8,7 @@ use kv::clock::TimeSource;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// The rate of a clock that runs as fast as the world: parts per million.
+/// The rate of a clock without drift, in parts per million.
 pub const RATE_TRUE_PPM: u64 = 1_000_000;
 
 /// One node's time. Survives the node's crashes, as a machine's clock does. Clones share it.
@@ -30,12 +30,13 @@ struct State {
     rate_ppm: u64,
     /// World time of the last change of the rate.
     anchor: Instant,
-    /// Node time then.
+    /// Node time at `anchor`.
     anchor_node: Duration,
 }
 
 impl SimTime {
-    /// A true clock which shows `base_wall_ms` (since the Unix epoch) now. Within the paused runtime.
+    /// Creates a drift-free clock that reads `base_wall_ms` (Unix time). Call within the paused
+    /// runtime.
     pub fn new(base_wall_ms: u64) -> Self {
         let state = State {
             offset_ms: 0,
@@ -60,10 +61,11 @@ impl SimTime {
         self.0.state().offset_ms = offset_ms;
     }
 
-    /// Changes how fast the node's time runs, from now on, also for those who sleep.
+    /// Changes the clock rate, including for sleeps in progress.
     ///
     /// # Panics
-    /// When the rate is zero or above a thousand times the truth: to freeze a node, pause its scope.
+    ///
+    /// Panics if the rate is zero or over 1,000 times normal. To freeze a node, pause its scope.
     pub fn set_rate_ppm(&self, rate_ppm: u64) {
         assert!((1..=1_000 * RATE_TRUE_PPM).contains(&rate_ppm), "rate out of bounds: {rate_ppm}");
         {

@@ -15,11 +15,11 @@ use super::network::{Begun, Endpoint, SimNetwork};
 use crate::inbound::Inbound;
 use crate::liveness::SILENCE_MAX;
 
-/// How long it takes to find a connection refused. Not zero, or a caller that repeats at once would keep the
-/// simulated time from going on.
+/// Latency of a refused connection. Nonzero, so that a tight retry loop cannot stall simulated
+/// time.
 const REFUSAL_DELAY: Duration = Duration::from_millis(1);
 
-/// One life of a node on a [`SimNetwork`]. After the node's crash it sends and receives nothing.
+/// A node incarnation's transport on a [`SimNetwork`]. It stops working when the node crashes.
 pub struct SimTransport {
     network: Arc<SimNetwork>,
     node: NodeId,
@@ -48,7 +48,7 @@ impl SimTransport {
         self.endpoint.gate.refused()
     }
 
-    /// The own node answers without the network, as in the real world.
+    /// Serves a local request without the network, as in production.
     fn call_self(&self, request: RpcRequest) -> BoxFuture<'static, Result<RpcResponse, RpcError>> {
         let Some(inbound) = self.endpoint.slot.get() else {
             return Box::pin(async { Err(RpcError::NotSent) });

@@ -23,11 +23,11 @@ use txn::db::TxnOptions;
 /// The members of the cluster.
 pub(crate) const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// A running cluster. Its files go with it.
+/// A running cluster. Its files are deleted on drop.
 pub(crate) struct Cluster {
     /// Where all stores live.
     pub(crate) directory: tempfile::TempDir,
-    /// Who listens where.
+    /// Each node's listen address.
     pub(crate) members: BTreeMap<NodeId, SocketAddr>,
     /// The nodes that run.
     pub(crate) nodes: BTreeMap<NodeId, RealNode>,
@@ -65,7 +65,7 @@ impl Cluster {
         Cluster::start_with(StoreConfig::recommended()).await
     }
 
-    /// The same, with stores of these settings.
+    /// Starts a cluster with the given store settings.
     pub(crate) async fn start_with(store: StoreConfig) -> Cluster {
         let directory = tempfile::tempdir().unwrap();
         let mut members = BTreeMap::new();
@@ -86,12 +86,12 @@ impl Cluster {
         Cluster { directory, members, nodes, store, _ports: ports }
     }
 
-    /// Starts a stopped node again, over what it left on disk and at its old address.
+    /// Restarts a stopped node with its existing store and address.
     pub(crate) async fn restart(&mut self, node_id: NodeId) {
         self.restart_by(node_id, Arc::new(RealTime::new())).await;
     }
 
-    /// As [`Cluster::restart`], by a clock of its own.
+    /// Like [`Cluster::restart`], with a custom time source.
     pub(crate) async fn restart_by(&mut self, node_id: NodeId, time: Arc<dyn TimeSource>) {
         // Tasks that were running when the node was stopped may hold its port and its store a moment longer.
         let node = loop {
@@ -141,7 +141,7 @@ impl Cluster {
         }
     }
 
-    /// Who leads the first data range, as far as any node knows.
+    /// Returns the leader of the first data range, if any node knows it.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.nodes.values().find_map(|node| node.node().store().leader_of(FIRST_DATA_RANGE))
     }

@@ -1,4 +1,4 @@
-//! What the server sends. Every function appends one whole message to the output.
+//! Backend messages. Each function appends one complete message to the output.
 
 use bytes::{BufMut, BytesMut};
 use sql::error::SqlError;
@@ -18,7 +18,7 @@ pub enum Severity {
 /// A column of a RowDescription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field<'a> {
-    /// Its name.
+    /// Column name.
     pub name: &'a str,
     /// Table it comes from, or zero.
     pub table: u32,
@@ -30,7 +30,7 @@ pub struct Field<'a> {
     pub typlen: i16,
     /// Modifier of its type.
     pub typmod: i32,
-    /// How its values are written.
+    /// Wire format of the values.
     pub format: Format,
 }
 
@@ -45,12 +45,12 @@ pub fn message(out: &mut BytesMut, tag: u8, body: impl FnOnce(&mut BytesMut)) {
 
 /// Fills in the length of the message whose length word is at `start`.
 pub fn end_message(out: &mut BytesMut, start: usize) {
-    // Messages are bounded far below: a row by what a statement may hold in memory.
+    // The statement memory limit keeps rows far below `u32::MAX` bytes.
     let length = u32::try_from(out.len() - start).unwrap_or(u32::MAX);
     out[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
-/// Text and a zero byte. A zero within would end it early, and is left out.
+/// Appends a NUL-terminated string, omitting embedded NULs.
 fn string(out: &mut BytesMut, text: &str) {
     if text.as_bytes().contains(&0) {
         out.extend(text.bytes().filter(|byte| *byte != 0));
@@ -90,7 +90,7 @@ pub fn backend_key_data(out: &mut BytesMut, pid: u32, key: &[u8]) {
     });
 }
 
-/// NegotiateProtocolVersion: the newest minor version that is spoken, and options that are not understood.
+/// NegotiateProtocolVersion: the newest supported minor version and the unrecognized options.
 pub fn negotiate_protocol_version(out: &mut BytesMut, minor: u16, options: &[&str]) {
     message(out, b'v', |out| {
         out.put_u32(3 << 16 | u32::from(minor));

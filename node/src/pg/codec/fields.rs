@@ -27,7 +27,7 @@ impl Fields {
         self.0.try_get_u32().map_err(|_| short())
     }
 
-    /// A count of things that take at least `each` bytes: more than could be there are not believed.
+    /// Reads a count of items of at least `each` bytes. Fails if they cannot fit in the body.
     pub(super) fn count(&mut self, each: usize) -> SqlResult<usize> {
         // PostgreSQL reads it as unsigned: there may be 65,535 parameters.
         let count = usize::from(self.0.try_get_u16().map_err(|_| short())?);
@@ -57,7 +57,7 @@ impl Fields {
     }
 }
 
-/// Text as clients must send it.
+/// Validates client text as UTF-8.
 fn utf8(bytes: &[u8]) -> SqlResult<String> {
     std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let bad = &bytes[error.valid_up_to()..];

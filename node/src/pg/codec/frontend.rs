@@ -1,4 +1,4 @@
-//! What clients send.
+//! Frontend messages.
 
 use bytes::Bytes;
 use sql::error::{SqlError, SqlResult, SqlState};
@@ -6,7 +6,7 @@ use sql::error::{SqlError, SqlResult, SqlState};
 use super::fields::{Fields, violation};
 use super::{Frame, MESSAGE_BYTES_MAX};
 
-/// How a value is written.
+/// Wire format of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     /// As text.
@@ -15,7 +15,7 @@ pub enum Format {
     Binary,
 }
 
-/// What Describe and Close name.
+/// The target of Describe or Close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// A prepared statement.
@@ -29,7 +29,7 @@ pub enum Kind {
 pub struct Bind {
     /// The portal to make; empty for the unnamed one.
     pub portal: String,
-    /// The statement to make it of.
+    /// The source prepared statement.
     pub statement: String,
     /// Formats of the values: none (all text), one for all, or one for each.
     pub formats: Vec<Format>,
@@ -46,46 +46,46 @@ pub enum Message {
     Query(String),
     /// Prepare a statement.
     Parse {
-        /// Its name; empty for the unnamed one.
+        /// Statement name; empty for the unnamed statement.
         name: String,
-        /// Its text.
+        /// SQL text.
         text: String,
-        /// Types of its parameters, as far as the client says; zero leaves one open.
+        /// Parameter type OIDs. Missing or zero entries are inferred.
         types: Vec<u32>,
     },
     /// Give values to a statement's parameters.
     Bind(Bind),
-    /// Tell about a statement or a portal.
+    /// Describe a statement or portal.
     Describe(Kind, String),
     /// Run a portal.
     Execute {
-        /// Which.
+        /// Portal name.
         portal: String,
-        /// How many rows to give at most; zero is all.
+        /// Row limit; zero means unlimited.
         max_rows: u32,
     },
-    /// Forget a statement or a portal.
+    /// Close a statement or portal.
     Close(Kind, String),
-    /// Send what has been held back.
+    /// Send buffered output.
     Flush,
     /// The end of a batch.
     Sync,
     /// Some data of COPY.
     CopyData(Bytes),
-    /// That was all the data.
+    /// End of COPY data.
     CopyDone,
-    /// The client gives up, and why.
+    /// Abort COPY with this reason.
     CopyFail(String),
-    /// The function call of long ago.
+    /// A legacy fast-path function call.
     FunctionCall,
-    /// A password that nobody has asked for.
+    /// A password message, which the server never requests.
     Password,
-    /// Farewell.
+    /// Close the connection.
     Terminate,
 }
 
 impl Message {
-    /// Bytes that it holds, beside itself.
+    /// Returns the message's heap size in bytes.
     pub fn bytes(&self) -> usize {
         match self {
             Message::Parse { name, text, types } => name.len() + text.len() + 4 * types.len(),
@@ -103,9 +103,9 @@ impl Message {
         }
     }
 
-    /// Decodes a message. The frame holds, whatever the error.
+    /// Decodes a message. The stream's framing stays valid after an error.
     ///
-    /// 54000 for one that was too long to be kept.
+    /// Fails with 54000 if the message was discarded as too long.
     pub fn decode(frame: Frame) -> SqlResult<Message> {
         if let Some(length) = frame.thrown_away {
             let text = format!("a message of {length} bytes is too long");
@@ -132,7 +132,7 @@ impl Message {
             }
             b'E' => {
                 let portal = fields.string()?;
-                // A negative bound is none, as in PostgreSQL.
+                // A negative limit means unlimited, as in PostgreSQL.
                 let max_rows = u32::try_from(fields.i32()?).unwrap_or(0);
                 Message::Execute { portal, max_rows }
             }

@@ -1,7 +1,7 @@
-//! Messages as bytes, and bytes as messages; no input and no output.
+//! Encodes and decodes protocol messages, without I/O.
 //!
-//! Every message after the first is `tag (1 byte) | length (4 bytes, itself included) | body`. The first one of a
-//! connection has no tag.
+//! A message is `tag (1 byte) | length (4 bytes, itself included) | body`. The startup packet has
+//! no tag.
 
 pub mod backend;
 mod fields;
@@ -12,20 +12,20 @@ use bytes::{Buf, Bytes, BytesMut};
 
 /// Longest first message: PostgreSQL's own bound.
 pub const STARTUP_BYTES_MAX: usize = 10_000;
-/// Longest message that carries text or data. A longer one is read to its end and thrown away, so that its sender hears
-/// why and the connection goes on.
+/// Size limit for messages with SQL text or data. A longer one is read and discarded, so the client
+/// gets an error and the connection stays usable.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
-/// Nobody means a message longer than this, which is PostgreSQL's bound: the stream cannot be followed any further.
+/// PostgreSQL's limit on the declared length. Exceeding it is a fatal framing error.
 pub const ANNOUNCED_BYTES_MAX: usize = (1 << 30) - 1;
-/// Longest message that carries neither.
+/// Size limit for messages without SQL text or data.
 pub const SMALL_MESSAGE_BYTES_MAX: usize = 10_000;
 
-/// A message whose bytes are all there, not looked at yet.
+/// A complete, undecoded message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
-    /// Which message it is.
+    /// Message type.
     pub tag: u8,
-    /// What follows the length.
+    /// The bytes after the length.
     pub body: Bytes,
     /// The length of a body that was too long, and was thrown away.
     pub thrown_away: Option<usize>,
@@ -38,30 +38,30 @@ impl Frame {
     }
 }
 
-/// What the input begins with.
+/// An item consumed from the input.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Taken {
-    /// A message, which is off the input.
+    /// A complete message.
     Frame(Frame),
-    /// A message beyond [`MESSAGE_BYTES_MAX`]: its head is off the input, and so many bytes follow.
+    /// A message over [`MESSAGE_BYTES_MAX`]. Only its header was consumed.
     TooLong {
-        /// Which message it is.
+        /// Message type.
         tag: u8,
         /// Bytes of its body.
         length: usize,
     },
 }
 
-/// Bytes that cannot be a message: the stream cannot be followed any further.
+/// An unrecoverable framing error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// No message begins with this byte.
     #[error("invalid frontend message type {0}")]
     Tag(u8),
-    /// Shorter than its own length, or beyond the bound.
+    /// The declared length is out of range.
     #[error("invalid message length")]
     Length,
-    /// The first packet is shorter than its own length, or beyond the bound.
+    /// The startup packet's declared length is out of range.
     #[error("invalid length of startup packet")]
     StartupLength,
 }
@@ -96,7 +96,7 @@ pub fn take_frame(input: &mut BytesMut) -> Result<Option<Taken>, FrameError> {
     Ok(Some(Taken::Frame(Frame { tag, body: whole, thrown_away: None })))
 }
 
-/// The tags of the messages that are there whole, up to one that is not or makes no sense.
+/// Returns the tags of buffered messages, up to the first incomplete or invalid one.
 pub fn tags(mut input: &[u8]) -> impl Iterator<Item = u8> {
     std::iter::from_fn(move || {
         let (tag, length) = first_head(input).ok()??;
@@ -119,7 +119,7 @@ pub fn take_startup(input: &mut BytesMut) -> Result<Option<Bytes>, FrameError> {
     Ok(Some(whole))
 }
 
-/// The length that is written at an offset. One that is negative is beyond every bound.
+/// Reads a length as unsigned, so negative values exceed every limit.
 fn length_at(input: &[u8], offset: usize) -> Option<usize> {
     let bytes = input.get(offset..offset + 4)?;
     let length = u32::from_be_bytes(bytes.try_into().ok()?);

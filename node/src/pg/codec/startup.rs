@@ -13,21 +13,21 @@ const CANCEL_REQUEST: u32 = 80_877_102;
 /// Longest key of a cancel request in version 3.2.
 const CANCEL_KEY_BYTES_MAX: usize = 256;
 
-/// What a client opens a connection with.
+/// A client's first packet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StartupPacket {
-    /// It would like TLS.
+    /// Requests TLS.
     Ssl,
-    /// It would like GSSAPI encryption.
+    /// Requests GSSAPI encryption.
     GssEnc,
-    /// It wants the statement of another connection cancelled, and nothing else.
+    /// Cancels another connection's statement.
     Cancel {
         /// The connection.
         pid: u32,
-        /// What proves that it may.
+        /// The secret cancel key.
         key: Bytes,
     },
-    /// It wants a session.
+    /// Requests a session.
     Session {
         /// Minor version of protocol 3 that it asks for.
         minor: u16,

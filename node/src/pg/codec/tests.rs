@@ -1,4 +1,4 @@
-//! Messages there and back, and bytes that are none.
+//! Tests of valid and malformed messages.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use sql::error::SqlState;
@@ -93,7 +93,7 @@ fn frames_that_cannot_be_believed_are_refused() {
     assert_eq!(frame(b"\0\0\0\0\x04"), Err(FrameError::Tag(0)));
     assert_eq!(frame(b"G"), Err(FrameError::Tag(b'G')));
     let startup = |bytes: &[u8]| take_startup(&mut BytesMut::from(bytes));
-    // 100 MB, a web browser, and nothing.
+    // A 100 MB packet, an HTTP request and an empty packet.
     assert_eq!(startup(b"\x05\xf5\xe1\0\0\x03\0\0"), Err(FrameError::StartupLength));
     assert_eq!(startup(b"GET / HTTP/1.1"), Err(FrameError::StartupLength));
     assert_eq!(startup(b"\0\0\0\x04"), Err(FrameError::StartupLength));

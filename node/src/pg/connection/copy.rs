@@ -1,4 +1,4 @@
-//! COPY FROM STDIN: the client sends data until it says that this was all.
+//! COPY FROM STDIN: receives data until CopyDone.
 
 use sql::error::{SqlError, SqlResult, SqlState};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -15,8 +15,8 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// Takes the data of a COPY, and goes on. `None` when it was cancelled. `formats` are those of the portal, if the
-    /// COPY is one.
+    /// Receives COPY data and resumes execution. Returns `None` if cancelled. `formats` is set if
+    /// the COPY runs in a portal.
     pub(super) async fn copy_in(
         &mut self,
         format: Format,
@@ -25,7 +25,7 @@ where
     ) -> Result<Option<SqlResult<Step>>, End> {
         backend::copy_in_response(&mut self.wire.writer.out, format, columns);
         self.flush().await;
-        // From here on a cancel request means the COPY, also while the client is silent.
+        // Cancel requests now apply to the COPY, even while the client is idle.
         self.registration.signals.cancel.clear();
         let cancel = self.registration.signals.cancel.clone();
         loop {
@@ -35,7 +35,7 @@ where
                 frame = self.read() => frame?,
             };
             let Some(frame) = frame else {
-                // Nothing of it may stay: the client has not said that it was all.
+                // Roll back: the client did not send CopyDone.
                 self.session.copy_fail(unexpected("the end of the connection")).await;
                 return Err(End::Gone);
             };
@@ -66,7 +66,7 @@ where
     }
 }
 
-/// What a message means during a COPY.
+/// The action for a message received during COPY.
 enum Take {
     Data(bytes::Bytes),
     End,

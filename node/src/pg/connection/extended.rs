@@ -1,4 +1,4 @@
-//! The extended protocol: one message, one step; errors wait for Sync.
+//! The extended query protocol. After an error, messages are skipped until Sync.
 
 use kv::mutant::Mutant;
 use sql::error::{SqlError, SqlResult};
@@ -15,7 +15,7 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// Does what a message of the extended protocol says.
+    /// Handles one extended-protocol message.
     pub(super) async fn extended(&mut self, message: Message) -> Result<(), End> {
         match message {
             Message::Flush => {
@@ -33,7 +33,8 @@ where
         }
     }
 
-    /// Does it. `is_newest` says that what comes next is still to be read, and not known from before.
+    /// Executes a message. `is_newest` means that its successor comes from the input, not from a
+    /// replay.
     pub(super) async fn step(
         &mut self,
         message: &Message,
@@ -51,13 +52,13 @@ where
                 self.close(*kind, name);
                 Ok(())
             }
-            // Everything else is met before it comes here.
+            // The callers handle all other messages.
             _ => Ok(()),
         })
     }
 
-    /// The batch has failed: nothing more of it happens. The client hears of it at once, since a Flush that is
-    /// skipped would leave it waiting.
+    /// Fails the batch and skips the rest. Flushes the error, because a skipped Flush would leave
+    /// the client waiting.
     pub(super) async fn batch_failed(&mut self, error: &SqlError) -> Result<(), End> {
         self.report(error)?;
         self.skipping = !self.session.mutation(Mutant::PipelineGoesOn);
@@ -131,8 +132,8 @@ where
         is_newest: bool,
     ) -> Result<SqlResult<()>, End> {
         let formats = self.formats.get(portal).cloned().unwrap_or_default();
-        // Most batches are one statement, sent as a whole: what Sync would commit is committed with it, so that a
-        // commit that cannot be serialized is repeated like the statement itself.
+        // Most batches are one statement plus Sync. Commit with the statement, so that a
+        // serialization failure at commit is retried like one in the statement.
         let last = is_newest && self.wire.reader.next_is(b'S');
         let mut step = {
             let mut sink = WireSink::portal(&mut self.wire.writer, &mut self.values, &formats);
@@ -168,7 +169,7 @@ where
         if self.session.mutation(Mutant::ReadyBeforeCommit) {
             self.pipeline.end();
             self.ready_for_query().await;
-            // Whoever would hear of an error has gone on.
+            // The client already has ReadyForQuery and cannot receive the error.
             let _ = self.session.sync().await;
             return Ok(());
         }

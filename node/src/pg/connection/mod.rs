@@ -36,14 +36,14 @@ use super::session::{PgSession, SessionFactory};
 use super::values::ValueFormat;
 use super::wire::{Reader, Wire, WireError};
 
-/// Between two messages the output leaves when it is longer than this.
+/// Output above this size is flushed between messages.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
-/// How long a statement goes on after its client has gone; a commit goes on to its end. As long may what a client has
-/// sent take to be read when it can no longer be answered.
+/// How long a statement keeps running after its client disconnects; commits always finish. Also the
+/// read timeout after a write has failed.
 const GONE_PATIENCE: Duration = Duration::from_millis(50);
 
-/// How long a client whose connection is to end has for what is still to be sent to it.
+/// Timeout for the final writes to a closing connection.
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
 /// Bounds of a server.
@@ -51,7 +51,7 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 pub struct Limits {
     /// Sessions at once; one more is refused with 53300.
     pub sessions: usize,
-    /// How long a client may take to say who it is.
+    /// Timeout for the startup handshake.
     pub startup: Duration,
 }
 
@@ -62,7 +62,7 @@ impl Limits {
     }
 }
 
-/// What all connections of a node share.
+/// State shared by a node's connections.
 pub struct Server<F> {
     factory: F,
     clock: Clock,
@@ -103,7 +103,7 @@ impl<F: SessionFactory> Server<F> {
         self.cancels.end();
     }
 
-    /// Ends statements that compute, with 57P01: a task that computes cannot be stopped from outside.
+    /// Interrupts CPU-bound statements with 57P01, since their tasks cannot be aborted.
     pub fn stop_statements(&self) {
         self.cancels.shut_down();
     }
@@ -123,8 +123,7 @@ impl<F: SessionFactory> Server<F> {
         }
     }
 
-    /// The first part of a connection: everything up to its session. `None` if the client does not want one, or gets
-    /// none.
+    /// Runs the startup handshake. Returns `None` if no session was requested or granted.
     pub async fn greet<T>(
         &self,
         io: T,
@@ -144,7 +143,7 @@ impl<F: SessionFactory> Server<F> {
                     signals: registration.signals.clone(),
                     addresses,
                 }));
-                // It may have come after the others were told.
+                // The connection may have registered after shutdown was signalled.
                 if self.stop.is_raised() {
                     registration.signals.end.raise();
                 }
@@ -182,7 +181,7 @@ where
         &self.session
     }
 
-    /// The same connection over what becomes of its stream.
+    /// Replaces the stream with the result of `change`.
     pub fn map_io<U: AsyncRead + AsyncWrite + Unpin + Send>(
         self,
         change: impl FnOnce(T) -> std::io::Result<U>,
@@ -191,7 +190,7 @@ where
         Ok(Greeted { wire: wire.map_io(change)?, session, registration, permit, clock })
     }
 
-    /// Serves it to its end.
+    /// Serves the connection until it closes.
     pub async fn serve(self) {
         let Greeted { wire, session, registration, permit: _permit, clock } = self;
         let mut values = ValueFormat::new();
@@ -211,19 +210,19 @@ where
         };
         let end = connection.run().await;
         if connection.session.mutation(Mutant::EndTakenForSync) {
-            // Whoever would hear of an error has gone.
+            // No client is left to receive an error.
             let _ = connection.session.sync().await;
         }
         connection.session.close().await;
         let clock = connection.clock.clone();
-        // Whoever does not read does not hold the connection's place.
+        // A client that does not read must not hold the session slot.
         let _ = clock.timeout(LAST_WORDS, part(&mut connection.wire, end)).await;
     }
 }
 
 /// Why a connection ends.
 enum End {
-    /// The client has gone, with or without a farewell.
+    /// The client disconnected, with or without Terminate.
     Gone,
     /// The server ends it, and says why.
     Fatal(SqlError),
@@ -249,7 +248,7 @@ impl From<std::io::Error> for End {
     }
 }
 
-/// The last message, if the client can still hear it.
+/// Sends the FATAL error, if any, on a best-effort basis.
 async fn part<T: AsyncRead + AsyncWrite + Unpin + Send>(wire: &mut Wire<T>, end: End) {
     let End::Fatal(error) = end else { return };
     tracing::debug!(%error, "connection ended");
@@ -264,13 +263,13 @@ struct Connection<T, S> {
     session: S,
     registration: Registration,
     values: ValueFormat,
-    /// Result formats of the portals, as bound. Portals end with their transaction, and so do these.
+    /// Result formats of bound portals. Cleared with the portals at transaction end.
     formats: BTreeMap<String, Vec<Format>>,
     /// An error has happened: everything up to Sync is skipped (I3).
     skipping: bool,
-    /// What may have to be run again.
+    /// Messages retained for a retry.
     pipeline: Pipeline,
-    /// ReadyForQuery was the last that the client was told.
+    /// The last response was ReadyForQuery.
     ready: bool,
     clock: Clock,
 }
@@ -290,7 +289,7 @@ where
         }
     }
 
-    /// One message. False after the last.
+    /// Handles one message. Returns false when the client is done.
     async fn turn(&mut self) -> Result<bool, End> {
         if self.wire.writer.out.len() > OUTPUT_BYTES_MAX {
             self.flush().await;
@@ -303,7 +302,7 @@ where
         match (self.skipping, tag) {
             (_, b'X') => return Ok(false),
             (_, b'p') => return Err(End::Fatal(violation("a password was not asked for"))),
-            // What is left of a COPY that has failed.
+            // Leftover messages of a failed COPY.
             (_, b'd' | b'c' | b'f') => return Ok(true),
             (true, b'S') | (false, _) => {}
             (true, _) => return Ok(true),
@@ -322,13 +321,13 @@ where
         Ok(true)
     }
 
-    /// A statement that does not come to the session fails like any other: so does the block that it is in.
+    /// Fails a statement that never reached the session, aborting its transaction block as usual.
     async fn refuse(&mut self, error: SqlError) -> Result<(), End> {
         self.session.batch_failed();
         self.finish_simple(Err(error)).await
     }
 
-    /// Sends what waits. A client that does not read is waited for, but not long if its connection is to end.
+    /// Flushes the output. The wait is bounded only once the connection is being terminated.
     async fn flush(&mut self) {
         let (end, clock) = (&self.registration.signals.end, &self.clock);
         let is_over = async {
@@ -362,14 +361,15 @@ where
         if !self.wire.writer.is_lost() {
             return self.read_or_stop().await;
         }
-        // Whatever it was that broke the one way, nothing more than what is here is waited for on the other.
+        // Writing has failed, so wait only briefly for remaining input.
         let clock = self.clock.clone();
         clock.timeout(GONE_PATIENCE, self.read_or_stop()).await.unwrap_or(Ok(None))
     }
 
     async fn read_or_stop(&mut self) -> Result<Option<super::codec::Frame>, End> {
         let end = &self.registration.signals.end;
-        // Whoever always has a next message has to end, too. But what was committed for the Sync behind it is told by that.
+        // Terminate busy clients too, but first handle a pending Sync: its reply acknowledges the
+        // commit.
         let is_owed = !self.ready && self.wire.reader.next_is(b'S');
         if is_owed || !end.is_raised() {
             tokio::select! {
@@ -396,27 +396,26 @@ async fn unless_cancelled<R>(
     cancel: &Signal,
     call: impl Future<Output = SqlResult<R>>,
 ) -> Option<SqlResult<R>> {
-    // Requests that came while nothing ran mean nothing.
+    // Ignore cancel requests that arrived while idle.
     cancel.clear();
     until_cancelled(cancel, call).await
 }
 
-/// The same for a call that goes on with a statement: requests since its beginning count.
+/// Like `unless_cancelled`, but continues a statement, so pending cancel requests apply.
 async fn until_cancelled<R>(
     cancel: &Signal,
     call: impl Future<Output = SqlResult<R>>,
 ) -> Option<SqlResult<R>> {
     tokio::select! {
         biased;
-        // Most calls are done at once, and nobody has to listen for them.
+        // Most calls complete immediately, without registering a cancel waiter.
         result = call => Some(result),
         () = cancel.wait() => None,
     }
 }
 
-/// Like [`unless_cancelled`] for a call that may take long: it ends, too, when the client has gone, a moment after that,
-/// unless it commits. A commit has begun because the client asked for it, and whether somebody waits for its answer
-/// changes nothing.
+/// Like [`unless_cancelled`], but also abandons the call shortly after the client disconnects. A
+/// commit in progress always finishes, because the client requested it.
 async fn unless_gone<T, R>(
     cancel: &Signal,
     reader: &mut Reader<T>,
@@ -430,7 +429,7 @@ where
     until_gone(cancel, reader, clock, call).await
 }
 
-/// The same for a call that goes on with a statement.
+/// Like `unless_gone`, but continues a statement, so pending cancel requests apply.
 async fn until_gone<T, R>(
     cancel: &Signal,
     reader: &mut Reader<T>,
@@ -443,7 +442,7 @@ where
     let gone = async {
         reader.hung_up().await;
         clock.sleep(GONE_PATIENCE).await;
-        // Only the call changes this, and after each of its polls comes one of this.
+        // No waker is needed: only `call` changes the flag, and it is polled just before this.
         poll_fn(|_| if cancel.is_committing() { Poll::Pending } else { Poll::Ready(()) }).await;
     };
     tokio::select! {

@@ -1,4 +1,4 @@
-//! Notifications: they leave while the client is silent outside of a transaction, and before it hears ReadyForQuery.
+//! Sends notifications before ReadyForQuery and while the client is idle outside a transaction.
 
 use sql::session::TxnStatus;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -12,7 +12,7 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// The end of an answer.
+    /// Sends pending notifications and ReadyForQuery.
     pub(super) async fn ready_for_query(&mut self) {
         if self.session.told().is_some() {
             self.session.hear_itself().await;
@@ -28,7 +28,7 @@ where
         self.flush().await;
     }
 
-    /// Tells the client what there is for it.
+    /// Writes pending notifications.
     async fn tell(&mut self) {
         while let Some(notification) = self.session.next_notification() {
             backend::notification_response(&mut self.wire.writer.out, &notification);
@@ -38,7 +38,7 @@ where
         }
     }
 
-    /// The next frame. Until it comes the client is told of what comes for it.
+    /// Reads the next frame, delivering notifications while waiting.
     pub(super) async fn read_or_tell(&mut self) -> Result<Option<Frame>, End> {
         while self.ready
             && self.session.status() == TxnStatus::Idle

@@ -1,9 +1,10 @@
-//! Pipelines that are run again as a whole: all that a client has sent since the last ReadyForQuery, as long as it has heard nothing of it.
+//! Pipeline retries: replays all messages since the last ReadyForQuery, provided no response has
+//! been sent.
 //!
-//! - L1. Messages are kept from a moment on where no transaction was open, up to [`PIPELINE_BYTES_MAX`]. Whether what they did can be undone,
-//!   the session knows.
-//! - L2. What was prepared goes before it is prepared again. Of a statement that the client has closed, or replaced by
-//!   another unnamed one, nobody knows any more what it was.
+//! - L1. Messages are retained from a point with no open transaction, up to [`PIPELINE_BYTES_MAX`].
+//!   The session decides whether their effects can be undone.
+//! - L2. Statements prepared by the pipeline are closed before a replay. An earlier statement that
+//!   the client closed, or replaced with another unnamed one, cannot be restored.
 
 use std::collections::BTreeMap;
 
@@ -20,19 +21,19 @@ const PIPELINE_BYTES_MAX: usize = 1 << 20;
 /// Attempts of a pipeline.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// What a client has sent since the last ReadyForQuery.
+/// The messages received since the last ReadyForQuery.
 #[derive(Default)]
 pub(super) struct Pipeline {
     messages: Vec<Message>,
     bytes: usize,
-    /// All of it is here, and began where no transaction was open.
+    /// All messages are retained, and no transaction was open before the first.
     is_whole: bool,
-    /// Result formats of the portals that there were before.
+    /// Portal result formats at the start of the pipeline.
     formats: BTreeMap<String, Vec<Format>>,
 }
 
 impl Pipeline {
-    /// The client was told ReadyForQuery.
+    /// Discards the retained messages.
     pub(super) fn end(&mut self) {
         self.messages.clear();
         (self.bytes, self.is_whole) = (0, false);
@@ -79,12 +80,12 @@ where
     T: AsyncRead + AsyncWrite + Unpin + Send,
     S: PgSession,
 {
-    /// A message of the extended protocol is about to be done.
+    /// Starts recording a pipeline, unless one has already started.
     pub(super) fn begin_pipeline(&mut self) {
         if self.pipeline.messages.is_empty() && !self.pipeline.is_whole && self.pipeline.bytes == 0
         {
             self.pipeline.is_whole = self.session.begin_stretch();
-            // Nothing is kept of one that cannot be run again.
+            // A nonzero size marks the pipeline as started, even if it cannot be retried.
             self.pipeline.bytes = 1;
             if self.pipeline.is_whole {
                 self.pipeline.formats.clone_from(&self.formats);
@@ -93,7 +94,8 @@ where
         }
     }
 
-    /// A message was done, or has failed. Runs everything again if that may help; gives what came of the last message.
+    /// Records an executed message and replays the pipeline on a retryable error. Returns the final
+    /// result.
     pub(super) async fn note_done(
         &mut self,
         message: Message,
@@ -109,7 +111,7 @@ where
         Ok(result)
     }
 
-    /// The end of the pipeline has come, and this of it.
+    /// Replays the pipeline and its Sync while `result` is a retryable error.
     pub(super) async fn sync_again(
         &mut self,
         mut result: SqlResult<()>,

@@ -79,7 +79,7 @@ impl<F: SessionFactory> Server<F> {
                     return Ok(Some((minor, parameters)));
                 }
             }
-            // One byte, and no message around it: no encryption here.
+            // Decline encryption with a single unframed byte.
             wire.writer.out.extend_from_slice(b"N");
             wire.writer.flush().await;
         }
@@ -112,8 +112,7 @@ fn is_off(value: &str) -> bool {
     ["false", "off", "no", "0"].contains(&value.to_ascii_lowercase().as_str())
 }
 
-/// Settings of a command line, as `options` has them: `-c name=value` or `--name=value`; a backslash takes the next
-/// character as it is.
+/// Parses `options`: `-c name=value` or `--name=value`. A backslash escapes the next character.
 fn read_options(options: &str) -> Result<Vec<(String, String)>, SqlError> {
     let mut words = split_words(options).into_iter();
     let mut settings = Vec::new();

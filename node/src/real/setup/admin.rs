@@ -1,4 +1,4 @@
-//! What an operator asks and says about the nodes of a cluster, through any of them.
+//! Node administration requests, which any member can serve.
 
 use std::net::SocketAddr;
 
@@ -12,7 +12,7 @@ use tonic::Status;
 use super::client::nodes;
 use crate::real::RealTime;
 
-/// Why nothing came of it: a sentence that says what to do.
+/// A failed request, with a message for the operator.
 #[derive(Debug, thiserror::Error)]
 #[error("the node at {address}: {message}")]
 pub struct AdminError {
@@ -23,24 +23,24 @@ pub struct AdminError {
 /// A change that an operator wants of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Its replicas go elsewhere.
+    /// Start decommissioning: move the node's replicas away.
     Leave,
-    /// They do not, after all.
+    /// Cancel decommissioning.
     Stay,
-    /// It is gone for good; it must have no replicas any more.
+    /// Remove the node permanently. It must have no replicas.
     Remove,
-    /// It gives its leases to others, and takes none until it is started again.
+    /// Transfer the node's leases and accept none until restart.
     Drain,
 }
 
-/// All nodes that the cluster has, and had, as the node at this address hears it.
+/// Lists current and former nodes, through the node at `address`.
 pub async fn node_infos(address: SocketAddr) -> Result<Vec<NodeInfo>, AdminError> {
     let request = NodesRequest { with_reports: true, ..NodesRequest::default() };
     let answer = nodes(address, request).await.map_err(|why| said(address, &why))?;
     Ok(answer.infos(RealTime::new().wall_ms()))
 }
 
-/// Changes a node, through the node at this address. Repeatable.
+/// Changes a node's status, through the node at `address`. Idempotent.
 pub async fn change_node(address: SocketAddr, node: u64, to: Change) -> Result<(), AdminError> {
     let stand = |standing: Standing| {
         NodeWish::Stand(NodeStanding { node_id: node, standing: standing as i32 })
@@ -55,12 +55,12 @@ pub async fn change_node(address: SocketAddr, node: u64, to: Change) -> Result<(
     nodes(address, request).await.map(drop).map_err(|why| said(address, &why))
 }
 
-/// What prevents stopping `node` without making a range unavailable.
+/// Checks whether stopping `node` would make a range unavailable.
 pub async fn check_stop(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
     check(address, NodeWish::CheckStop(node)).await
 }
 
-/// What prevents moving the replicas off `node`.
+/// Checks whether the replicas of `node` can be moved elsewhere.
 pub async fn check_removal(address: SocketAddr, node: u64) -> Result<Obstacles, AdminError> {
     check(address, NodeWish::CheckRemoval(node)).await
 }

@@ -1,4 +1,4 @@
-//! Asking nodes: what an operator's `init` does, and what waiting nodes ask each other.
+//! Client of the setup service, used by `init` and by waiting nodes.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -14,11 +14,11 @@ use super::Membership;
 use super::proto::setup_client::SetupClient;
 use super::proto::{InitRequest, ProbeReply, ProbeRequest};
 
-/// How long one question may take.
+/// Timeout for connecting and for probes.
 const QUESTION_TIMEOUT: Duration = Duration::from_secs(3);
-/// The founder asks every other node before it answers.
+/// Long enough for the founder to probe every other node.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often `init` looks whether the members serve.
+/// Polling interval while `init` waits for members to serve.
 const SERVING_POLL: Duration = Duration::from_millis(50);
 /// How long the members may take to serve.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,10 +35,10 @@ pub enum InitError {
     /// The node cannot be reached, or does not understand.
     #[error("cannot reach a node at {0}: {1}")]
     Unreachable(SocketAddr, String),
-    /// It exists.
+    /// The cluster already exists.
     #[error("{0}")]
     Exists(String),
-    /// Not now.
+    /// The node rejected the request.
     #[error("{0}")]
     Refused(String),
     /// It was created, but a member does not serve yet.
@@ -67,7 +67,7 @@ pub async fn init(address: SocketAddr) -> Result<Membership, InitError> {
     Ok(membership)
 }
 
-/// Asks a member about the cluster's nodes, or says something of them. The error is a sentence for people.
+/// Sends a node query or update to a member. Errors are worded for the operator.
 pub(super) async fn nodes(
     address: SocketAddr,
     request: NodesRequest,
@@ -84,7 +84,7 @@ pub(super) async fn ask_init(address: SocketAddr, forwarded: bool) -> Result<Mem
     membership.ok_or_else(|| Status::internal("an answer without a membership"))
 }
 
-/// Asks a node what it knows.
+/// Fetches a node's setup state.
 pub(super) async fn probe(address: SocketAddr) -> Result<ProbeReply, Status> {
     let mut client = connect(address, QUESTION_TIMEOUT).await?;
     explained(address, client.probe(ProbeRequest {}).await).await

@@ -1,4 +1,4 @@
-//! The file in a store's directory that says whose it is: `version (1) | CRC-32 of the rest (4) | StoreRecord`.
+//! The store's identity file: `version (1) | CRC-32 of the rest (4) | StoreRecord`.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -15,7 +15,7 @@ use super::{Membership, SetupError};
 const NAME: &str = "meridian.store";
 const VERSION: u8 = 1;
 
-/// How far a store has come.
+/// A store's bootstrap state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreState {
     /// It waits for its cluster to be created.
@@ -26,7 +26,7 @@ pub enum StoreState {
     Founded(NodeId, Membership),
 }
 
-/// The file, and what it says.
+/// The identity file and its decoded contents.
 #[derive(Debug)]
 pub struct StoreFile {
     directory: PathBuf,
@@ -55,22 +55,22 @@ impl StoreFile {
         Ok(StoreFile { directory: directory.to_owned(), store_id, state })
     }
 
-    /// Drawn when the store was created.
+    /// Returns the random ID assigned at store creation.
     pub fn store_id(&self) -> u64 {
         self.store_id
     }
 
-    /// What the file says.
+    /// Returns the recorded state.
     pub fn state(&self) -> &StoreState {
         &self.state
     }
 
-    /// The store belongs to a cluster from now on.
+    /// Records that the store has joined a cluster.
     pub fn join(&mut self, node_id: NodeId, membership: Membership) -> io::Result<()> {
         self.write(StoreState::Member(node_id, membership))
     }
 
-    /// Other things are known of the members than before.
+    /// Persists an updated membership, if the store is bootstrapped.
     pub fn remember(&mut self, membership: Membership) -> io::Result<()> {
         match &self.state {
             StoreState::Founded(node_id, _) => {
@@ -80,7 +80,7 @@ impl StoreFile {
         }
     }
 
-    /// The initial state is written and synced.
+    /// Records that the initial state is durable.
     pub fn founded(&mut self) -> io::Result<()> {
         match self.state.clone() {
             StoreState::Member(node_id, membership) => {

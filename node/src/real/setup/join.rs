@@ -1,4 +1,4 @@
-//! A store that comes when the cluster exists.
+//! Joins an existing cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -14,18 +14,19 @@ use super::proto::ProbeReply;
 use super::{BUILD, MAX_OFFSET, Member, Membership, SetupError};
 use crate::real::{PROTOCOL, RealTime};
 
-/// How often a store asks again that was not let in yet.
+/// Interval between join attempts.
 const ASK_PAUSE: Duration = Duration::from_millis(200);
 /// How often the warning about an unreachable address is repeated.
 const WARN_PAUSE: Duration = Duration::from_secs(30);
-/// How long a node that starts again listens to what others say.
+/// Timeout for probing peers at restart.
 const LOOK_AROUND: Duration = Duration::from_millis(300);
 
-/// Asks the peers again and again until one knows the cluster, and lets this store in; unless it has founded the cluster. Its number
-/// then, and who else there is.
+/// Polls peers until one admits this store or lists it as a founder. Returns the node ID and
+/// membership.
 ///
 /// # Errors
-/// [`SetupError::Refused`] when it will never be let in as it is.
+///
+/// Returns [`SetupError::Refused`] if retrying cannot help.
 pub(super) async fn enter(
     own: SocketAddr,
     store_id: u64,
@@ -84,7 +85,7 @@ pub(super) async fn enter(
                 Err(why) if why.code() == Code::FailedPrecondition => {
                     return Err(SetupError::Refused(why.message().to_owned()));
                 }
-                // It has no majority now, or is not ready.
+                // The peer has no quorum or is not ready.
                 Err(why) => tracing::info!(%peer, why = why.message(), "not let in yet"),
             }
         }
@@ -92,7 +93,7 @@ pub(super) async fn enter(
     }
 }
 
-/// A node of another protocol, or with a wrong clock, would be a member that nobody talks to.
+/// Checks protocol version and clock offset, since peers would reject a mismatched member.
 fn check(
     peer: SocketAddr,
     reply: &ProbeReply,
@@ -125,7 +126,7 @@ fn check(
     Ok(())
 }
 
-/// A member starts again: whoever is at the addresses that it was told says who they are, and that they are of the same cluster.
+/// Probes the `join` addresses at restart to learn their node IDs and verify the cluster ID.
 pub(in crate::real) async fn look_around(
     own: SocketAddr,
     join: BTreeSet<SocketAddr>,
@@ -156,7 +157,7 @@ pub(in crate::real) async fn look_around(
     Ok(())
 }
 
-/// The members as the node at an address knows them, if it is one of this cluster, and there.
+/// Fetches the membership from `address`, if a member of this cluster answers.
 pub(in crate::real) async fn members_by(
     address: SocketAddr,
     cluster_id: u64,
@@ -166,7 +167,7 @@ pub(in crate::real) async fn members_by(
     (theirs.cluster_id == cluster_id).then_some(theirs)
 }
 
-/// The node at an address, if it is one of this cluster, and there.
+/// Returns the node ID at `address`, if a member of this cluster answers.
 pub(in crate::real) async fn who_is(address: SocketAddr, cluster_id: u64) -> Option<NodeId> {
     let reply = probe(address).await.ok()?;
     let theirs = reply.membership.and_then(Membership::from_proto)?;

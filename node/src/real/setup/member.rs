@@ -1,4 +1,4 @@
-//! What a member tells those that are none, beside everything else that it serves.
+//! A member's setup service, for operators and joining nodes.
 
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -20,10 +20,10 @@ use super::proto::setup_server::{SERVICE_NAME, Setup, SetupServer};
 use super::proto::{InitReply, InitRequest, PeerStamp, ProbeReply, ProbeRequest};
 use crate::inbound::InboundSlot;
 
-/// What a member knows of the others; it changes.
+/// The node's current view of the membership.
 pub(in crate::real) type Known = Arc<RwLock<Option<Membership>>>;
 
-/// Asks the own node.
+/// Sends a request to the local node.
 pub(in crate::real) type Ask = Arc<
     dyn Fn(RpcRequest) -> futures::future::BoxFuture<'static, Result<RpcResponse, RpcError>>
         + Send
@@ -85,8 +85,8 @@ impl Setup for MemberSetup {
     }
 }
 
-/// What a member answers over HTTP/2: the setup's questions. Nodes of protocols before 8 ask for links there, and are told why they
-/// get none.
+/// Serves the setup service over HTTP/2. Nodes with a protocol version below 8 open their links
+/// here and get a version error.
 #[derive(Clone)]
 pub(in crate::real) struct OneProtocol {
     setup: SetupServer<MemberSetup>,
@@ -105,7 +105,6 @@ impl Service<http::Request<Body>> for OneProtocol {
     type Future = BoxFuture<http::Response<Body>, Infallible>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        // It never makes anybody wait.
         Poll::Ready(Ok(()))
     }
 

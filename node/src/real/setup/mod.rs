@@ -1,28 +1,29 @@
-//! How a cluster of processes comes to be: from empty directories to members that know each other.
+//! Cluster bootstrap and node admission.
 //!
 //! ```text
 //!  empty ──start──▶ waiting ──init, or a peer knows──▶ member ──initial state written──▶ founded
 //!          (store id drawn)   (membership recorded)            (an empty store is refused)
 //! ```
 //!
-//! Every state is in one small file of the store's directory ([`StoreFile`]), replaced durably before anything is done
-//! that depends on it. A restart goes on from there, so no step has to be repeated by an operator.
+//! Each state is recorded durably in the [`StoreFile`] before any action depends on it, so a
+//! restart resumes without operator action.
 //!
-//! `init` may be asked of any waiting node; the one with the lowest join address decides. It probes all others: each
-//! must be there, waiting, and have been told the same addresses. Then it numbers the members in the order of their
-//! addresses and writes the membership down: that is the moment at which the cluster exists. Waiting nodes ask their
-//! peers again and again, and adopt the membership of whoever has one. So a crash in the middle of `init`, of either
-//! side, needs no repair.
+//! Any waiting node accepts `init` and forwards it to the node with the lowest join address. That
+//! node checks that all others are reachable, waiting and configured with the same addresses. It
+//! numbers the members in address order and persists the membership, which creates the cluster.
+//! Waiting nodes poll their peers and adopt that membership, so a crash on either side of `init`
+//! needs no repair.
 //!
-//! - I1. There is one founder: two `init` at once go to the same node, which serves them one after the other.
-//! - I2. The membership names the members' store ids. A node whose store was lost has another one, and becomes another node: as
-//!   the old one it would vote as if it had never voted.
-//! - I3. Who founded the cluster never changes: from that every founder makes the same initial ranges, however late it starts. Who
-//!   has come later begins with nothing, and gets its replicas from the others.
+//! - I1. One node creates the cluster. Concurrent `init` requests reach that node, which serializes
+//!   them.
+//! - I2. The membership records store IDs. A node that lost its store joins under a new node ID;
+//!   under the old one it could vote twice.
+//! - I3. The set of founders never changes, so every founder derives the same initial ranges,
+//!   however late it starts. Later nodes start empty and receive replicas from peers.
 //!
-//! A store that comes when the cluster exists asks any member to let it in (`join`): the lease holder of the meta range
-//! gives it a number (`kv::range::nodes`). If it crashes before it has written that down, it asks again, and has the same. Where
-//! nodes listen is told by themselves and remembered in the file ([`Membership::hear`]), so that a restart finds them.
+//! A new store joins an existing cluster through any member (`join`), and the meta range's
+//! leaseholder assigns its node ID (`kv::range::nodes`). A retry after a crash returns the same ID.
+//! Advertised addresses ([`Membership::hear`]) are saved in the file for the next restart.
 
 mod admin;
 mod client;
@@ -51,7 +52,7 @@ pub(super) use join::{look_around, members_by, who_is};
 pub(super) use member::{Known, MemberSetup, OneProtocol};
 pub(super) use verify::verify_store;
 
-/// The version of this build, for people.
+/// The build version, for display.
 pub(super) const BUILD: &str = env!("CARGO_PKG_VERSION");
 /// The largest difference between two clocks of a cluster.
 pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
@@ -65,16 +66,16 @@ mod proto {
 /// A member of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Where it is looked for.
+    /// The address to dial.
     pub address: SocketAddr,
     /// Which store it has.
     pub store_id: u64,
-    /// Where it said last that it listens. Something may lie between, which is looked for instead until it says something else.
+    /// The last advertised address. `address` may differ (a proxy) until this changes.
     pub said: SocketAddr,
 }
 
 impl Member {
-    /// A member that is where it says.
+    /// Creates a member that is dialled at its advertised address.
     pub fn at(address: SocketAddr, store_id: u64) -> Member {
         Member { address, store_id, said: address }
     }
@@ -87,14 +88,14 @@ pub struct Membership {
     pub cluster_id: u64,
     /// The founding members by number.
     pub members: BTreeMap<NodeId, Member>,
-    /// Those that came later.
+    /// Members that joined later.
     pub joined: BTreeMap<NodeId, Member>,
 }
 
 /// Why a node cannot become a member.
 #[derive(Debug, thiserror::Error)]
 pub enum SetupError {
-    /// The directory or the socket cannot be had.
+    /// The directory or socket is unavailable.
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The store's file is damaged, or from a newer version.
@@ -115,7 +116,7 @@ impl Membership {
         Membership { cluster_id, members, joined: BTreeMap::new() }
     }
 
-    /// Where the members are looked for.
+    /// Returns each member's dial address.
     pub fn addresses(&self) -> BTreeMap<NodeId, SocketAddr> {
         let all = self.members.iter().chain(&self.joined);
         all.map(|(id, member)| (*id, member.address)).collect()
@@ -132,7 +133,7 @@ impl Membership {
         members.find(|(_, member)| member.store_id == store_id).map(|(id, _)| *id)
     }
 
-    /// A node says where it listens, or somebody who knows it does. True: it is to be looked for there from now on.
+    /// Records a node's advertised address. Returns true if it is new and should now be dialled.
     pub fn hear(&mut self, node: NodeId, said: SocketAddr) -> bool {
         let known = self.members.get_mut(&node).or_else(|| self.joined.get_mut(&node));
         match known {
@@ -148,7 +149,7 @@ impl Membership {
         }
     }
 
-    /// What others are told: where nodes say that they are, not what lies between here and there.
+    /// Returns the membership to share with peers: advertised addresses, without local proxies.
     fn as_told(&self) -> Membership {
         let told = |members: &BTreeMap<NodeId, Member>| {
             members.iter().map(|(id, m)| (*id, Member::at(m.said, m.store_id))).collect()
@@ -157,7 +158,7 @@ impl Membership {
         Membership { cluster_id: self.cluster_id, members, joined }
     }
 
-    /// A node is gone for good. Its number stays with the founders: I3.
+    /// Forgets a removed node, unless it is a founder (I3).
     pub fn forget(&mut self, node: NodeId) -> bool {
         self.joined.remove(&node).is_some()
     }
@@ -179,7 +180,7 @@ impl Membership {
         proto::Membership { cluster_id: self.cluster_id, members, joined }
     }
 
-    /// `None` if it makes no sense.
+    /// Decodes a membership. Returns `None` if it is invalid.
     fn from_proto(message: proto::Membership) -> Option<Membership> {
         let list = |list: Vec<proto::Member>| {
             let mut members = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Three nodes that become a cluster, or do not.
+//! Cluster bootstrap tests.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -46,7 +46,7 @@ async fn waiting_nodes_become_members_and_remember_it() {
     for (address, listener) in bound {
         nodes.push((address, start(directory.path(), address, listener, &join)));
     }
-    // Asked of the last: the first decides.
+    // The last node forwards the request to the first.
     let asked = *join.last().unwrap();
     let membership = loop {
         match client::ask_init(asked, false).await {
@@ -57,8 +57,8 @@ async fn waiting_nodes_become_members_and_remember_it() {
     };
     let expected: Vec<SocketAddr> = join.iter().copied().collect();
     assert_eq!(membership.addresses().into_values().collect::<Vec<_>>(), expected);
-    // The founder has recorded it, and answers until it has gone; with it the others would never hear of it. Here no
-    // node follows, so one that knows stands in for it.
+    // No member service starts in this test, so the others may never learn the membership. Check
+    // only the founder.
     let founder = expected[0];
     for (address, node) in nodes {
         if address == founder {
@@ -115,7 +115,7 @@ fn a_node_is_looked_for_where_it_said_last_unless_something_lies_between() {
     let mut known = Membership::number(7, BTreeMap::from([(at(1), 11), (at(2), 12)]));
     let door = at(102);
     known.members.get_mut(&NodeId(2)).unwrap().address = door;
-    // What it says again is no news.
+    // Repeating the advertised address changes nothing.
     assert!(!known.hear(NodeId(2), at(2)));
     assert!(known.hear(NodeId(3), at(3)));
     let mut known = Membership::from_proto(known.to_proto()).unwrap();
@@ -131,7 +131,7 @@ fn a_node_is_looked_for_where_it_said_last_unless_something_lies_between() {
     );
     assert_eq!(known.as_told().addresses()[&NodeId(2)], at(2));
     assert!(known.hear(NodeId(2), at(22)) && known.addresses()[&NodeId(2)] == at(22));
-    // Whoever founded the cluster is known for ever: late founders begin by it.
+    // Founders are never forgotten: a late founder bootstraps from the list.
     assert!(known.forget(NodeId(3)) && !known.forget(NodeId(1)));
     assert_eq!(known.founder(12), Some(NodeId(2)));
 }

@@ -22,10 +22,10 @@ use super::proto::{InitReply, InitRequest, ProbeReply, ProbeRequest};
 use super::{Membership, SetupError};
 use crate::real::{RealScope, guard};
 
-/// How long those who talk to us may take to end, once the cluster exists.
+/// Grace period for in-flight setup requests once the cluster exists.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// What a node knows before it is a member.
+/// A node's addresses before it becomes a member.
 pub struct Waiting {
     /// Where other nodes reach it.
     pub address: SocketAddr,
@@ -54,7 +54,7 @@ pub async fn wait_for_membership(
         SetupServer::new(service),
         incoming,
         async {
-            // A sender that is gone means the same.
+            // A dropped sender also means shutdown.
             let _ = closed.await;
         },
     );
@@ -68,7 +68,7 @@ pub async fn wait_for_membership(
         Some((membership, recorded)) = founded.recv() => {
             let founder = membership.founder(store_id).expect("it founds with its own store");
             let joined = record(file, founder, membership);
-            // The asker hears of the cluster only when it exists.
+            // Reply only after the membership is durable.
             let _ = recorded.send(joined.is_ok());
             joined
         }
@@ -97,14 +97,14 @@ struct Service {
     join: Arc<BTreeSet<SocketAddr>>,
     store_id: u64,
     rng: Arc<dyn Rng>,
-    /// To whoever writes the membership down.
+    /// Sends the membership to the task that persists it.
     found: mpsc::Sender<(Membership, oneshot::Sender<bool>)>,
-    /// The cluster, once this node has founded it; held while it does (I1).
+    /// The membership, once created here. The lock serializes `init` requests (I1).
     founding: Arc<Mutex<Option<Membership>>>,
 }
 
 impl Service {
-    /// Sees that all nodes are ready, and founds the cluster.
+    /// Checks that all nodes are ready and creates the cluster.
     async fn found(&self) -> Result<Membership, Status> {
         let mut founding = self.founding.lock().await;
         if founding.is_some() {
@@ -146,7 +146,7 @@ impl Service {
 #[tonic::async_trait]
 impl Setup for Service {
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitReply>, Status> {
-        // The lowest of all; the own address is one of them.
+        // `join` is sorted and includes this node's address.
         let founder = self.join.first().copied().unwrap_or(self.address);
         let membership = if founder == self.address {
             self.found().await?

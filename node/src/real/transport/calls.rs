@@ -1,10 +1,10 @@
-//! The call link: requests to one peer, many at once on one connection, matched to their answers by id.
+//! The call link: multiplexes requests to one peer and matches responses by ID.
 //!
-//! The table of pending calls is the truth: a call that is not in it is of no interest to anyone. Each call
-//! removes itself when its future ends, so that the table is bounded by the callers.
+//! Responses without an entry in the pending table are ignored. A call removes its entry when its
+//! future completes or is dropped, so the number of callers bounds the table.
 //!
-//! A peer that falls silent ends the link ([`crate::liveness`]), and with it every call; while none is open, calls fail
-//! at once, so that a dead dial keeps nobody waiting.
+//! A silent peer closes the link ([`crate::liveness`]) and fails all calls. Without an open link,
+//! calls fail immediately instead of waiting for a dial.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,9 +20,9 @@ use super::outlet::Outlet;
 use super::wire::proto::{Call, Frame, Outcome, Reply};
 use super::{Shared, frame};
 
-/// Calls to one peer that may wait for their answers.
+/// Maximum in-flight calls per link.
 pub(super) const CALLS_MAX: usize = 4_096;
-/// Bytes of requests that may wait for the peer to take them, or a single one.
+/// Limit on queued request bytes. A single request may exceed it.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 
 /// The callers' end of the link.
@@ -38,7 +38,7 @@ struct Table {
 }
 
 struct Pending {
-    /// The number of its frame: by that it is known whether it was sent.
+    /// The frame number, used to decide whether the request may have been sent.
     frame: u64,
     answer: oneshot::Sender<Result<RpcResponse, RpcError>>,
 }
@@ -50,7 +50,7 @@ impl CallLink {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sends a request, from now on.
+    /// Sends a request immediately, before the returned future is polled.
     pub(super) fn call(
         &self,
         shared: &Shared,
@@ -62,7 +62,7 @@ impl CallLink {
             let (pending, answer) = begun?;
             let answer = answer.await;
             drop(pending);
-            // Without an answer the link's task is gone: so is the node.
+            // The sender is dropped only if the link task, and thus the node, has stopped.
             answer.unwrap_or(Err(RpcError::Unknown))
         }
     }
@@ -91,7 +91,7 @@ impl CallLink {
         if table.pending.len() >= CALLS_MAX {
             return Err(RpcError::NotSent);
         }
-        // Under the lock: a link that ends refuses frames first, and looks into the table then.
+        // Queue under the lock: a closing link first rejects frames and then drains the table.
         let frame = outlet.queue(frame).map_err(|_| RpcError::NotSent)?;
         table.pending.insert(id, Pending { frame, answer: sender });
         drop(table);
@@ -100,7 +100,7 @@ impl CallLink {
     }
 }
 
-/// A call's place in the table, given back when the call ends.
+/// Removes a call from the pending table on drop.
 struct PendingCall {
     link: CallLink,
     id: u64,
@@ -121,7 +121,7 @@ impl User for CallLink {
         self.table().outlet = Some(outlet);
     }
 
-    /// Gives answers to their callers. What a node with a broken clock says is not believed.
+    /// Delivers responses. Those that fail the clock check become `Unknown`.
     fn heard(&self, frame: Frame, admitted: bool) {
         for Reply { id, outcome, response } in frame.replies {
             let Some(pending) = self.table().pending.remove(&id) else { continue };

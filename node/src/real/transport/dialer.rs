@@ -1,4 +1,4 @@
-//! How a link finds its peer again and again.
+//! Dials a peer and reconnects with backoff.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,15 +21,15 @@ use crate::liveness::RETRY_MAX;
 /// The first pause between two attempts; it doubles up to [`RETRY_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 
-/// What a link is for, at the side that dials.
+/// Callbacks for the dialling side of a link.
 pub(super) trait User: Send + Sync {
     /// Bytes that may wait to be sent.
     fn bytes_max(&self) -> usize;
 
-    /// There is a connection: what is said goes there.
+    /// Provides the outlet of a new connection.
     fn opened(&self, outlet: Arc<Outlet>);
 
-    /// The peer has said something, and may be believed or not.
+    /// Handles a received frame. `admitted` is the result of the clock check.
     fn heard(&self, frame: Frame, admitted: bool);
 
     /// The connection is over. Frames from this number on were certainly not sent.
@@ -70,13 +70,13 @@ impl Dialer {
         }
     }
 
-    /// One link, from its opening to its end. `Ok` when the peer is said to be elsewhere, or to be gone.
+    /// Runs one connection. Returns `Ok` if the peer's address changed or the peer was removed.
     async fn link<U: User>(&mut self, user: &U) -> Result<(), LinkError> {
         let mut link = self.open(self.purpose, user.bytes_max()).await?;
         self.failures = 0;
         user.opened(link.outlet().clone());
         self.shared.links_opened.fetch_add(1, Ordering::Relaxed);
-        // However this ends, nobody waits in vain.
+        // Notify the user on every exit path.
         let _close = Close { user, outlet: link.outlet().clone() };
         tokio::select! {
             biased;
@@ -85,12 +85,12 @@ impl Dialer {
         }
     }
 
-    /// Connects to where the peer is said to be, and hears whether it agrees.
+    /// Connects to the peer and performs the handshake.
     async fn open(&mut self, purpose: Purpose, bytes_max: usize) -> Result<Link, LinkError> {
         let (shared, peer) = (&self.shared, self.peer);
         let address = *self.address.borrow_and_update();
         let mut io = shared.handshake(TcpStream::connect(address)).await?;
-        // Only slower without it.
+        // A failure only costs latency.
         let _ = io.set_nodelay(true);
         let (header, hello) = (shared.header(peer), shared.hello(peer));
         let opening = encode(&Opening { header, hello, purpose: purpose.into() });
@@ -105,8 +105,8 @@ impl Dialer {
         Ok(Link::new(shared.clone(), peer, inlet, bytes_max))
     }
 
-    /// Notes why the link failed. The pause before the next attempt: half of it is random, so that peers do
-    /// not come back all at once.
+    /// Logs the failure and returns the retry delay. Half is jitter, so peers do not reconnect
+    /// together.
     fn backoff(&mut self, link: Purpose, why: &LinkError) -> Duration {
         let peer = self.peer;
         match why {

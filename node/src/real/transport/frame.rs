@@ -1,9 +1,10 @@
-//! Frames on a connection: the length of a message, its checksum, the checksum of these two, the message.
+//! Frame format: message length, message checksum, checksum of those two fields, message.
 //!
-//! - I1. What is decoded has passed its checksum: what TCP's own lets through ends the link, and reaches no log.
-//! - I2. A length that is wrong ends the link at once. It would take whatever comes for the rest of its frame, and the peer would
-//!   seem to be there all the while.
-//! - I3. Nobody makes the reader keep more than a frame of the largest size, nor a stranger more than a few kibibytes.
+//! - I1. Messages are verified before decoding. Corruption that TCP misses closes the link and
+//!   never reaches a Raft log.
+//! - I2. A corrupt length closes the link immediately. Otherwise the reader would consume later
+//!   traffic as part of the frame while the peer still appeared live.
+//! - I3. The reader buffers at most one maximum-size frame, or a few KiB before the handshake.
 
 use std::io;
 use std::sync::Arc;
@@ -17,13 +18,14 @@ use tokio::net::TcpStream;
 
 /// Bytes before a message.
 const PREFIX: usize = 12;
-/// Bytes of a message at most: one payload of the largest size, with room for everything around it.
+/// Maximum message size: the largest payload plus its envelope.
 pub(super) const FRAME_BYTES_MAX: usize = MAX_MESSAGE_BYTES + 1024;
-/// Bytes of the first message at most.
+/// Maximum size of the handshake message.
 pub(super) const HELLO_BYTES_MAX: usize = 4 << 10;
-/// Bytes that are read at once. Messages are parts of what was read: what somebody keeps of one keeps so much, or its frame.
+/// Read buffer size. Messages are slices, so retaining one pins this much memory or its whole
+/// frame.
 const READ_BYTES: usize = 64 << 10;
-/// Where there is room for less, there is more made.
+/// The buffer grows when less than this is free.
 const READ_BYTES_MIN: usize = 4 << 10;
 
 /// A message in its frame.
@@ -43,7 +45,7 @@ pub(super) fn encode(message: &impl Message) -> Bytes {
 /// The reading end of a connection.
 pub(super) struct Inlet<R> {
     io: R,
-    /// What was read and not taken.
+    /// Bytes read but not yet consumed.
     buffer: BytesMut,
     /// Bytes ever read.
     bytes_read: Arc<AtomicU64>,
@@ -54,25 +56,25 @@ impl<R> Inlet<R> {
         Inlet { io, buffer: BytesMut::new(), bytes_read: Arc::default() }
     }
 
-    /// The same connection as something else, and what else becomes of it.
+    /// Splits the stream, keeping the buffer with the reading part.
     pub(super) fn divide<S, T>(self, divide: impl FnOnce(R) -> (S, T)) -> (Inlet<S>, T) {
         let (io, rest) = divide(self.io);
         (Inlet { io, buffer: self.buffer, bytes_read: self.bytes_read }, rest)
     }
 
-    /// Counts the bytes that come: a peer that is in the middle of a large frame is there.
+    /// Returns the received-bytes counter, which shows liveness even during a large frame.
     pub(super) fn bytes_read(&self) -> Arc<AtomicU64> {
         self.bytes_read.clone()
     }
 
-    /// For what is to be written before there is a [`super::outlet`].
+    /// Returns the stream, for writes before an [`super::outlet`] exists.
     pub(super) fn io(&mut self) -> &mut R {
         &mut self.io
     }
 }
 
 impl Inlet<TcpStream> {
-    /// The same connection, looked after by the runtime of the caller from here on.
+    /// Re-registers the socket with the caller's runtime.
     pub(super) fn move_here(self) -> io::Result<Self> {
         let io = TcpStream::from_std(self.io.into_std()?)?;
         Ok(Inlet { io, buffer: self.buffer, bytes_read: self.bytes_read })
@@ -80,7 +82,7 @@ impl Inlet<TcpStream> {
 }
 
 impl<R: AsyncRead + Unpin> Inlet<R> {
-    /// The next message, of so many bytes at most. Dropped half-way, it loses nothing.
+    /// Reads the next message, of at most `bytes_max` bytes. Cancel-safe.
     pub(super) async fn next<M: Message + Default>(
         &mut self,
         bytes_max: usize,
@@ -107,11 +109,11 @@ impl<R: AsyncRead + Unpin> Inlet<R> {
 
 enum Taken {
     Message(Bytes),
-    /// There is none yet: so many bytes at least have to come.
+    /// At least this many more bytes are needed.
     Missing(usize),
 }
 
-/// The first message of what was read.
+/// Verifies and removes the first message in the buffer.
 fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Taken, LinkError> {
     if buffer.len() < PREFIX {
         return Ok(Taken::Missing(PREFIX - buffer.len()));
@@ -149,10 +151,10 @@ impl From<io::Error> for LinkError {
 /// Why a link has ended, or does not begin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum LinkError {
-    /// The two must not talk as they are.
+    /// The nodes are incompatible.
     #[error("{0}")]
     Refused(String),
-    /// It may go better the next time.
+    /// A transient failure.
     #[error("{0}")]
     Down(String),
 }
@@ -171,7 +173,7 @@ mod tests {
         let sent: Vec<_> =
             [0, 1, 100, READ_BYTES, 5, 3 * READ_BYTES, 7].map(|n| hello("x".repeat(n))).into();
         let bytes: Vec<u8> = sent.iter().flat_map(encode).collect();
-        // However they are cut on their way.
+        // Vary the fragmentation.
         for piece in [1, 7, 4_096, bytes.len()] {
             let (mut far, near) = tokio::io::duplex(piece);
             let mut inlet = Inlet::new(near);
@@ -194,7 +196,7 @@ mod tests {
         for place in 0..good.len() {
             let mut bad = good.to_vec();
             bad[place] ^= 0x10;
-            // At once: nobody waits for the rest of a length that is wrong.
+            // A corrupt length must fail without waiting for more bytes.
             let (mut far, near) = tokio::io::duplex(1 << 10);
             tokio::io::AsyncWriteExt::write_all(&mut far, &bad).await.unwrap();
             let end = Inlet::new(near).next::<Hello>(FRAME_BYTES_MAX).await;

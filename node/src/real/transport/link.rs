@@ -1,7 +1,7 @@
-//! An open link: what both of its ends do, whoever dialled.
+//! The loop that runs at both ends of an open link.
 //!
-//! Each side says something every [`KEEPALIVE`], if only that it is there, and gives the link up when nothing has come for
-//! [`SILENCE_MAX`]: see [`crate::liveness`].
+//! Each side sends at least every [`KEEPALIVE`] and closes the link after [`SILENCE_MAX`] without
+//! input: see [`crate::liveness`].
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use super::outlet::Outlet;
 use super::wire::proto::Frame;
 use crate::liveness::{KEEPALIVE, SILENCE_MAX};
 
-/// Between two looks whether the peer is silent. They are counted, and not measured by a clock: a process that was stopped
-/// finds everybody silent.
+/// Interval between silence checks. Counting checks instead of elapsed time keeps a paused process
+/// from declaring all peers silent.
 const LOOK: Duration = Duration::from_millis(250);
 const SILENT_LOOKS: u128 = SILENCE_MAX.as_millis() / LOOK.as_millis();
 const KEEPALIVE_LOOKS: u128 = KEEPALIVE.as_millis() / LOOK.as_millis();
 
-/// A connection to a peer on which both have said who they are. Dropping it ends it.
+/// A peer connection after its handshake. Closed on drop.
 pub(super) struct Link {
     shared: Arc<Shared>,
     peer: NodeId,
@@ -33,7 +33,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// A link on a connection on which so many bytes may wait to be sent.
+    /// Creates a link that queues up to `bytes_max` outgoing bytes.
     pub(super) fn new(
         shared: Arc<Shared>,
         peer: NodeId,
@@ -45,13 +45,13 @@ impl Link {
         Link { shared, peer, inlet, outlet }
     }
 
-    /// Where to send.
+    /// Returns the write side.
     pub(super) fn outlet(&self) -> &Arc<Outlet> {
         &self.outlet
     }
 
-    /// Gives what comes to `take`, with whether it may be believed, until the link ends. One that `answers` does not listen to a peer
-    /// that does not listen to it.
+    /// Passes each frame and its clock check result to `take` until the link closes. With
+    /// `answers`, reading pauses while the outlet is full.
     pub(super) async fn run(
         &mut self,
         answers: bool,
@@ -90,7 +90,7 @@ impl Drop for Link {
     }
 }
 
-/// Shows that this node is there, until the peer is silent.
+/// Sends keepalives until the peer goes silent.
 async fn keep_alive(
     shared: &Shared,
     peer: NodeId,
@@ -106,7 +106,7 @@ async fn keep_alive(
         before = now;
         quiet = if outlet.queued() == said { quiet + 1 } else { 0 };
         if quiet >= KEEPALIVE_LOOKS {
-            // Without room there is enough to hear.
+            // A full queue needs no keepalive.
             let _ = outlet.send(shared.sign_of_life(peer));
             quiet = 0;
         }

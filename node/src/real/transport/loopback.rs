@@ -1,4 +1,5 @@
-//! Raft messages of a node to itself, delivered from a task: the sender may hold what the receiver needs.
+//! Delivers a node's Raft messages to itself from a task, because the sender may hold locks that
+//! the receiver needs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,7 +13,7 @@ use crate::inbound::InboundSlot;
 
 /// Messages that may wait.
 const MESSAGES_MAX: usize = 4_096;
-/// Their bytes, or a single message: two of the largest.
+/// Queue limit in bytes: two maximum-size messages. A single message may exceed it.
 const BYTES_MAX: usize = 64 << 20;
 /// Messages that are delivered together.
 const BATCH_MAX: usize = 256;
@@ -24,10 +25,10 @@ pub(super) struct Loopback {
     bytes_max: usize,
 }
 
-/// The other end.
+/// The receiving end.
 pub(super) struct Queue(mpsc::Receiver<Queued>);
 
-/// A message in the queue, and what it takes there.
+/// A queued message and its size accounting.
 struct Queued {
     message: RaftMessage,
     bytes: usize,
@@ -40,7 +41,7 @@ impl Drop for Queued {
     }
 }
 
-/// Both ends.
+/// Creates the sender and receiver.
 pub(super) fn loopback() -> (Loopback, Queue) {
     with_room_for(BYTES_MAX)
 }
@@ -51,7 +52,7 @@ fn with_room_for(bytes_max: usize) -> (Loopback, Queue) {
 }
 
 impl Loopback {
-    /// Queues a message, if there is room. An empty queue takes whatever there is.
+    /// Queues a message if it fits. An empty queue accepts any size.
     pub(super) fn send(&self, message: RaftMessage) -> bool {
         let bytes = message.encoded_len();
         let before = self.bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -68,7 +69,8 @@ impl Queue {
         batch.into_iter().map(|mut queued| std::mem::take(&mut queued.message)).collect()
     }
 
-    /// Delivers what comes until the scope stops. Then this also forgets the receiver, which often owns the transport.
+    /// Delivers messages until the scope stops, then unregisters the receiver, which often owns the
+    /// transport.
     pub(super) async fn run(mut self, shared: Arc<Shared>) {
         let _unregister = Unregister(shared.slot.clone());
         loop {

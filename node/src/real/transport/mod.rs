@@ -1,7 +1,7 @@
-//! Messages between real nodes: frames over long-lived connections.
+//! The production transport: frames over long-lived connections.
 //!
 //! A node opens five TCP connections to each peer: two Raft links, a link for calls, one for
-//! snapshots, and a control link for urgent calls such as lease support. Large messages therefore
+//! snapshots, and a control link for urgent calls such as store liveness. Large messages therefore
 //! never delay heartbeats or leases. Only ordinary calls and snapshots are served on the threads
 //! that run statements. The peer dials back the same way; the two directions share nothing.
 //!
@@ -9,31 +9,32 @@
 //!   send_raft ─┬▶ appends ─▶ outlet ══ link ══▶ server ─▶ Inbound::raft
 //!              └▶ the rest ▶ outlet ══ link ══▶ server ─▶ Inbound::raft
 //!   call ─▶ table, outlet ═══════════ link ══▶ server ─▶ task: Inbound::serve
-//!             ▲                     ◀══ answers ══ outlet ◀────────┘
+//!             ▲                     ◀══ replies ══ outlet ◀────────┘
 //! ```
 //!
-//! Whoever dials says who they are, and so does the answer: cluster id, both node ids, maximum offset, address, clock. Either
-//! side refuses what does not fit; a peer that is refused, for its clock or for the own disk, hears what this clock shows,
-//! too. Later frames say what the sender's clock shows with whatever else there is to say.
+//! The handshake exchanges the cluster ID, both node IDs, maximum clock offset, address and clock
+//! reading. Either side rejects a mismatch. A peer rejected for its clock or for a local disk stall
+//! still receives a clock reading. Later frames also carry one.
 //!
-//! A message takes the shortest way there is ([`outlet`]): who sends it writes it to the socket, and the task that reads it
-//! hands it on. HTTP/2 took two more tasks on each side, and their wake-ups (`docs/performance.md`). It is what nodes are asked
-//! and administered by, at the same address; the first bytes of a connection tell which it is.
+//! Senders write directly to the socket ([`outlet`]), and the reading task dispatches the message.
+//! HTTP/2 would add two tasks and their wake-ups on each side (`docs/performance.md`), so it serves
+//! only setup and administration. Both share a port; a connection's first bytes select the
+//! protocol.
 //!
-//! - I1. Raft messages of one link arrive in the order of sending. When a link fails, what it had queued is
-//!   dropped: Raft repeats what matters, and old messages are worth nothing.
-//! - I2. `NotSent` is returned only for a request of which no part was given to a socket, or that the receiver says
-//!   it has not executed. After that everything else is `Unknown`.
-//! - I3. Every queue is bounded: 64 MiB of appends, 4 MiB of other Raft messages, 4,096 calls in flight and 64 MiB of
-//!   requests per peer; 16,384 requests being served, or 256 MiB, and as many urgent ones;
-//!   64 MiB of answers per link that wait to be taken.
-//! - I4. A peer that says nothing is noticed ([`crate::liveness`]): its calls end, and further ones fail at once. So do those
-//!   to a peer whose disk gives no answer: it ends its call links, and takes none, until the disk is back.
-//! - I5. When the scope stops, so does everything: links, listener, and the connections that tonic spawns
-//!   elsewhere (`guard`).
+//! - I1. Raft messages on one link arrive in order. A failed link drops its queue: Raft
+//!   retransmits, and stale messages are useless.
+//! - I2. `NotSent` means that no part of the request reached a socket, or that the receiver
+//!   reported not executing it. Every other failure is `Unknown`.
+//! - I3. Every queue is bounded. Per peer: 64 MiB of appends, 4 MiB of other Raft messages, 4,096
+//!   calls in flight and 64 MiB of requests. Being served: 16,384 requests or 256 MiB, and as many
+//!   urgent ones. Per link: 64 MiB of unsent replies.
+//! - I4. Calls to a silent peer fail ([`crate::liveness`]), and new ones fail immediately. The same
+//!   holds for a peer with a stalled disk, which closes and refuses call links until it recovers.
+//! - I5. Stopping the scope stops the links, the listener and the connections that tonic spawns
+//!   (`guard`).
 //!
-//! HAZARD: nothing authenticates a peer yet. The cluster id keeps apart clusters by accident, not attackers. TLS has its place
-//! between a connection and its two ends ([`frame`] and [`outlet`] take any stream).
+//! HAZARD: peers are not authenticated. The cluster ID prevents accidents, not attacks. TLS would
+//! wrap the connection ([`frame`] and [`outlet`] accept any stream).
 
 mod calls;
 mod dialer;
@@ -71,20 +72,20 @@ use crate::scope::ScopeHandle;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterId(pub u128);
 
-/// What a transport needs to know at the start.
+/// Initial transport settings.
 #[derive(Clone, Debug)]
 pub struct TransportConfig {
     /// Only nodes of the same cluster talk to each other.
     pub cluster_id: ClusterId,
-    /// The own node.
+    /// This node's ID.
     pub node_id: NodeId,
     /// Where the other nodes listen, as far as is known; see [`RealTransport::set_address`].
     pub addresses: BTreeMap<NodeId, SocketAddr>,
-    /// Where the own node listens, as others are told.
+    /// This node's advertised address.
     pub address: Option<SocketAddr>,
-    /// The members: told to a node that has not heard of them yet.
+    /// The membership served to joining nodes.
     pub membership: Option<Membership>,
-    /// Where requests are served; none is the runtime of the links.
+    /// The runtime that serves requests. Defaults to the links' runtime.
     pub work: Option<Handle>,
     /// The limit on connections in their handshake, and on administrative connections.
     pub side_connections: usize,
@@ -108,7 +109,7 @@ impl TransportConfig {
     }
 }
 
-/// What a transport has done so far.
+/// Transport counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransportStats {
     /// Outgoing Raft messages dropped: no room, no link, peer unknown, or too large.
@@ -125,18 +126,18 @@ pub struct TransportStats {
 pub struct RealTransport {
     shared: Arc<Shared>,
     peers: RwLock<BTreeMap<NodeId, Peer>>,
-    /// Raft messages to the own node.
+    /// Raft messages to this node.
     loopback: Loopback,
 }
 
-/// What every part of a transport uses.
+/// State shared by the transport's tasks.
 struct Shared {
     cluster_id: ClusterId,
     node_id: NodeId,
     gate: ClockGate,
     rng: Arc<dyn Rng>,
     scope: ScopeHandle,
-    /// The same, for requests that are served.
+    /// The same scope on the runtime that serves requests.
     work: ScopeHandle,
     slot: InboundSlot,
     side_connections: usize,
@@ -148,7 +149,7 @@ struct Shared {
     links_opened: AtomicU64,
 }
 
-/// Where peers say that they listen, when they connect.
+/// Addresses that peers advertised in their handshakes.
 #[derive(Default)]
 struct Said {
     last: Mutex<BTreeMap<NodeId, SocketAddr>>,
@@ -159,7 +160,7 @@ struct Peer {
     address: watch::Sender<SocketAddr>,
     raft: raft::RaftLinks,
     calls: calls::CallLink,
-    /// Calls that bring much, and for which nobody waits: snapshots.
+    /// Large background calls: snapshots.
     bulk: calls::CallLink,
     /// Urgent calls: see [`RpcRequest::is_urgent`].
     control: calls::CallLink,
@@ -212,7 +213,7 @@ impl RealTransport {
         Ok(address)
     }
 
-    /// A peer listens here from now on. A connection to another address is given up.
+    /// Sets a peer's address, closing connections to its old one.
     pub fn set_address(&self, node: NodeId, address: SocketAddr) {
         if node == self.shared.node_id {
             return;
@@ -231,7 +232,7 @@ impl RealTransport {
             scope.spawn("transport.raft", Box::pin(dialer(Purpose::Raft).run(lane)));
         }
         let (calls, bulk) = (calls::CallLink::default(), calls::CallLink::default());
-        // Beside the sessions: their calls change no thread before the socket.
+        // Run on the sessions' runtime to avoid a thread switch per call.
         self.shared
             .work
             .spawn("transport.calls", Box::pin(dialer(Purpose::Calls).run(calls.clone())));
@@ -241,18 +242,18 @@ impl RealTransport {
         peers.insert(node, Peer { address: sender, raft, calls, bulk, control });
     }
 
-    /// Where the peers that have connected say that they listen, as soon as one says something new.
+    /// Waits for a peer to advertise a new address, then returns all advertised addresses.
     pub async fn said(&self) -> BTreeMap<NodeId, SocketAddr> {
         self.shared.said.news.notified().await;
         self.shared.said.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// From now on this is told to those who have not heard of the cluster.
+    /// Sets the membership served to joining nodes.
     pub fn know(&self, membership: Membership) {
         *self.shared.known.write().unwrap_or_else(PoisonError::into_inner) = Some(membership);
     }
 
-    /// A node has left the cluster for good: its links end.
+    /// Closes the links to a permanently removed node.
     pub fn remove(&self, node: NodeId) {
         self.peers.write().unwrap_or_else(PoisonError::into_inner).remove(&node);
     }
@@ -321,7 +322,7 @@ impl Shared {
         self.raft_dropped.fetch_add(count as u64, Ordering::Relaxed);
     }
 
-    /// A peer says where it listens.
+    /// Records a peer's advertised address.
     fn hear_address(&self, peer: NodeId, address: SocketAddr) {
         let mut last = self.said.last.lock().unwrap_or_else(PoisonError::into_inner);
         if last.insert(peer, address) != Some(address) {
@@ -329,7 +330,7 @@ impl Shared {
         }
     }
 
-    /// The own node answers, in its scope.
+    /// Serves a request locally, in the node's scope.
     fn call_self(
         self: &Arc<Self>,
         request: RpcRequest,

@@ -1,17 +1,18 @@
-//! The writing end of a connection, which all who have something to say share.
+//! The write side of a connection, shared by all senders.
 //!
 //! ```text
-//!   a sender ─▶ frames ─┬▶ nobody is writing: the sender does, until nothing is left
-//!                       ├▶ somebody is: they take it along
-//!                       └▶ the socket has no room, or it is much: the link's task goes on
+//!   sender ─▶ queue ─┬▶ no active writer: the sender drains the queue
+//!                    ├▶ another sender is writing: it also writes this frame
+//!                    └▶ socket full or large write: the link task continues
 //! ```
 //!
-//! So a message changes no thread before the socket, and what comes together leaves by one system call.
+//! A message normally reaches the socket without a thread switch, and concurrent messages share a
+//! system call.
 //!
-//! - I1. Frames leave in the order in which they were queued.
-//! - I2. Nobody waits here: neither for another sender, nor for the peer. Who would write much leaves it to the link's task.
-//! - I3. Frames wait in bounded bytes. An empty queue takes whatever there is.
-//! - I4. A frame that is numbered at or above what [`Outlet::end`] returns was not sent, and never will be.
+//! - I1. Frames are sent in queue order.
+//! - I2. A write never waits for another sender or the peer. Large writes go to the link task.
+//! - I3. The queue is bounded in bytes. An empty queue accepts a frame of any size.
+//! - I4. Frames numbered at or above the result of [`Outlet::end`] are never sent.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -28,20 +29,20 @@ use super::frame::LinkError;
 
 /// Frames in one system call.
 const FRAMES_AT_ONCE: usize = 64;
-/// Bytes that a sender writes itself at most. More are the link's task's.
+/// Maximum bytes that a sender writes before handing over to the link task.
 const SENDERS_BYTES_MAX: usize = 64 << 10;
 
-/// See the module.
+/// A connection's shared write queue.
 pub(super) struct Outlet {
     state: Mutex<State>,
     bytes_max: usize,
-    /// Frames were written while there was no room for more.
+    /// Signalled when a full queue makes progress.
     room: Notify,
 }
 
 struct State {
     frames: VecDeque<Bytes>,
-    /// In `frames` and in the socket's batch.
+    /// Total bytes in `frames` and the socket's batch.
     bytes: usize,
     is_full: bool,
     /// Frames ever queued.
@@ -49,19 +50,19 @@ struct State {
     /// Frames ever given to the socket's batch.
     begun: u64,
     pen: Pen,
-    /// The link's.
+    /// Wakes the link task.
     task: Option<Waker>,
 }
 
-/// Who writes.
+/// Write ownership of the socket.
 enum Pen {
-    /// Nobody.
+    /// No active writer.
     Rests(Socket),
-    /// Somebody does.
+    /// A writer holds the socket.
     InUse,
-    /// The link's task is to.
+    /// Handed to the link task.
     Left(Socket),
-    /// The connection is over, for this reason if it was found out here.
+    /// Closed, with the write error if there was one.
     Broken(Option<io::Error>),
 }
 
@@ -81,7 +82,7 @@ pub(super) enum NotQueued {
 }
 
 impl Outlet {
-    /// The writing end of a connection on which so many bytes may wait.
+    /// Creates an outlet that queues up to `bytes_max` bytes.
     pub(super) fn new(io: impl AsyncWrite + Send + Unpin + 'static, bytes_max: usize) -> Self {
         let socket = Socket { io: Box::new(io), batch: VecDeque::new() };
         let state = State {
@@ -100,7 +101,7 @@ impl Outlet {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Queues a frame, and says which number it has. It leaves with the next [`Outlet::write`].
+    /// Queues a frame for the next [`Outlet::write`] and returns its number.
     pub(super) fn queue(&self, frame: Bytes) -> Result<u64, NotQueued> {
         let mut state = self.state();
         if let Pen::Broken(_) = state.pen {
@@ -116,7 +117,7 @@ impl Outlet {
         Ok(state.queued - 1)
     }
 
-    /// Writes what is queued, as far as the socket takes it at once and nobody else does.
+    /// Writes queued frames without blocking, unless another writer is active.
     pub(super) fn write(&self) {
         let mut state = self.state();
         if state.frames.is_empty() {
@@ -124,7 +125,7 @@ impl Outlet {
         }
         match std::mem::replace(&mut state.pen, Pen::InUse) {
             Pen::Rests(socket) => {
-                // Nobody is woken by the socket: where it has no room, the link's task asks it again.
+                // No waker is needed: if the socket is full, the link task polls it again.
                 let mut nobody = Context::from_waker(Waker::noop());
                 let _ = self.write_with(state, socket, &mut nobody, SENDERS_BYTES_MAX);
             }
@@ -139,7 +140,7 @@ impl Outlet {
         Ok(())
     }
 
-    /// As [`Outlet::send`]; waits for room. A connection that is over takes everything.
+    /// Like [`Outlet::send`], but waits for space. A closed connection discards the frame.
     pub(super) async fn send_when_there_is_room(&self, frame: Bytes) {
         loop {
             let room = self.room.notified();
@@ -170,7 +171,7 @@ impl Outlet {
         self.state().queued
     }
 
-    /// The link's task's part: writes what senders have left. Completes when the connection is over.
+    /// Finishes the writes handed to the link task. Completes when the connection closes.
     pub(super) async fn carry(&self) -> LinkError {
         poll_fn(|cx| {
             let mut state = self.state();
@@ -193,7 +194,7 @@ impl Outlet {
         .await
     }
 
-    /// Nothing is sent any more. Returns the number of the first frame that certainly was not (I4).
+    /// Closes the outlet. Returns the number of the first frame known to be unsent (I4).
     pub(super) fn end(&self) -> u64 {
         let mut state = self.state();
         let pen = std::mem::replace(&mut state.pen, Pen::Broken(None));
@@ -208,8 +209,8 @@ impl Outlet {
         begun
     }
 
-    /// Writes until nothing is left, or the socket has no room, or `budget` bytes are written. `Pen::InUse` stands for whoever
-    /// is in here.
+    /// Writes until the queue is empty, the socket is full or `budget` is spent. The caller must
+    /// have set `Pen::InUse`.
     fn write_with<'a>(
         &'a self,
         mut state: MutexGuard<'a, State>,
@@ -219,7 +220,7 @@ impl Outlet {
     ) -> Poll<LinkError> {
         loop {
             if let Pen::Broken(_) = state.pen {
-                // It was ended meanwhile. The lock goes first: a socket is closed here.
+                // Closed concurrently. Release the lock before dropping the socket.
                 drop(state);
                 return Poll::Pending;
             }
@@ -264,7 +265,7 @@ impl Outlet {
         }
     }
 
-    /// The link's task is to go on.
+    /// Hands the socket to the link task.
     fn leave(&self, mut state: MutexGuard<'_, State>, socket: Socket) -> Poll<LinkError> {
         if !matches!(state.pen, Pen::Broken(_)) {
             state.pen = Pen::Left(socket);

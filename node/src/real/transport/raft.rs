@@ -1,8 +1,9 @@
-//! The Raft links of one peer: two lanes on which nobody ever waits for anyone.
+//! The two non-blocking Raft links to a peer.
 //!
-//! - I1. What elects leaders and keeps them passes whatever is queued: heartbeats, votes and acknowledgements have a
-//!   connection of their own.
-//! - I2. What waits for a peer is bounded in bytes. What has no room, or no connection, is dropped, and Raft repeats what matters.
+//! - I1. Heartbeats, votes and acknowledgements have their own connection, so appends cannot delay
+//!   them.
+//! - I2. Queues are bounded in bytes. Without space or a connection, messages are dropped and Raft
+//!   retransmits.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -16,7 +17,7 @@ use super::outlet::Outlet;
 use super::wire::divide;
 use super::wire::proto::Frame;
 
-/// Bytes of appends that may wait for a peer, or a single frame: two of the largest.
+/// Limit on queued append bytes: two maximum-size messages. A single frame may exceed it.
 const APPEND_BYTES_MAX: usize = 64 << 20;
 /// Bytes of all other messages that may wait for a peer.
 const URGENT_BYTES_MAX: usize = 4 << 20;
@@ -40,12 +41,12 @@ impl RaftLinks {
         RaftLinks { urgent: lane(URGENT_BYTES_MAX), appends: lane(APPEND_BYTES_MAX) }
     }
 
-    /// The users of the two links that carry the lanes.
+    /// Returns both lanes, for their dialers.
     pub(super) fn lanes(&self) -> [Lane; 2] {
         [self.urgent.clone(), self.appends.clone()]
     }
 
-    /// Sends messages, each in its lane. How many were dropped.
+    /// Sends each message on its lane. Returns the number dropped.
     pub(super) fn send(&self, shared: &Shared, peer: NodeId, messages: Vec<RaftMessage>) -> usize {
         let (appends, urgent) = messages.into_iter().partition(RaftMessage::is_append);
         self.urgent.send(shared, peer, urgent) + self.appends.send(shared, peer, appends)
@@ -89,7 +90,7 @@ impl User for Lane {
         self.set(Some(outlet));
     }
 
-    /// Only that the peer is there.
+    /// Ignores the frame: peers send only keepalives here.
     fn heard(&self, _: Frame, _: bool) {}
 
     fn closed(&self, _: u64) {

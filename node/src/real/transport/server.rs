@@ -1,4 +1,5 @@
-//! The listening side: tells links from questions, checks who calls, delivers Raft messages, serves requests.
+//! The RPC listener: separates peer links from HTTP/2, validates handshakes, delivers Raft messages
+//! and serves requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -26,15 +27,15 @@ use crate::real::guard::{self, Guarded};
 use crate::real::setup::{MemberSetup, OneProtocol};
 use crate::scope::ScopeHandle;
 
-/// Requests of all peers are served at once as far as they have room: each takes a place for every 16 KiB that it has begun. Further
-/// ones are refused, so that they hold 256 MiB at most.
+/// Permits for requests from all peers. A request takes one per started 16 KiB and is rejected if
+/// too few remain, which bounds memory at 256 MiB.
 const PLACES: usize = 16_384;
 const PLACE_BYTES: usize = 16 << 10;
-/// Connections with questions that wait to be taken.
+/// Backlog of HTTP/2 connections.
 const QUESTIONS_MAX: usize = 16;
-/// Bytes of answers that may wait for a peer to take them. Whoever has more waits, and its requests are not read.
+/// Limit on queued reply bytes. At the limit, replies wait and the link stops reading requests.
 const REPLY_BYTES_MAX: usize = 64 << 20;
-/// The same where nothing is answered.
+/// Queue limit for links that send only keepalives.
 const SIGN_BYTES_MAX: usize = 4 << 10;
 
 /// Accepts connections until the scope stops.
@@ -65,7 +66,7 @@ pub(super) async fn serve(shared: Arc<Shared>, listener: TcpListener) {
     }
 }
 
-/// What operators and empty stores ask, over HTTP/2.
+/// Serves HTTP/2 requests from operators and joining nodes.
 async fn answer_questions(shared: Arc<Shared>, incoming: mpsc::Receiver<Guarded>) {
     let setup = MemberSetup {
         node_id: shared.node_id,
@@ -89,7 +90,7 @@ struct Executor {
     places: Arc<Semaphore>,
 }
 
-/// Where connections come in.
+/// State for handling accepted connections.
 #[derive(Clone)]
 struct Door {
     shared: Arc<Shared>,
@@ -100,7 +101,7 @@ struct Door {
 }
 
 impl Door {
-    /// Finds out what a connection is for, and begins with it.
+    /// Identifies a connection's protocol and purpose, and starts its handler.
     async fn greet(self, mut io: TcpStream) -> Result<(), LinkError> {
         let shared = &self.shared;
         let mut first = [0; GREETING.len()];
@@ -112,7 +113,7 @@ impl Door {
                 return Err(LinkError::Down("too many administrative connections".into()));
             };
             let question = Guarded::new(io, first, shared.scope.clone(), permit);
-            // They end with the node.
+            // Fails only at shutdown.
             let _ = self.questions.send(question).await;
             return Ok(());
         }
@@ -136,7 +137,7 @@ impl Door {
         Ok(())
     }
 
-    /// Who has dialled; or why they must not talk now, and who it is if it is a peer.
+    /// Validates a handshake and returns the peer's ID. A rejection includes the ID if known.
     fn admit(&self, opening: Opening) -> Result<NodeId, (Option<NodeId>, LinkError)> {
         let shared = &self.shared;
         let purpose = opening.purpose();
@@ -193,7 +194,6 @@ impl Door {
     fn serve_calls(self, executor: Executor, peer: NodeId, connection: Inlet<TcpStream>) {
         let scope = executor.scope.clone();
         let serve = async move {
-            // From here on the socket is looked after by the threads there.
             let moved = connection.move_here();
             let Ok(connection) = moved.inspect_err(|error| tracing::warn!(%error, "link lost"))
             else {
@@ -201,7 +201,7 @@ impl Door {
             };
             let mut link = Link::new(self.shared.clone(), peer, connection, REPLY_BYTES_MAX);
             let outlet = link.outlet().clone();
-            // The threads that would answer may stand before the disk. With the link every call ends.
+            // A disk stall may block the handlers. Closing the link fails all pending calls.
             let stalled = self.shared.stalled();
             let take = |frame: Frame, admitted| {
                 frame
@@ -237,7 +237,7 @@ impl Door {
         let (shared, outlet) = (self.shared.clone(), outlet.clone());
         let serve = async move {
             let mut reply = Reply { id, outcome: Outcome::Refused.into(), response: None };
-            // A request counts as being served until its answer has room.
+            // Hold the permit until the reply is queued.
             let mut _served = None;
             if let (Some(inbound), Some(permit), Some(request)) = (inbound, permit, request) {
                 _served = Some(permit);
@@ -245,7 +245,7 @@ impl Door {
             }
             let (header, replies) = (shared.header(peer), vec![reply]);
             let frame = encode(&Frame { header, replies, ..Frame::default() });
-            // The link may be gone; the caller knows by itself.
+            // If the link has closed, the caller detects that itself.
             outlet.send_when_there_is_room(frame).await;
         };
         executor.scope.spawn("rpc.serve", Box::pin(serve));

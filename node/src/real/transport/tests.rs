@@ -1,4 +1,5 @@
-//! Real sockets on loopback. Nothing here depends on how fast the machine is: conditions are waited for.
+//! Transport tests over loopback sockets. They wait for conditions, so machine speed does not
+//! matter.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
@@ -18,11 +19,11 @@ use crate::real::{PROTOCOL, RealScope, RealTime, os_rng};
 const CLUSTER: ClusterId = ClusterId(7);
 const MAX_OFFSET: Duration = Duration::from_millis(500);
 
-/// The real time with a wrong wall clock, and with a wrong monotonic one. Both can be made wrong at any time.
+/// Real time with adjustable wall and monotonic clock offsets.
 struct Skewed(RealTime, AtomicU64, AtomicU64);
 
 impl Skewed {
-    /// Both clocks have gained so much, as ones that run too fast do.
+    /// Advances both clocks by `ms`, as if they ran fast.
     fn gain(&self, ms: u64) {
         self.1.fetch_add(ms, Ordering::SeqCst);
         self.2.fetch_add(ms, Ordering::SeqCst);
@@ -46,7 +47,7 @@ impl TimeSource for Skewed {
 struct Ear {
     raft: Mutex<Vec<(NodeId, u64)>>,
     silent: AtomicBool,
-    /// The disk gives no answer.
+    /// Simulates a disk stall.
     stalled: AtomicBool,
     asked: AtomicU64,
 }
@@ -193,7 +194,7 @@ async fn calls_are_answered_many_at_once_large_ones_too() {
     let large = bytes::Bytes::from(vec![7; 8 << 20]);
     assert_eq!(n3.echo(&n2, large.clone()).await.map(|echo| echo == large), Ok(true));
     assert_eq!(n1.echo(&n1, "own".into()).await, Ok("own".into()));
-    // Too large for a frame, and a node that nobody has heard of.
+    // An oversized request, then an unknown node.
     let huge = bytes::Bytes::from(vec![7; 33 << 20]);
     assert_eq!(n3.echo(&n2, huge).await, Err(RpcError::NotSent));
     n1.transport.remove(n3.id);
@@ -211,7 +212,7 @@ async fn a_peer_lost_in_the_middle_of_a_call_leaves_it_unknown_and_works_again_e
     let (outcome, ()) = futures::future::join(n1.echo(&n2, "lost".into()), asked).await;
     assert_eq!(outcome, Err(RpcError::Unknown));
     assert_eq!(n2.scope.handle().live(), 0);
-    // Nobody listens: calls fail at once, and certainly.
+    // With the peer down, calls fail immediately with `NotSent`.
     assert_eq!(n1.echo(&n2, "down".into()).await, Err(RpcError::NotSent));
 
     let reborn = start(2, DEFAULT).await;
@@ -229,8 +230,7 @@ async fn a_peer_lost_in_the_middle_of_a_call_leaves_it_unknown_and_works_again_e
     panic!("no Raft message reached the restarted peer");
 }
 
-/// A wire between two nodes that can be cut without a word: what is sent on it then is lost, and nothing is closed. Every 64 KiB
-/// take it a pause.
+/// A proxy that can silently drop traffic without closing connections. Pauses before each 64 KiB.
 struct Wire {
     address: SocketAddr,
     cut: watch::Sender<bool>,
@@ -272,7 +272,7 @@ async fn carry(
         }
         match from.read(&mut buffer).await {
             Ok(0) | Err(_) => return,
-            // What arrives on a cut wire is lost, and with it the connection; but nobody says so.
+            // Drop the data and hang without closing.
             Ok(_) if *is_cut.borrow() => std::future::pending().await,
             Ok(length) => {
                 if to.write_all(&buffer[..length]).await.is_err() {
@@ -290,7 +290,7 @@ async fn a_peer_that_falls_silent_ends_its_calls_and_keeps_no_further_one_waitin
     let wire = Wire::to(&n2, Duration::ZERO).await;
     n1.transport.set_address(n2.id, wire.address);
     n1.echo_until_ok(&n2).await;
-    // An answer may take longer than any silence, as long as the peer shows that it is there.
+    // A call may outlast `SILENCE_MAX` while the peer sends keepalives.
     n2.ear.silent.store(true, Ordering::SeqCst);
     let slow = tokio::time::timeout(SILENCE_MAX * 2, n1.echo(&n2, "slow".into())).await;
     assert!(slow.is_err(), "a live peer's call was given up: {slow:?}");
@@ -300,7 +300,7 @@ async fn a_peer_that_falls_silent_ends_its_calls_and_keeps_no_further_one_waitin
     };
     let (outcome, ()) = futures::future::join(n1.echo(&n2, "silence".into()), waiting).await;
     assert_eq!(outcome, Err(RpcError::Unknown));
-    // The next dial meets the same silence: nobody waits for it.
+    // The next dial hangs too, but calls do not wait for it.
     let asked = std::time::Instant::now();
     for _ in 0..100 {
         assert_eq!(n1.echo(&n2, "anyone".into()).await, Err(RpcError::NotSent));
@@ -320,7 +320,7 @@ async fn a_large_answer_on_a_slow_wire_is_no_silence() {
     n1.echo_until_ok(&n2).await;
     until("every link is up", || n1.transport.stats().links_opened >= 5).await;
     let opened = n1.transport.stats().links_opened;
-    // Longer than a silence may be, in each direction.
+    // Each direction takes longer than `SILENCE_MAX`.
     let large = bytes::Bytes::from(vec![7; 8 << 20]);
     assert!(pause * (large.len() >> 16) as u32 > SILENCE_MAX);
     assert_eq!(n1.echo(&n2, large.clone()).await.map(|echo| echo == large), Ok(true));
@@ -357,7 +357,7 @@ async fn a_clock_too_far_ahead_is_refused() {
     ahead.transport.send_raft(n1.id, messages(0..1));
     assert_eq!(n1.echo(&ahead, "what time is it".into()).await, Err(RpcError::NotSent));
     assert_eq!((n1.heard(), n1.transport.stats().links_opened), (0, 0));
-    // A little ahead is fine, and drags the others along.
+    // A small lead is accepted and advances the peers' clocks.
     let near = start(3, Options { ahead_ms: 300, ..DEFAULT }).await;
     introduce(&[&n1, &near]);
     n1.echo_until_ok(&near).await;
@@ -380,18 +380,18 @@ async fn a_clock_that_runs_ahead_on_an_open_stream_is_refused_and_its_node_finds
         node.transport.shared.clock().set_members(3);
     }
     n2.source.gain(60_000);
-    // Its request is refused; its answer is not believed; its Raft messages are dropped.
+    // Peers reject n2's requests, responses and Raft messages.
     assert_eq!(n2.echo(&n1, "it is late".into()).await, Err(RpcError::NotSent));
     assert_eq!(n1.echo(&n2, "what time is it".into()).await, Err(RpcError::Unknown));
     assert_eq!(n2.ear.asked.load(Ordering::SeqCst), 1);
     n2.transport.send_raft(n3.id, messages(0..1));
     until("refused", || n3.transport.stats().clock_refused >= 1).await;
     assert_eq!(n3.heard(), 0);
-    // The others say so in what they send, although they believe nothing that it says.
+    // Peers still send n2 their clock readings.
     until("it finds out", || n2.transport.shared.clock().complaint().is_some()).await;
     let said = n2.transport.shared.clock().complaint().unwrap();
     assert!(said.contains("ahead of n1's and") && said.contains("ahead of n3's"), "{said}");
-    // The others are not dragged along, and do not doubt themselves.
+    // The peers neither follow n2's clock nor suspect their own.
     assert_eq!(n1.echo(&n3, "fine".into()).await, Ok("fine".into()));
     assert_eq!(n1.transport.shared.clock().complaint(), None);
 }
@@ -414,7 +414,7 @@ async fn a_clock_that_jumps_is_not_followed_and_its_node_goes_on() {
     assert_eq!(n2.transport.shared.clock().complaint(), None);
 }
 
-/// What `to` answers to the opening of a link by a node that it does not dial.
+/// Sends a raw handshake from `from` to `to` and returns the rejection.
 async fn refusal(to: &Node, from: &Node, purpose: Purpose) -> Opened {
     let shared = &from.transport.shared;
     let (header, hello) = (shared.header(to.id), shared.hello(to.id));
@@ -432,7 +432,7 @@ impl Node {
         self.transport.shared.clock().complaint()
     }
 
-    /// By how much its clock is ahead of the peer's, if it has heard of that.
+    /// Returns this clock's lead over the peer's in milliseconds, if measured.
     fn ahead_of(&self, peer: &Node) -> Option<i64> {
         let said = self.transport.shared.clock().reading_for(peer.id);
         (said.lead_course != 0).then_some(-said.lead_ms)
@@ -458,7 +458,7 @@ async fn a_node_that_is_refused_for_its_clock_finds_out_although_nobody_dials_it
     let said = n3.complaint().unwrap();
     assert!(said.contains("ahead of n1's and") && said.contains("ahead of n2's"), "{said}");
     assert_eq!(n3.transport.stats().links_opened, 0);
-    // The others have heard of one clock that is not as theirs, and are not dragged along.
+    // The peers see one outlier and do not follow it.
     n1.echo_until_ok(&n2).await;
     for node in [&n1, &n2] {
         assert!(node.ahead_of(&n3).is_some_and(|ahead_ms| ahead_ms < -50_000));
@@ -478,7 +478,7 @@ async fn a_node_that_is_refused_by_a_wrong_clock_goes_on() {
     introduce(&[&n1, &n2]);
     n1.transport.set_address(wrong.id, wrong.address);
     until("it is refused", || n1.ahead_of(&wrong).is_some_and(|ahead_ms| ahead_ms > 50_000)).await;
-    // To each of the two it is one clock that is not as the own: nobody knows which of them is wrong.
+    // A single disagreement does not show which clock is wrong.
     assert_eq!((n1.complaint(), wrong.complaint()), (None, None));
     n2.transport.set_address(wrong.id, wrong.address);
     until("both are refused", || n2.ahead_of(&wrong).is_some()).await;
@@ -496,7 +496,7 @@ async fn a_refusal_says_why_and_what_the_clock_shows() {
         assert_eq!(why, Err(LinkError::Refused("clock too far ahead".into())));
         assert!(n2.ahead_of(&n1).is_some_and(|ahead_ms| ahead_ms > 50_000));
     }
-    // One in time, refused for the disk.
+    // A peer with a valid clock is rejected because of a disk stall.
     let n2 = start(2, Options { ahead_ms: 450, ..DEFAULT }).await;
     n1.ear.stalled.store(true, Ordering::SeqCst);
     let why = n2.transport.shared.check_opened(refusal(&n1, &n2, Purpose::Calls).await);
@@ -512,7 +512,7 @@ async fn a_stranger_says_nothing_of_clocks_and_hears_nothing() {
     assert_eq!((opened.header, &opened.hello, opened.is_final), (None, &None, true));
     let why = LinkError::Refused("clock too far ahead".into());
     let shared = &stranger.transport.shared;
-    // What it says to us, and to another.
+    // Ignore a foreign cluster's clock reading, regardless of the addressee.
     for peer in [n1.id, NodeId(9)] {
         let refusal = shared.refusal(Some(peer), &why);
         assert_eq!(n1.transport.shared.check_opened(refusal), Err(why.clone()));
@@ -546,7 +546,7 @@ async fn what_a_slow_peer_does_not_take_is_bounded_and_comes_in_order() {
         let outlet = outlet.clone();
         tokio::spawn(async move { outlet.carry().await })
     };
-    // Whoever can wait gets room.
+    // A waiting sender eventually gets space.
     let last = outlet.send_when_there_is_room(hello(sent));
     let read = async {
         let mut inlet = frame::Inlet::new(&mut far);
@@ -556,7 +556,7 @@ async fn what_a_slow_peer_does_not_take_is_bounded_and_comes_in_order() {
     };
     futures::future::join(last, read).await;
     assert_eq!(outlet.queued(), sent + 1);
-    // One that nobody reads: it is known what was certainly not sent.
+    // Frames that were queued but never written are reported as unsent.
     let before = outlet.queued();
     (0..100).for_each(|n| outlet.queue(hello(n)).map(drop).unwrap_or_default());
     assert_eq!(outlet.end(), before);

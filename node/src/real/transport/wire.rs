@@ -1,4 +1,4 @@
-//! What the first messages of a link must say, and every later one; and how a node's messages are put into frames.
+//! Builds and validates handshakes and headers, and packs messages into frames.
 
 use bytes::Bytes;
 use kv::clock::{ClockReading, Timestamp};
@@ -20,9 +20,9 @@ pub(super) mod proto {
     include!(concat!(env!("OUT_DIR"), "/meridian.node.v1.rs"));
 }
 
-/// Whoever dials a link begins with this. HTTP/2 begins otherwise, and so does TLS.
+/// The first bytes of a peer link, which distinguish it from HTTP/2 and TLS.
 pub(super) const GREETING: [u8; 8] = *b"meridian";
-/// Bytes in a frame of more than one message.
+/// Size limit for a frame with several messages.
 const FRAME_BYTES_SOFT_MAX: usize = 1 << 20;
 
 impl Shared {
@@ -60,7 +60,7 @@ impl Shared {
         })
     }
 
-    /// Bounds a step of the handshake, on either side: nobody holds a connection without saying who they are.
+    /// Applies a timeout to a handshake step, so an unidentified peer cannot hold a connection.
     pub(super) async fn handshake<T, E: Into<LinkError>>(
         &self,
         step: impl Future<Output = Result<T, E>>,
@@ -74,12 +74,12 @@ impl Shared {
         frame::encode(&Frame { header: self.header(peer), messages, ..Frame::default() })
     }
 
-    /// A frame without content: the node is there.
+    /// Builds an empty keepalive frame.
     pub(super) fn sign_of_life(&self, peer: NodeId) -> Bytes {
         self.raft_frame(peer, Vec::new())
     }
 
-    /// Checks the first message of a link. Returns who sent it, or why they must not talk.
+    /// Validates a link's first message and returns the sender.
     pub(super) fn check_hello(
         &self,
         header: Option<Header>,
@@ -91,7 +91,7 @@ impl Shared {
         Ok(from)
     }
 
-    /// Who sent the first message of a link, whatever their clock shows; or why they are no peer.
+    /// Validates the sender's identity and configuration, without checking its clock.
     pub(super) fn identify(
         &self,
         header: Option<Header>,
@@ -138,7 +138,7 @@ impl Shared {
         self.slot.with_store(check).unwrap_or(Ok(()))
     }
 
-    /// Notes what the first message of a peer says of its clock. An error is why they must not talk.
+    /// Records the handshake's clock reading. Fails if the peer is too far ahead.
     pub(super) fn check_clock(&self, peer: NodeId, header: &Header) -> Result<(), LinkError> {
         match self.gate.admit(peer, Timestamp::from_raw(header.clock), reading(header)) {
             true => Ok(()),
@@ -146,8 +146,8 @@ impl Shared {
         }
     }
 
-    /// The refusal of a link that was dialled. A peer also hears what the own clock shows: its own may be the reason, and it
-    /// may hear of this one in no other way. A stranger does not.
+    /// Builds a handshake rejection. An identified peer also gets a clock reading, which may be its
+    /// only way to learn that its clock is wrong.
     pub(super) fn refusal(&self, peer: Option<NodeId>, why: &LinkError) -> Opened {
         let is_final = matches!(why, LinkError::Refused(_));
         let header = peer.and_then(|peer| self.header(peer));
@@ -155,8 +155,8 @@ impl Shared {
         Opened { header, hello, refusal: why.to_string(), is_final }
     }
 
-    /// Looks at the answer to the own opening: who answers, or why they do not want to talk. Either way it is noted what it
-    /// says of their clock.
+    /// Validates a handshake response and returns the sender. Records its clock reading even on
+    /// rejection.
     pub(super) fn check_opened(&self, opened: Opened) -> Result<NodeId, LinkError> {
         let Opened { header, hello, refusal, is_final } = opened;
         let said = self.check_hello(header, hello);
@@ -167,7 +167,8 @@ impl Shared {
         }
     }
 
-    /// Checks a later message on a link of `peer`. An error ends the link; false means that nothing in it is believed.
+    /// Validates a frame header. An error closes the link; false means that the clock check
+    /// rejected the frame.
     pub(super) fn check_header(
         &self,
         peer: NodeId,
@@ -191,7 +192,7 @@ impl Shared {
     }
 }
 
-/// What a header says of its sender's clock, if it does.
+/// Extracts the sender's clock reading, if present.
 fn reading(header: &Header) -> Option<ClockReading> {
     let &Header { steady_ms, jump_ms, lead_ms, course, lead_course, .. } = header;
     let reading = ClockReading { steady_ms, jump_ms, lead_ms, course, lead_course };

@@ -1,4 +1,4 @@
-//! A client that says exactly what it is told to, over a duplex in memory.
+//! A raw protocol client over an in-memory duplex stream.
 
 use bytes::{Buf, BufMut, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -45,12 +45,12 @@ impl Client {
         self.put('Q', &[text.as_bytes(), b"\0"].concat())
     }
 
-    /// Sends the packet, and is gone: nothing more comes from it, and it hears nothing.
+    /// Sends the packet and disconnects.
     pub(super) async fn send_and_go(mut self) {
         self.send().await;
     }
 
-    /// The packet, not sent.
+    /// Returns the packet without sending it.
     pub(super) fn take(&mut self) -> BytesMut {
         self.out.split()
     }
@@ -109,7 +109,7 @@ impl Client {
     }
 }
 
-/// Tags one after the other; ReadyForQuery with its state, errors with their code, CommandComplete with its tag.
+/// Formats message tags, with the transaction status, SQLSTATE or command tag where present.
 pub(super) fn tags(answers: &[Answer]) -> String {
     let shown: Vec<String> = answers.iter().map(shown).collect();
     shown.join(" ")

@@ -1,4 +1,4 @@
-//! What clients that behave are told.
+//! Tests with well-behaved clients.
 
 use super::client::{field, tags};
 use super::*;
@@ -61,7 +61,7 @@ async fn a_client_that_is_silent_in_a_block_for_too_long_is_gone() {
     let mut client = connect(&server).await;
     client.query("begin").send().await;
     assert_eq!(tags(&client.answers().await), "C:BEGIN Z:T");
-    // A batch that is not at its end is not silence.
+    // The idle timeout does not apply within a batch.
     client.parse("rows 1").put('H', b"").send().await;
     server.clock.sleep(2 * fake::IDLE_LIMIT).await;
     client.sync().send().await;
@@ -129,7 +129,7 @@ async fn after_an_error_everything_up_to_sync_is_skipped() {
     client.parse("insert").bind().execute(0).sync().send().await;
     assert_eq!(tags(&client.answers().await), "1 2 C:INSERT 1 2 E:22012 Z:I");
     assert_eq!(tags(&client.answers().await), "1 2 C:INSERT Z:I");
-    // A message that makes no sense within its frame is such an error, too.
+    // A malformed body in a valid frame also skips to Sync.
     client.put('B', b"\0\0").parse("insert").sync();
     assert_eq!(client.talk().await, "E:08P01 Z:I");
     client.put('Q', b"\xff\0");
@@ -168,7 +168,7 @@ async fn a_running_statement_is_cancelled_by_whoever_knows_the_key() {
     let mut client = dial(&server);
     client.send_startup(b"\0\x03\0\0user\0root\0\0").await;
     let key = client.answers().await[2].1.clone();
-    // The session knows the number that the client knows its connection by.
+    // The session's pid matches BackendKeyData.
     client.query("number").send().await;
     let number = u32::from_be_bytes(key[..4].try_into().unwrap()).to_string();
     assert_eq!(&client.answers().await[1].1[6..], number.as_bytes());
@@ -179,7 +179,7 @@ async fn a_running_statement_is_cancelled_by_whoever_knows_the_key() {
             assert_eq!(other.answer().await, None);
         }
     };
-    // Before the statement: means nothing.
+    // A cancel request before the statement is ignored.
     cancel(key.clone()).await;
     client.query("hang").send().await;
     let mut wrong = key.clone();
@@ -199,7 +199,7 @@ async fn a_running_statement_is_cancelled_by_whoever_knows_the_key() {
     cancel(key.clone()).await;
     assert_eq!(tags(&client.answers().await), "1 2 E:57014 Z:I");
     assert_eq!(client.query("insert").talk().await, "C:INSERT Z:I");
-    // A COPY whose client is silent; what it sends afterwards is the rest of it.
+    // Cancel an idle COPY. Its remaining messages are ignored.
     client.query("copy").put('d', b"1\n").send().await;
     assert_eq!(client.answer().await.unwrap().0, 'G');
     cancel(key).await;
@@ -213,7 +213,7 @@ async fn copy_takes_data_until_it_is_done() {
     let mut client = connected().await;
     client.query("copy").put('d', b"1\t2\n").put('d', b"3\t").put('d', b"4\n").put('c', b"");
     assert_eq!(client.talk().await, "G C:COPY 2 Z:I");
-    // The client gives up; the server gives up, and ignores what comes after.
+    // First the client aborts; then the server aborts and ignores the remaining data.
     client.query("copy").put('d', b"1\t2\n").put('f', b"no\0");
     assert_eq!(client.talk().await, "G E:57014 Z:I");
     client.query("copy").put('d', b"bad\n").put('d', b"1\n").put('c', b"");
@@ -251,7 +251,7 @@ async fn a_stop_ends_idle_sessions_and_waits_for_statements() {
     }
 }
 
-/// I5. Caught, by a drain of real processes: a statement was committed, and all that its client's driver reported was 57P01.
+/// I5: shutdown waits for Sync. Otherwise a driver reports only 57P01 for a committed statement.
 #[tokio::test]
 async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
     let server = server(Limits::recommended());
@@ -264,7 +264,7 @@ async fn a_stop_waits_for_the_sync_with_which_a_statement_was_committed() {
     assert_eq!(tags(&busy.answers().await), "E:57P01");
 }
 
-/// L1 of `connection::pipeline`, and that nothing is done twice of which nobody knows whether it was done.
+/// Tests pipeline retries (L1 of `connection::pipeline`). Unknown outcomes are never retried.
 #[tokio::test]
 async fn a_pipeline_is_run_again_while_nobody_has_heard_of_it() {
     let server = server(Limits::recommended());
@@ -279,7 +279,7 @@ async fn a_pipeline_is_run_again_while_nobody_has_heard_of_it() {
         server.factory.done.lock().unwrap().iter().filter(|done| *done == what).count()
     };
     assert_eq!((times("rows 1"), times("conflict 2")), (3, 1));
-    // What may have taken effect is reported, once.
+    // An unknown outcome is reported without a retry.
     say(&mut client, "unknown");
     assert_eq!(client.sync().talk().await, "1 2 E:40003 Z:I");
     assert_eq!(times("unknown"), 1);
@@ -289,7 +289,7 @@ async fn a_pipeline_is_run_again_while_nobody_has_heard_of_it() {
     assert_eq!(tags(&client.answers_to('C').await), "1 2 D C:SELECT 1");
     say(&mut client, "conflict 1");
     assert_eq!(client.sync().talk().await, "1 2 E:40001 Z:I");
-    // A block is the client's own.
+    // The client must retry a transaction block that was already open.
     assert_eq!(client.query("begin").talk().await, "C:BEGIN Z:T");
     say(&mut client, "conflict 1");
     assert_eq!(client.sync().talk().await, "1 2 E:40001 Z:E");

@@ -1,4 +1,4 @@
-//! A session by script: statements are words that say what they do.
+//! A fake session whose statements are simple commands.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -74,10 +74,10 @@ fn column(name: &str, ty: SqlType) -> OutputColumn {
 /// How long `wait` and `long commit` take.
 pub(super) const WAIT: Duration = Duration::from_secs(1);
 
-/// `rows N`: so many rows of a number and a text. `echo`: the first parameter. `number`: the connection's. `begin`,
-/// `commit`, `boom`, `hang`, `wait`, `long commit`, `copy`, `zone Z`, `retry` (which gives a row, takes it back, and gives
-/// another), `conflict N` (which fails so often, as a transaction that met another), `unknown` (which nobody knows the outcome of),
-/// or anything else.
+/// Runs a fake statement. `rows N` returns N rows, `echo` the first parameter and `number` the pid.
+/// `retry` emits a row, discards it and emits another. `conflict N` fails N times with a
+/// serialization error. `unknown` has an unknown outcome. Other commands include `begin`, `commit`,
+/// `boom`, `hang`, `wait`, `long commit`, `copy` and `zone Z`. Unrecognized words succeed.
 async fn run(
     session: &mut FakeSession,
     text: &str,

@@ -1,11 +1,11 @@
-//! What becomes of the work of clients that have gone: what they have sent is done in its order, and what runs when nothing
-//! more is left ends, unless it commits.
+//! Tests of client disconnects. Received statements run in order; the last is abandoned unless it
+//! is committing.
 
 use tokio::io::AsyncWriteExt;
 
 use super::*;
 
-/// What has been done once the sessions have ended. A statement without an end keeps its session for ever.
+/// Waits for all sessions to end and returns the completed statements. Panics if one hangs.
 async fn done(server: &Arc<Server<Fake>>) -> Vec<String> {
     let ended = async {
         while server.sessions() > 0 {
@@ -36,7 +36,7 @@ async fn a_statement_ends_when_nobody_waits_for_it() {
             assert_eq!(done(&server).await, expected, "{farewell} {extended}");
         }
     }
-    // The beginning of a further message is none.
+    // A partial message does not count as pending work.
     let mut client = connect(&server).await;
     client.query("hang").send().await;
     client.io.write_all(b"Q\0\0").await.unwrap();
@@ -64,7 +64,7 @@ async fn a_commit_goes_on_to_its_end() {
         for extended in [false, true] {
             let mut client = connect(&server).await;
             match extended {
-                // What comes after it in the same message does not.
+                // The statement after the commit is abandoned.
                 false => client.query("long commit;hang"),
                 true => client.parse("long commit").bind().execute(0).sync(),
             };
@@ -98,7 +98,7 @@ async fn what_was_sent_is_done_in_its_order() {
     client.query("wait").query(&" ".repeat(2 * PIPE)).query("insert");
     client.send_and_go().await;
     assert_eq!(done(&server).await.last().unwrap(), "insert");
-    // Who only sends nothing more is answered.
+    // A client that only half-closes still gets responses.
     let mut client = connect(&server).await;
     client.query("wait").query("insert").send().await;
     client.io.shutdown().await.unwrap();

@@ -1,4 +1,4 @@
-//! What clients that do not behave get: an error or a closed connection, and nobody else suffers.
+//! Misbehaving clients get an error or are disconnected, without affecting other clients.
 
 use tokio::io::AsyncWriteExt;
 
@@ -55,7 +55,7 @@ async fn what_is_too_long_is_refused_and_the_connection_goes_on() {
         assert_eq!(client.talk().await, "E:54000 Z:I");
         assert_eq!(client.query("insert").talk().await, "C:INSERT Z:I");
     }
-    // Data of a COPY that is too long fails the COPY, and what follows is the rest of it.
+    // Oversized CopyData fails the COPY, and its remaining messages are ignored.
     client.query("copy").send().await;
     client.io.write_all(b"d\x04\x00\x00\x05").await.unwrap();
     for _ in 0..64 {

@@ -1,4 +1,4 @@
-//! Conversations over a duplex in memory, with a session by script.
+//! Protocol tests with an in-memory stream and a fake session.
 
 mod client;
 mod conversations;
