@@ -20,7 +20,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// What is logged.
+    /// Returns the log level.
     pub(crate) fn log(&self) -> LevelFilter {
         let default = match self.command {
             Command::Start(_) | Command::StartSingleNode(_) => LevelFilter::INFO,
@@ -82,7 +82,8 @@ pub(crate) enum DebugCommand {
     },
     /// Restart a damaged Raft log from the stored data. Writes that only the log held are lost.
     ResetLog {
-        /// Also if other nodes replicate this store's ranges, or if the log fails with an I/O error.
+        /// Reset even if other nodes replicate this store's ranges, or if the log fails with an I/O
+        /// error.
         #[arg(long)]
         force: bool,
     },
@@ -291,9 +292,9 @@ pub(crate) struct Sql {
 /// Least memory that a node can work with.
 const SIZE_MIN: usize = 16 << 20;
 
-/// Less than this a range need not be: each has a log of its own.
+/// Smallest allowed range size limit. Every range has the overhead of its own Raft log.
 const RANGE_SIZE_MIN: usize = 64 << 10;
-/// An age below it leaves no time for what holds garbage up to be noticed.
+/// A shorter age leaves no time to notice the readers that hold back garbage collection.
 const AGE_MIN: Duration = Duration::from_secs(2);
 
 /// An amount of memory in bytes.
@@ -317,7 +318,7 @@ fn quantity(text: &str, factor: fn(&str) -> Result<u64, String>) -> Result<(u64,
     if amount < u64::MAX as f64 { Ok((amount as u64, rest)) } else { Err("too large".into()) }
 }
 
-/// The number of a node, with or without the letter that messages put before it.
+/// Parses a node ID, with or without the `n` prefix.
 fn parse_node(text: &str) -> Result<u64, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse();
     number
@@ -326,7 +327,7 @@ fn parse_node(text: &str) -> Result<u64, String> {
         .ok_or_else(|| "expected a node ID, such as 3 or n3".to_owned())
 }
 
-/// How many replicas a range has.
+/// Parses a replication factor.
 fn parse_replicas(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(number @ (1 | 3 | 5 | 7 | 9)) => Ok(number),

@@ -1,5 +1,5 @@
-//! A client of the simple protocol, with `postgres-protocol`'s messages: the shell shows command tags, notices and every
-//! field of an error, which a driver keeps to itself.
+//! A simple query protocol client built on `postgres-protocol`. The shell shows command tags,
+//! notices and every error field, which drivers hide.
 
 use std::net::SocketAddr;
 
@@ -20,19 +20,19 @@ const COPY_BYTES: usize = 64 << 10;
 
 /// A column of a result.
 pub(crate) struct Column {
-    /// Its name.
+    /// The column name.
     pub name: String,
     /// The oid of its type.
     pub oid: u32,
 }
 
-/// One step of what a statement gives.
+/// One part of a statement's response.
 pub(crate) enum Event {
     /// Rows with these columns follow.
     Columns(Vec<Column>),
     /// A row; `None` is NULL.
     Row(Vec<Option<String>>),
-    /// A statement is done; its tag.
+    /// The statement completed with this command tag.
     Complete(String),
     /// Data of a COPY TO STDOUT.
     Copy(bytes::Bytes),
@@ -40,7 +40,7 @@ pub(crate) enum Event {
     Notice(Report),
 }
 
-/// What an error or a notice says.
+/// The fields of an error or notice.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     pub severity: String,
@@ -49,15 +49,15 @@ pub(crate) struct Report {
     pub detail: Option<String>,
     pub hint: Option<String>,
     pub context: Option<String>,
-    /// In characters from 1.
+    /// Position in the statement, in characters starting at 1.
     pub position: Option<usize>,
 }
 
 /// Why a statement has no result.
 pub(crate) enum Failure {
-    /// The server says so.
+    /// The server returned an error.
     Sql(Report),
-    /// The connection is of no use any more.
+    /// The connection is no longer usable.
     Connection(anyhow::Error),
 }
 
@@ -73,10 +73,10 @@ pub(crate) struct Client {
     input: BytesMut,
     address: SocketAddr,
     key: (i32, i32),
-    /// Who is connected to what, for the prompt.
+    /// The database name, for the prompt.
     pub database: String,
     pub version: String,
-    /// What the last ReadyForQuery said.
+    /// Transaction status from the last ReadyForQuery.
     pub status: u8,
 }
 
@@ -152,7 +152,7 @@ impl Client {
         }
     }
 
-    /// Runs the statements of a text. `data` gives the lines for a COPY FROM STDIN, and `None` after the last.
+    /// Runs the statements in `text`. `data` supplies the lines of a COPY FROM STDIN, then `None`.
     pub(crate) async fn query(
         &mut self,
         text: &str,
@@ -231,7 +231,7 @@ impl Client {
         Ok(self.stream.write_all_buf(&mut out).await?)
     }
 
-    /// What cancels the running statement, from elsewhere.
+    /// Returns a future that cancels the running statement over a separate connection.
     pub(crate) fn canceller(&self) -> impl Future<Output = anyhow::Result<()>> + use<> {
         let (address, key) = (self.address, self.key);
         async move {
@@ -239,7 +239,7 @@ impl Client {
             let mut out = BytesMut::new();
             frontend::cancel_request(key.0, key.1, &mut out);
             stream.write_all(&out).await?;
-            // The server has read it when it closes.
+            // The server closes the connection after reading the request.
             let _ = stream.read(&mut [0]).await?;
             Ok(())
         }
@@ -258,7 +258,7 @@ impl Client {
     }
 }
 
-/// The shell knows no TLS yet: who insists on it is not served without.
+/// Rejects URLs that require TLS, which the shell does not support.
 fn refuse_clear_text(config: &Config) -> anyhow::Result<()> {
     let wanted = match (config.get_ssl_mode(), config.get_channel_binding()) {
         (SslMode::Disable | SslMode::Prefer, ChannelBinding::Disable | ChannelBinding::Prefer) => {

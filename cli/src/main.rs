@@ -1,4 +1,4 @@
-//! The binary: nodes, the shell, and what an operator needs.
+//! The `meridian` binary: server, SQL shell and operator commands.
 
 #![expect(
     clippy::disallowed_methods,
@@ -18,7 +18,8 @@ use clap::Parser;
 
 use crate::args::{Args, Command};
 
-/// What a statement has freed goes back to the machine, whichever thread it ran on; and scans allocate much.
+/// mimalloc returns freed memory to the OS regardless of the thread that ran the statement, and
+/// suits allocation-heavy scans.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

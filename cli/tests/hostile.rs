@@ -1,8 +1,8 @@
-//! Statements that compute, or want memory, without an end: they hurt nobody but themselves.
+//! Tests that statements with unbounded CPU or memory use do not harm other sessions.
 //!
-//! While each runs, others connect and are answered; it ends by a cancel request and by `statement_timeout`; and when its
-//! client vanishes it ends, too. Many at once leave the process within its memory. A binary of its own: other tests would
-//! have little of the processors meanwhile.
+//! While each runs, other clients must be served. It must stop on a cancel request, on
+//! `statement_timeout` and on disconnect. Many at once must stay within the memory limit. This is a
+//! separate binary because it would starve other tests of CPU.
 
 #![expect(clippy::unwrap_used, reason = "a test that fails says where")]
 #![expect(
@@ -24,15 +24,14 @@ use tokio_postgres::{Client, NoTls};
 
 use crate::harness::{Node, connect, free};
 
-/// How long something that must happen may take. A statement that does not stop goes on for hours, and others wait for
-/// it as long.
+/// Timeout for expected events. A statement that fails to stop would run for hours.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// How long a statement runs before it is cancelled.
 const WATCH: Duration = Duration::from_millis(200);
-/// What the process may ever have in memory.
+/// Limit for the process's peak resident memory.
 const RESIDENT_KIB_MAX: u64 = 1 << 20;
 
-/// Each would take hours, in its own way: [`MANY_ROWS`] of them by rows and pairs, the others by calls of functions.
+/// Each would take hours: the first [`MANY_ROWS`] through row counts, the rest in function calls.
 const ENDLESS: [&str; 10] = [
     "SELECT count(*) FROM generate_series(1, 100000000000)",
     "SELECT g FROM generate_series(1, 100000000000) g WHERE g < 0",
@@ -46,11 +45,11 @@ const ENDLESS: [&str; 10] = [
     "SELECT string_agg(md5(g::text), '') ~ '[0-9][0-9a-f]{300}x' FROM generate_series(1, 200000) g",
 ];
 
-/// The first so many give way to others all the time; a call of a function cannot, and hears of its client's end when it is
-/// done.
+/// These statements yield constantly. A function call cannot, and notices a disconnect only when it
+/// returns.
 const MANY_ROWS: usize = 6;
 
-/// More memory than there is, one way or another; the answer is 53200 at once, or nearly.
+/// Statements that exceed the memory limit and must quickly fail with 53200.
 const GREEDY: [&str; 6] = [
     "SELECT length(repeat('abcdefghij', 100000000))",
     "SELECT array_agg(g) FROM generate_series(1, 100000000) g",
@@ -77,7 +76,7 @@ async fn client(node: &Node) -> Client {
     connected.expect("a connection is accepted").unwrap()
 }
 
-/// Somebody else connects, and is answered.
+/// Asserts that another client can connect and query.
 async fn others_are_served(node: &Node, during: &str) {
     let other = client(node).await;
     let answer = tokio::time::timeout(PATIENCE, other.query_one("SELECT a FROM t", &[])).await;
@@ -89,7 +88,7 @@ async fn cancel(node: &Node, client: &Client) {
     client.cancel_token().cancel_query_raw(stream, NoTls).await.unwrap();
 }
 
-/// The most that a process has had in memory.
+/// Returns the node's peak resident memory.
 fn resident_kib(node: &Node) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
@@ -142,7 +141,7 @@ fn statements_without_an_end_hurt_nobody() {
             assert!(ended.is_err(), "{ended:?}");
         }
 
-        // The client vanishes: the row that its transaction has written is free again.
+        // A disconnect must release the row that the transaction wrote.
         for text in &ENDLESS[..MANY_ROWS] {
             let message = session(&format!("BEGIN; UPDATE t SET n = n + 1; {text}"));
             let mut hostile = TcpStream::connect(&node.sql).await.unwrap();

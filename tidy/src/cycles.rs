@@ -1,16 +1,17 @@
-//! No modules use one another in a circle, at any depth.
+//! Checks that sibling modules have no dependency cycles, at any depth.
 //!
-//! Of the modules with one parent, one uses another if anything within it names anything within that. Parents and their children may know
-//! each other: a parent has what its children share, and lists them.
+//! A module uses a sibling if any code in it names an item in that sibling. Parents and children
+//! may use each other, since a parent declares its children and holds their shared code.
 //!
-//! Not seen: a method that is called without naming the module of its `impl`, and a name that is taken by way of a parent's `use`.
+//! Not detected: method calls that do not name the module of the `impl`, and names imported through
+//! a parent's `use`.
 
 use std::collections::BTreeMap;
 
 use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
-/// Whom each module uses of those with the same parent, and a line where it does.
+/// For each module, the siblings that it uses, with one source location each.
 type Uses = BTreeMap<String, BTreeMap<String, String>>;
 
 fn uses_of(files: &[Source]) -> Uses {
@@ -30,7 +31,8 @@ fn uses_of(files: &[Source]) -> Uses {
     uses
 }
 
-/// The shortest way from a module back to itself through modules that sort after it, so that a circle is told once: a line for each step.
+/// Returns the shortest cycle through `start`, one line per edge. Visits only modules that sort
+/// after `start`, so that each cycle is reported once.
 fn circle(uses: &Uses, start: &String) -> Option<String> {
     let mut ways = vec![(start, String::new())];
     let mut next = 0;

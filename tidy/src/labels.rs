@@ -1,22 +1,22 @@
-//! Labels of rules: a letter and a number, as in I3.
+//! Checks invariant labels, which consist of a letter and a number, as in I3.
 //!
-//! - A rule is defined in a comment by an item that begins with its label: `- X1. …` or `- X1: …`. Of one file's items no
-//!   two have the same label.
-//! - A rule is cited by its label. With `of` and a module's path in backticks behind it, alone or at the end of an
-//!   enumeration ("X1 and X2 of `kv::log`"), it is that module's: the path's last names are those of a file, or of its directory.
-//! - A label without that is the own file's; if that does not define it, that of the nearest module around it which does;
-//!   or that of the only other file of the same directory which does.
+//! - A list item in a comment defines a label: `- X1. …` or `- X1: …`. Labels are unique per file.
+//! - A citation followed by `of` and a module path in backticks refers to that module, also for a
+//!   list ("X1 and X2 of `kv::log`"). The path is matched as a suffix of a file's or directory's
+//!   module path.
+//! - An unqualified label refers to the current file, else to the nearest enclosing module that
+//!   defines it, else to the only sibling file that does.
 //!
-//! What stands in backticks or in a picture is no citation. Documents cite with a path.
+//! Text in backticks or code fences is not a citation. Markdown files must cite with a path.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::source::{Source, sources};
 
-/// A label in a text: where, and which.
+/// A label's position and text.
 type Label = (usize, String);
 
-/// Labels that stand alone in a text without backticked parts.
+/// Finds standalone labels in text whose code spans have been blanked.
 fn labels(text: &str) -> Vec<Label> {
     let bytes = text.as_bytes();
     let is_word = |byte: &u8| {
@@ -41,7 +41,7 @@ fn labels(text: &str) -> Vec<Label> {
     found
 }
 
-/// The text with what is in backticks blanked, but for the backticks.
+/// Blanks the contents of code spans, keeping the backticks.
 fn without_code(text: &str) -> String {
     let mut is_code = false;
     let mut out = String::with_capacity(text.len());
@@ -60,7 +60,7 @@ fn without_code(text: &str) -> String {
     out
 }
 
-/// The comments of a file, each as one text with the position where it begins: neighbouring lines belong together.
+/// Joins adjacent comment lines into paragraphs, each with its start position.
 fn paragraphs(file: &Source) -> Vec<(usize, String)> {
     let mut paragraphs: Vec<(usize, String)> = Vec::new();
     let (mut at, mut is_open, mut is_picture) = (0, false, false);
@@ -73,7 +73,7 @@ fn paragraphs(file: &Source) -> Vec<(usize, String)> {
         if text.is_empty() || is_fence || is_picture {
             is_open = false;
         } else {
-            // As long as the line, so that positions stay.
+            // Keep the line's length, so that positions stay valid.
             let start = line.len() - bare.len() + markers;
             let line = format!("{}{}", " ".repeat(start), &line[start..]);
             match paragraphs.last_mut().filter(|_| is_open) {
@@ -111,7 +111,7 @@ struct Citation {
     at: usize,
     label: String,
     module: Option<String>,
-    /// Said to be "of the" something without a name.
+    /// Followed by "of the" instead of a module path.
     is_vague: bool,
 }
 
@@ -119,7 +119,7 @@ fn citations(file: &Source) -> Vec<Citation> {
     let mut found = Vec::new();
     for (start, text) in paragraphs(file) {
         let bare = without_code(&text);
-        // From the last one backwards: what follows an enumeration belongs to all of it.
+        // Go backwards, because a path after a list applies to all its labels.
         let mut next: Option<(usize, Option<String>)> = None;
         let mut citations = Vec::new();
         for (at, label) in labels(&bare).into_iter().rev() {
@@ -137,7 +137,7 @@ fn citations(file: &Source) -> Vec<Citation> {
     found
 }
 
-/// Whether this is what stands between two labels of one enumeration.
+/// Returns whether the text separates two labels of one list.
 fn is_joint(between: &str) -> bool {
     matches!(
         between.split_whitespace().collect::<Vec<_>>()[..],
@@ -152,13 +152,13 @@ fn module_behind(text: &str) -> Option<String> {
     Some(text[..text.find('`')?].to_owned())
 }
 
-/// The names of a file's module, from the crate on.
+/// Returns a file's module path, starting with the crate.
 fn names(path: &str) -> Vec<String> {
     let path = path.strip_suffix(".rs").unwrap_or(path);
     let mut names: Vec<String> =
         path.split('/').filter(|name| *name != "src").map(|name| name.replace('-', "_")).collect();
     names.pop_if(|last| *last == "mod" || *last == "lib");
-    // The crates in sql/ are named after both.
+    // A crate in `sql/x` is named `sql_x`.
     if names.len() > 1 && names[0] == "sql" && path.starts_with(&format!("sql/{}/src", names[1])) {
         let joined = format!("sql_{}", names.remove(1));
         names[0] = joined;
@@ -167,7 +167,7 @@ fn names(path: &str) -> Vec<String> {
 }
 
 struct Book {
-    /// Of each file: its module's names, and the labels it defines.
+    /// Each file's module path and defined labels.
     files: BTreeMap<String, (Vec<String>, BTreeSet<String>)>,
 }
 
@@ -176,7 +176,7 @@ impl Book {
         self.files.get(path).is_some_and(|(_, labels)| labels.contains(label))
     }
 
-    /// Why a citation leads nowhere, if so.
+    /// Returns an error message if the citation does not resolve.
     fn complaint(&self, file: &Source, citation: &Citation) -> Option<String> {
         let label = &citation.label;
         if let Some(module) = &citation.module {

@@ -1,10 +1,10 @@
-//! Bounds on what a reader has to hold at once.
+//! Checks the lengths of files and functions.
 
 use crate::source::{block_end, sources};
 
-/// Lines of a file.
+/// Maximum lines per file.
 const FILE_LINES_MAX: usize = 1_000;
-/// Lines of a function, tests included.
+/// Maximum lines per function, including test functions.
 const FUNCTION_LINES_MAX: usize = 200;
 
 #[test]
@@ -34,7 +34,7 @@ fn no_file_and_no_function_is_too_long() {
     );
 }
 
-/// Where the body of the function ends that is declared at `at`, if it has one.
+/// Returns the end of the body of the function declared at `at`, if it has one.
 fn body_end(code: &str, at: usize) -> Option<usize> {
     let mut depth = 0;
     for (index, byte) in (at..).zip(code[at..].bytes()) {

@@ -1,12 +1,12 @@
-//! tidy: what the sources promise about themselves, as tests. It reads the files of the workspace as text ([`source`]), and
-//! finds what they name of each other ([`uses`]). The modules are listed in reading order.
+//! tidy: tests that enforce the workspace's source conventions. It reads files as text ([`source`])
+//! and extracts their module references ([`uses`]). The modules are listed in reading order.
 //!
 //! - [`order`]: a module uses only modules that its crate's `lib.rs` lists before it.
-//! - [`cycles`]: nor do the modules within those use one another in a circle.
-//! - [`labels`]: a rule's label stands for one rule of its file, and every label that is cited exists.
-//! - [`lengths`]: no file and no function grows beyond what a reader holds.
+//! - [`cycles`]: nested modules have no dependency cycles.
+//! - [`labels`]: invariant labels are unique per file, and every cited label exists.
+//! - [`lengths`]: files and functions stay within length limits.
 //!
-//! There are no exceptions, and no list to write one into: what does not keep to a rule is moved, renamed or cut.
+//! There is no list of exceptions. Move, rename or split code that breaks a rule.
 
 #[cfg(test)]
 mod source;

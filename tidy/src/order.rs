@@ -1,14 +1,14 @@
-//! Modules use one another in one direction: the order in which their `lib.rs` lists them.
+//! Checks that each module uses only those that `lib.rs` lists before it.
 //!
-//! Every crate of several modules says so, by the words "in reading order" in the chapter of its `lib.rs`. What only tests have
-//! may look at everything.
+//! A crate with several modules must say "in reading order" in the documentation of its `lib.rs`.
+//! Test-only code is exempt.
 
 use std::collections::BTreeMap;
 
 use crate::source::{Source, sources};
 use crate::uses::{module_of, paths};
 
-/// All of the workspace's own.
+/// The workspace crates to check.
 const CRATES: [&str; 14] = [
     "kv",
     "txn",

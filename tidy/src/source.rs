@@ -1,18 +1,18 @@
-//! The sources: which there are, and what in them is code and what is said about it.
+//! Finds the source files and separates their code from their comments.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-/// One file. `code` and `prose` are as long as the file, with spaces in place of what belongs to the other, so that
-/// positions and lines are the file's.
+/// One file. `code` and `prose` each have the file's length, with the other parts blanked, so
+/// positions and line numbers match the file.
 pub(crate) struct Source {
-    /// From the root of the workspace.
+    /// Relative to the workspace root.
     pub(crate) path: String,
-    /// Without comments, and without what is in strings.
+    /// The code, without comments or string literals.
     pub(crate) code: String,
-    /// The comments; of a text in Markdown, all of it.
+    /// The comments, or the whole text of a Markdown file.
     pub(crate) prose: String,
-    /// Where its lines begin.
+    /// The start offset of each line.
     lines: Vec<usize>,
 }
 
@@ -23,7 +23,7 @@ impl Source {
         Source { path, code, prose, lines }
     }
 
-    /// A text in Rust.
+    /// Parses Rust source text.
     pub(crate) fn rust(path: &str, text: &str) -> Self {
         let (code, prose) = divide(text);
         Source::new(path.into(), code, prose)
@@ -34,7 +34,7 @@ impl Source {
         self.lines.partition_point(|start| *start <= at)
     }
 
-    /// The code that ships: without the modules that only tests have.
+    /// Returns the code with `#[cfg(test)]` items blanked.
     pub(crate) fn shipped(&self) -> String {
         const GATE: &str = "#[cfg(test)]";
         let mut code = self.code.clone().into_bytes();
@@ -58,7 +58,7 @@ impl Source {
     }
 }
 
-/// The position behind the block that opens at `open`.
+/// Returns the position after the block that opens at `open`.
 pub(crate) fn block_end(code: &str, open: usize) -> Option<usize> {
     let mut depth = 0_usize;
     for (at, byte) in (open..).zip(code[open..].bytes()) {
@@ -120,16 +120,16 @@ fn blank(text: &str) -> String {
     text.bytes().map(|byte| if byte == b'\n' { '\n' } else { ' ' }).collect()
 }
 
-/// What a position of a text in Rust belongs to.
+/// The lexical class of a piece of Rust source.
 #[derive(Clone, Copy, PartialEq)]
 enum Part {
     Code,
     Comment,
-    /// In a string or a character: neither.
+    /// A string or character literal.
     Text,
 }
 
-/// Code and comments of a text in Rust.
+/// Splits Rust source into code and comments.
 fn divide(text: &str) -> (String, String) {
     let bytes = text.as_bytes();
     let (mut code, mut prose) = (blank(text).into_bytes(), blank(text).into_bytes());
@@ -197,7 +197,7 @@ fn token(bytes: &[u8], at: usize) -> (Part, usize) {
     }
 }
 
-/// Where the string or character ends that begins at `at`.
+/// Returns the end of the string or character literal that starts at `at`.
 fn quoted(bytes: &[u8], at: usize, quote: u8) -> usize {
     let mut end = at + 1;
     while end < bytes.len() && bytes[end] != quote {

@@ -1,9 +1,9 @@
-//! What a file names of its own crate: the paths that begin with `crate::` or `super::`.
+//! Extracts a file's references to its own crate: paths that begin with `crate::` or `super::`.
 
-/// Names from a crate's root on.
+/// Path segments from the crate root.
 pub(crate) type Path<'s> = Vec<&'s str>;
 
-/// The folder of the crate that a file belongs to, and its module there. None for what only tests have, and for what is no module.
+/// Returns a file's crate directory and module path, or `None` for test code and non-module files.
 pub(crate) fn module_of(file: &str) -> Option<(&str, Path<'_>)> {
     let (root, rest) = file.strip_suffix(".rs")?.split_once("/src/")?;
     let mut module: Path = rest.split('/').collect();
@@ -16,7 +16,7 @@ fn is_word(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_'
 }
 
-/// Each path that the code of a module names, with the position where it begins. Braces are multiplied out.
+/// Returns each path in a module's code with its position. Expands brace groups.
 pub(crate) fn paths<'s>(code: &'s str, module: &[&'s str]) -> Vec<(usize, Path<'s>)> {
     let mut found = Vec::new();
     for (at, _) in code.match_indices("crate::").chain(code.match_indices("super::")) {
@@ -28,7 +28,7 @@ pub(crate) fn paths<'s>(code: &'s str, module: &[&'s str]) -> Vec<(usize, Path<'
     found
 }
 
-/// Reads what follows a path: further names, and at last perhaps several such in braces. Returns the text behind that.
+/// Parses the rest of a use tree, including brace groups. Returns the remaining text.
 fn tree<'s>(mut text: &'s str, mut path: Path<'s>, found: &mut dyn FnMut(Path<'s>)) -> &'s str {
     loop {
         text = text.trim_start();

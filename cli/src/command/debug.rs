@@ -38,7 +38,7 @@ pub(crate) fn run(runtime: &Runtime, debug: &Debug) -> anyhow::Result<ExitCode> 
         }
     }
     match written.and_then(|()| out.flush()) {
-        // Whoever reads has seen enough.
+        // The reader closed the pipe early.
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(ExitCode::SUCCESS),
         outcome => Ok(outcome.map(|()| ExitCode::SUCCESS)?),
     }

@@ -53,14 +53,14 @@ pub(crate) fn run(runtime: &Runtime, demo: Demo) -> anyhow::Result<ExitCode> {
     outcome
 }
 
-/// Ends the demo when the process is asked to. The stores outlive a process that ends anywhere; those that nobody will
-/// look for go.
+/// Exits on SIGTERM and deletes temporary stores. Stores are crash-safe, so no orderly shutdown is
+/// needed.
 async fn end_on_request(temporary: Option<PathBuf>) {
     if terminated().await.is_err() {
         return;
     }
     if let Some(directory) = temporary {
-        // The process is ending: there is nobody left to tell.
+        // Best effort: the process is exiting.
         let _ = std::fs::remove_dir_all(directory);
     }
     std::process::exit(0);

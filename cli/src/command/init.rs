@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 use super::{insist_on_insecure, resolve};
 use crate::args::Init;
 
-/// Creates the cluster that a node waits for.
+/// Initialises a cluster through one of its waiting nodes.
 pub(crate) fn run(runtime: &Runtime, init: Init) -> anyhow::Result<ExitCode> {
     insist_on_insecure(init.insecure)?;
     let membership = runtime.block_on(async {

@@ -1,4 +1,4 @@
-//! One module a command.
+//! One module per subcommand.
 
 pub(crate) mod debug;
 pub(crate) mod demo;
@@ -26,7 +26,7 @@ fn insist_on_insecure(insecure: bool) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Completes when the process is asked to end.
+/// Completes on SIGTERM or Ctrl-C.
 async fn asked_to_end() -> anyhow::Result<()> {
     tokio::select! {
         biased;

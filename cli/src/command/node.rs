@@ -1,4 +1,4 @@
-//! `meridian node`: who there is, and who leaves.
+//! `meridian node`: lists, drains and decommissions nodes.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -12,12 +12,12 @@ use tokio::runtime::Runtime;
 use super::{insist_on_insecure, resolve};
 use crate::args::{Node, NodeCommand};
 
-/// Between two looks at what a node still has.
+/// Interval between progress checks.
 const POLL: Duration = Duration::from_millis(500);
 /// How often a decommission that makes no progress asks for the reason.
 const STUCK: Duration = Duration::from_secs(5);
 
-/// Asks the cluster, or tells it.
+/// Runs the subcommand.
 pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
     insist_on_insecure(node.insecure)?;
     runtime.block_on(async {
@@ -44,7 +44,7 @@ pub(crate) fn run(runtime: &Runtime, node: Node) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Prints what a command is waiting for, whenever that changes.
+/// Prints each new reason why a command is waiting.
 #[derive(Default)]
 struct Reasons(Vec<String>);
 
@@ -103,14 +103,15 @@ async fn await_targets(address: SocketAddr, node: u64, wait: Duration) -> anyhow
     }
 }
 
-/// Tells a node to leave, waits until it has nothing, and removes it. Whoever interrupts this can say it again.
+/// Marks a node as leaving, waits until it has no replicas, and removes it. Safe to rerun after an
+/// interruption.
 async fn decommission(address: SocketAddr, node: u64, wait: Duration) -> anyhow::Result<()> {
     await_targets(address, node, wait).await?;
     change_node(address, node, Change::Leave).await?;
     let mut reasons = Reasons::default();
     let (mut left, mut since) = (None, Instant::now());
     loop {
-        // A majority may be gone for a moment.
+        // Tolerate a temporary loss of quorum.
         let nodes = node_infos(address).await.unwrap_or_default();
         let now = nodes.iter().find(|info| info.id == node).map(|info| info.replicas);
         match now {
@@ -135,7 +136,7 @@ async fn decommission(address: SocketAddr, node: u64, wait: Duration) -> anyhow:
     Ok(())
 }
 
-/// One line a node.
+/// Formats one line per node.
 fn table(nodes: &[NodeInfo]) -> String {
     let head = ["id", "address", "status", "replicas", "leases", "size", "locality", "build"];
     let mut rows = vec![head.map(str::to_owned)];

@@ -15,8 +15,8 @@ use tokio::runtime::Runtime;
 use super::{asked_to_end, insist_on_insecure, resolve};
 use crate::args::{Start, StartSingleNode};
 
-/// How long a node may take to stop: longer than running statements are waited for. A thread that a disk keeps may take for
-/// ever, and nothing is lost by leaving it: what was acknowledged is on the disk.
+/// Shutdown timeout, longer than the grace period for running statements. A thread blocked on the
+/// disk may never return. Abandoning it is safe because acknowledged writes are durable.
 const STOP_MAX: Duration = Duration::from_secs(15);
 
 /// As `eprintln!`, but does not panic when stderr is a file on a full disk.
@@ -43,7 +43,7 @@ pub(crate) fn run(runtime: &Runtime, start: Start) -> anyhow::Result<ExitCode> {
             sql_address: resolve(&start.sql_addr).await?,
             rpc_address: resolve(&start.rpc_addr).await?,
             advertised,
-            // Without anybody to join it begins a cluster.
+            // Without --join, an empty store starts a new cluster.
             join: (!join.is_empty()).then_some(join),
             locality: start.locality,
             files: FileBudget::acquire(1)?,
@@ -85,7 +85,7 @@ async fn serve(
         }
         None => None,
     };
-    // From the first moment: a node that waits for its cluster ends as cleanly as any.
+    // Handle signals during startup too, so that a node waiting for its cluster exits cleanly.
     let mut end = std::pin::pin!(asked_to_end());
     let process = tokio::select! {
         biased;
@@ -125,7 +125,7 @@ async fn serve(
     Ok(status)
 }
 
-/// What clients connect to.
+/// Returns the connection URL for clients.
 pub(crate) fn url(address: std::net::SocketAddr) -> String {
     format!("postgresql://root@{address}/defaultdb?sslmode=disable")
 }

@@ -1,4 +1,4 @@
-//! Colours of the statement that is being typed.
+//! Syntax highlighting for the line editor.
 
 use nu_ansi_term::{Color, Style};
 use reedline::{Highlighter, StyledText};
@@ -6,7 +6,7 @@ use reedline::{Highlighter, StyledText};
 use super::keywords::KEYWORDS;
 use super::split::{Token, token};
 
-/// Keywords, strings, numbers and comments stand out.
+/// Highlights keywords, strings, numbers and comments.
 pub(super) struct SqlHighlighter;
 
 impl Highlighter for SqlHighlighter {
@@ -19,7 +19,7 @@ impl Highlighter for SqlHighlighter {
         let mut at = 0;
         while at < line.len() {
             let (kind, end) = token(line, at);
-            // What has no end yet goes on to the end of the line.
+            // An unterminated token extends to the end of the line.
             let end = end.unwrap_or(line.len());
             let text = &line[at..end];
             styled.push((style(kind, text), text.to_owned()));

@@ -1,4 +1,4 @@
-//! The shell for a person: editing, history, completion.
+//! The interactive shell: line editing, history and completion.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ use crate::client::Client;
 const HISTORY_MAX: usize = 10_000;
 const MENU: &str = "completion";
 
-/// Reads and runs statements until the person has had enough.
+/// Reads and runs statements until the user quits.
 pub(crate) fn run(
     runtime: &Runtime,
     mut client: Client,
@@ -59,7 +59,7 @@ pub(crate) fn run(
     }
 }
 
-/// The data of a COPY, as a person types or pastes them. Ctrl-C gives the COPY up.
+/// Returns a reader for typed or pasted COPY data. Ctrl-C aborts the COPY.
 fn typed_data(editor: &mut Reedline) -> impl FnMut() -> anyhow::Result<Option<Vec<u8>>> {
     let mut is_begun = false;
     // A paste may be many lines.
@@ -85,7 +85,7 @@ fn typed_data(editor: &mut Reedline) -> impl FnMut() -> anyhow::Result<Option<Ve
     }
 }
 
-/// Before each line of a COPY's data, as in psql.
+/// The prompt for COPY data, as in psql.
 struct DataPrompt;
 
 impl Prompt for DataPrompt {
@@ -132,7 +132,7 @@ fn editor() -> Reedline {
     }
 }
 
-/// Of a COPY's data, where Tab is what stands between two values, typed or pasted.
+/// Creates the editor for COPY data, in which Tab inserts a column separator.
 fn data_editor() -> Reedline {
     let mut keys = default_emacs_keybindings();
     let tab = ReedlineEvent::Edit(vec![EditCommand::InsertChar('\t')]);
@@ -144,7 +144,7 @@ fn history_file() -> Option<PathBuf> {
     std::env::home_dir().map(|home| home.join(".meridian_history"))
 }
 
-/// Enter ends the input when a statement, or a command of the shell, does.
+/// Makes Enter submit the input only after a complete statement or meta-command.
 struct WholeStatement;
 
 impl Validator for WholeStatement {

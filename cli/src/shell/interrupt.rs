@@ -1,8 +1,8 @@
-//! Ctrl-C: it ends the statement that runs, and the shell where none does.
+//! Ctrl-C handling: cancels the running statement, or exits if there is none.
 //!
-//! While a statement runs, a first Ctrl-C cancels it (the data of a COPY, too: what was sent of them must not be committed
-//! because the program that wrote them ended by the same Ctrl-C), and a second one ends the process, which may be waiting
-//! for a line or an answer that never comes. A script goes on after neither.
+//! The first Ctrl-C cancels the statement. This includes a COPY: the same Ctrl-C may have killed
+//! the program producing the data, and partial data must not be committed. A second Ctrl-C exits
+//! the process, which may be blocked on input or on the server. A script stops in both cases.
 
 use std::io;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
 
-/// What a shell's exit code is after Ctrl-C, by convention.
+/// The conventional exit code after Ctrl-C.
 const EXIT_CODE: i32 = 130;
 
-/// Whether somebody has pressed Ctrl-C. Clones share it.
+/// Tracks whether Ctrl-C was pressed. Clones share the state.
 #[derive(Clone)]
 pub(super) struct Interrupt {
-    /// No statement runs: the process ends.
+    /// No statement is running, so Ctrl-C exits the process.
     idle: Arc<AtomicBool>,
-    /// It was pressed while the present statement ran.
+    /// Ctrl-C was pressed during the current statement.
     raised: Arc<AtomicBool>,
 }
 
 impl Interrupt {
-    /// Listens from here on.
+    /// Installs the signal handlers.
     pub(super) fn listen() -> io::Result<Interrupt> {
         let (idle, raised) = (Arc::new(AtomicBool::new(true)), Arc::default());
         flag::register_conditional_default(SIGINT, Arc::clone(&idle))?;
@@ -33,13 +33,14 @@ impl Interrupt {
         Ok(Interrupt { idle, raised })
     }
 
-    /// A statement begins.
+    /// Marks the start of a statement.
     pub(super) fn begin(&self) {
         self.raised.store(false, Ordering::SeqCst);
         self.idle.store(false, Ordering::SeqCst);
     }
 
-    /// The statement has ended. Whether it was interrupted, too late perhaps.
+    /// Marks the end of a statement. Returns whether Ctrl-C was pressed, even if too late to
+    /// cancel.
     pub(super) fn end(&self) -> bool {
         self.idle.store(true, Ordering::SeqCst);
         self.raised.swap(false, Ordering::SeqCst)

@@ -1,6 +1,6 @@
-//! Words of SQL.
+//! SQL keywords.
 
-/// Words that Tab knows and that stand out; in order.
+/// Keywords for completion and highlighting, sorted.
 pub(crate) const KEYWORDS: &[&str] = &[
     "ABORT",
     "ADD",

@@ -1,4 +1,4 @@
-//! Commands of the shell itself: a backslash and a letter.
+//! Meta-commands: backslash commands that the shell itself handles.
 
 use tokio::runtime::Runtime;
 
@@ -30,11 +30,11 @@ pub(crate) enum Meta {
     Restrict,
     Tables,
     Table(String),
-    /// On or off; the other of the two if nothing is said.
+    /// Turns timing on or off. `None` toggles it.
     Timing(Option<bool>),
-    /// The same.
+    /// Turns expanded output on or off. `None` toggles it.
     Expanded(Option<bool>),
-    /// What is wrong with a command.
+    /// An invalid command, with its error message.
     Wrong(String),
     Unknown(String),
 }
@@ -55,7 +55,7 @@ pub(crate) fn parse(line: &str) -> Meta {
     }
 }
 
-/// A command that takes a truth value as psql writes it, or none.
+/// Parses an optional Boolean argument in psql's syntax.
 fn switch(word: &str, value: &str, command: fn(Option<bool>) -> Meta) -> Meta {
     match value.to_ascii_lowercase().as_str() {
         "" => command(None),
@@ -104,12 +104,12 @@ pub(crate) fn run(
     Ok(true)
 }
 
-/// The commands' queries are no COPY.
+/// Supplies no COPY data: meta-commands never run COPY.
 fn no_data() -> anyhow::Result<Option<Vec<u8>>> {
     Ok(None)
 }
 
-/// What shows a table's columns, indexes and checks.
+/// Returns the queries that list a table's columns, indexes and check constraints.
 fn describe(name: &str) -> [String; 3] {
     let (schema, table) = name.split_once('.').unwrap_or(("", name));
     let fold = |name: &str| match name.strip_prefix('"').and_then(|name| name.strip_suffix('"')) {

@@ -1,7 +1,7 @@
-//! The shell: statements from the command line, a file, stdin or a person.
+//! The SQL shell: runs statements from the command line, a file, stdin or a terminal.
 //!
-//! Results alone go to stdout: as a table where a person looks at them, and as values between tabs, a row a line,
-//! where a program does. Everything else goes to stderr. A script ends at its first error, with status 1.
+//! Only results go to stdout: as a table on a terminal, otherwise as tab-separated rows. All other
+//! output goes to stderr. A script stops at its first error with exit status 1.
 
 mod highlight;
 mod interactive;
@@ -28,15 +28,15 @@ use interrupt::Interrupt;
 use output::{Layout, Printer};
 use source::{Item, Source};
 
-/// How results are shown, and what stops them.
+/// Output settings and Ctrl-C state.
 struct Settings {
     layout: Layout,
-    /// Say how long a statement took.
+    /// Print each statement's duration.
     timing: bool,
     interrupt: Interrupt,
 }
 
-/// Runs what the command line says, or what stdin says, or opens a shell.
+/// Runs statements from the arguments or stdin, or opens an interactive shell.
 pub(crate) fn run(
     runtime: &Runtime,
     mut client: Client,
@@ -73,13 +73,13 @@ pub(crate) fn run(
     Ok(ExitCode::SUCCESS)
 }
 
-/// How a script went.
+/// The outcome of a script.
 enum Ran {
-    /// To its end.
+    /// Ran to the end.
     Whole,
-    /// To a `\q`.
+    /// Stopped at `\q`.
     Quit,
-    /// To its first error.
+    /// Stopped at an error.
     Failed,
 }
 
@@ -111,8 +111,8 @@ fn run_script(
     Ok(Ran::Whole)
 }
 
-/// Runs one statement and shows what it gives; `data` are the lines for its COPY FROM STDIN, if it is one. False if it
-/// has failed, or was interrupted.
+/// Runs one statement and prints its result. `data` supplies lines for COPY FROM STDIN. Returns
+/// false if the statement failed or was interrupted.
 fn run_statement(
     runtime: &Runtime,
     client: &mut Client,
@@ -137,7 +137,7 @@ fn run_statement(
         let mut query = std::pin::pin!(query);
         let cancel = async {
             if tokio::signal::ctrl_c().await.is_ok() {
-                // The answer is the statement's.
+                // The statement's own response reports the outcome.
                 let _ = canceller.await;
             }
             std::future::pending::<()>().await;
@@ -149,7 +149,7 @@ fn run_statement(
         }
     });
     let is_interrupted = interrupt.end();
-    // What came before an error counts.
+    // Print rows that arrived before an error.
     printer.finish()?;
     match outcome {
         Ok(()) => {}
@@ -162,11 +162,11 @@ fn run_statement(
     if settings.timing {
         eprintln!("Time: {:.3} ms", begun.elapsed().as_secs_f64() * 1e3);
     }
-    // It was done before it could be cancelled; what comes after it is not begun.
+    // Ctrl-C stops the script even if it came too late to cancel this statement.
     Ok(!is_interrupted)
 }
 
-/// An error as people and scripts read it.
+/// Prints an error to stderr.
 fn show_error(report: &Report, statement: &str) {
     eprintln!("{}: {}", report.severity, report.message);
     eprintln!("SQLSTATE: {}", report.code);

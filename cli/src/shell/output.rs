@@ -6,7 +6,7 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::client::{Column, Event};
 
-/// A table is aligned over so many rows; longer results come in several.
+/// Maximum rows per aligned table. Longer results print as several tables.
 const TABLE_ROWS_MAX: usize = 10_000;
 
 /// How rows are laid out.
@@ -14,13 +14,13 @@ const TABLE_ROWS_MAX: usize = 10_000;
 pub(crate) enum Layout {
     /// Aligned, with a header, for people.
     Table,
-    /// A line a value, for wide rows.
+    /// One line per value, for wide rows.
     Expanded,
-    /// Values between tabs, a row a line, without a header.
+    /// Tab-separated values, one line per row, without a header.
     Values,
 }
 
-/// Shows what a statement gives, as it comes.
+/// Prints a statement's results as they arrive.
 pub(crate) struct Printer {
     layout: Layout,
     out: io::BufWriter<io::Stdout>,
@@ -36,7 +36,7 @@ impl Printer {
         Printer { layout, out, columns: Vec::new(), rows: Vec::new(), count: 0 }
     }
 
-    /// Takes one step of a statement.
+    /// Handles one response event.
     pub(crate) fn event(&mut self, event: Event) -> anyhow::Result<()> {
         match event {
             Event::Columns(columns) => {
@@ -56,7 +56,7 @@ impl Printer {
         Ok(())
     }
 
-    /// Everything that was taken is on stdout then.
+    /// Flushes all buffered output.
     pub(crate) fn finish(&mut self) -> io::Result<()> {
         if self.layout == Layout::Table && !self.rows.is_empty() {
             self.table()?;
@@ -162,7 +162,7 @@ enum Align {
     Centre,
 }
 
-/// Numbers to the right: int8, int2, int4, oid, float4, float8, numeric.
+/// Right-aligns numbers: int8, int2, int4, oid, float4, float8, numeric.
 fn align(oid: u32) -> Align {
     match oid {
         20 | 21 | 23 | 26 | 700 | 701 | 1700 => Align::Right,
@@ -170,7 +170,7 @@ fn align(oid: u32) -> Align {
     }
 }
 
-/// Columns of a terminal that a text takes.
+/// Returns the display width of `text` in terminal columns.
 pub(crate) fn width(text: &str) -> usize {
     text.width()
 }

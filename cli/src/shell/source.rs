@@ -1,5 +1,5 @@
-//! Where statements come from: a text, a file or stdin, read no further than the next statement needs. The data of a COPY
-//! FROM STDIN follow its statement, up to a line of `\.`, as `pg_dump` writes them.
+//! Reads statements from a string, a file or stdin, no further than the next statement requires.
+//! COPY FROM STDIN data follows its statement and ends at a `\.` line, as in `pg_dump` output.
 
 use std::io::{self, BufRead};
 
@@ -8,10 +8,10 @@ use anyhow::Context;
 use super::lines;
 use super::split::{end_of_statement, is_blank, skip_blank};
 
-/// What a script consists of.
+/// One item of a script.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Item {
-    /// A statement, or what is left at the end.
+    /// A statement. The last one may be unterminated.
     Statement(String),
     /// A command of the shell, without its backslash.
     Command(String),
@@ -22,14 +22,14 @@ pub(super) struct Source<'a> {
     /// Read and not yet run.
     pending: String,
     more: Box<dyn BufRead + 'a>,
-    /// Whether the data of a COPY come from stdin, not from the script: there is no place for them on a command line.
+    /// Read COPY data from stdin, because a command-line argument cannot hold it.
     data_on_stdin: bool,
     /// Number of lines read so far.
     line: u64,
 }
 
 impl<'a> Source<'a> {
-    /// A text of the command line.
+    /// Creates a source from a command-line argument.
     pub(super) fn text(text: &str) -> Source<'static> {
         Source {
             pending: text.to_owned(),
@@ -39,7 +39,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// What can be read, as it comes: whoever writes it may wait for the results of its first statements.
+    /// Creates a streaming source. The producer may wait for results before it writes more.
     pub(super) fn reader(more: impl BufRead + 'a) -> Source<'a> {
         Source { pending: String::new(), more: Box::new(more), data_on_stdin: false, line: 0 }
     }
@@ -66,7 +66,7 @@ impl<'a> Source<'a> {
             if let Some(end) = end_of_statement(&self.pending) {
                 return Ok(Some(Item::Statement(self.pending.drain(..end).collect())));
             }
-            // Another look is worth it only where another semicolon has come: a statement may have a million lines.
+            // Rescan only after another semicolon arrives: a statement may have a million lines.
             loop {
                 let before = self.pending.len();
                 if !self.read_line()? {
@@ -79,7 +79,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The data of the COPY that was the last statement, from the line after it.
+    /// Returns a reader for the COPY data that starts on the line after the last statement.
     pub(super) fn data(&mut self) -> impl FnMut() -> anyhow::Result<Option<Vec<u8>>> {
         let mut is_over = false;
         move || {
@@ -112,7 +112,7 @@ impl<'a> Source<'a> {
         self.pending.drain(..end).collect()
     }
 
-    /// Adds a line to what is pending. False at the end.
+    /// Appends a line to `pending`. Returns false at the end of the input.
     fn read_line(&mut self) -> anyhow::Result<bool> {
         let line = self.read_bytes()?;
         self.pending.push_str(lines::decode(&line, self.line)?);

@@ -1,7 +1,7 @@
-//! The lexical shape of SQL: where a token ends, and where a statement does: at a semicolon that is not within a string,
-//! a name, or a comment.
+//! Splits SQL into tokens and statements. A statement ends at a semicolon outside strings, quoted
+//! names, comments and routine bodies.
 
-/// What a piece of a text is.
+/// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Token {
     Semicolon,
@@ -14,7 +14,7 @@ pub(crate) enum Token {
     Other,
 }
 
-/// The token at a place of a text that is not its end, and where it ends; `None` if it has no end yet.
+/// Returns the token at `at`, which must be inside `text`, and its end (`None` if unterminated).
 pub(crate) fn token(text: &str, at: usize) -> (Token, Option<usize>) {
     let bytes = text.as_bytes();
     let byte_at = |at: usize| bytes.get(at).copied();
@@ -63,11 +63,11 @@ pub(crate) fn end_of_statement(text: &str) -> Option<usize> {
     None
 }
 
-/// Where a statement stands that may have others in it: `CREATE FUNCTION … BEGIN ATOMIC …; END`.
+/// Tracks routine bodies that contain statements: `CREATE FUNCTION … BEGIN ATOMIC …; END`.
 #[derive(Default)]
 struct Body {
     words: usize,
-    /// So far it can be CREATE [OR REPLACE] FUNCTION or PROCEDURE, or it is.
+    /// The words so far are a prefix of `CREATE OR REPLACE`.
     creates: bool,
     makes_routine: bool,
     /// BEGINs and CASEs without their ENDs.

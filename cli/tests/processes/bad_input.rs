@@ -1,5 +1,5 @@
-//! Garbage on both ports, and statements that are wrong: each gets a precise error or a closed connection, and the node
-//! goes on with the data that it had.
+//! Garbage on the node's ports and invalid statements must cause a precise error or a closed
+//! connection, and leave the node and its data intact.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::harness::{Node, free, text};
 
-/// Whoever is sent garbage closes the connection, sooner or later.
+/// Time within which the server must close a connection that sent garbage.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 /// Sends bytes, and returns everything that comes back until the server closes.
@@ -33,7 +33,7 @@ pub(crate) fn send(address: &str, bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-/// Bytes without a pattern, the same every time.
+/// Returns deterministic pseudo-random bytes.
 fn noise(length: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let mut byte = || {
@@ -45,7 +45,7 @@ fn noise(length: usize) -> Vec<u8> {
     (0..length).map(|_| byte()).collect()
 }
 
-/// A startup packet, and then whatever follows.
+/// Builds a startup packet followed by `rest`.
 fn session(rest: &[u8]) -> Vec<u8> {
     let body = b"\0\x03\0\0user\0root\0database\0defaultdb\0\0";
     let mut out = ((body.len() + 4) as u32).to_be_bytes().to_vec();
@@ -69,7 +69,7 @@ fn garbage_on_either_port_closes_the_connection_and_nothing_else() {
         send(&sql, garbage);
         send(&rpc, garbage);
         send(&http, garbage);
-        // What looks like a message of a session until it is read.
+        // Garbage after a valid startup packet.
         send(&sql, &session(garbage));
     }
     // HTTP/2, and then nonsense.
@@ -127,7 +127,7 @@ fn wrong_statements_get_their_sqlstate_and_change_nothing() {
     // The place of the error is shown under the statement.
     let errors = text(&node.try_sql("SELECT 1,\n  nothing FROM t").stderr);
     assert!(errors.contains("LINE 2:   nothing FROM t\n          ^"), "{errors}");
-    // At its statement, not at COMMIT; and what follows in the transaction is refused.
+    // The violation is reported at its statement, not at COMMIT.
     let block = "BEGIN; INSERT INTO t VALUES (7, 'y', 1, 7); INSERT INTO t VALUES (1, 'y', 1, 8)";
     let errors = text(&node.try_sql(block).stderr);
     assert!(errors.contains("SQLSTATE: 23505"), "{errors}");

@@ -1,4 +1,4 @@
-//! What clients do to each other: they wait, cancel and vanish.
+//! Interactions between clients: lock waits, cancellation and disconnects.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use tokio_postgres::error::SqlState;
 
 use crate::harness::{Node, connect, free};
 
-/// How long something that must happen may take; nothing here waits for a timeout of the server's.
+/// Timeout for expected events. No test here depends on a server timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long a statement is watched that must not end.
+/// How long to check that a statement stays blocked.
 const WATCH: Duration = Duration::from_millis(300);
 
 #[test]
@@ -25,7 +25,7 @@ fn who_waits_can_be_cancelled_and_who_vanishes_lets_go() {
         holder.batch_execute("BEGIN; UPDATE t SET n = n + 1 WHERE a = 1").await.unwrap();
         let add = "UPDATE t SET n = n + 10 WHERE a = 1";
 
-        // Cancelled: an error of its own, and a connection that goes on.
+        // A cancelled statement fails with 57014, and the connection stays usable.
         let mut waiting = std::pin::pin!(waiter.execute(add, &[]));
         tokio::time::timeout(WATCH, &mut waiting).await.unwrap_err();
         let stream = TcpStream::connect(&node.sql).await.unwrap();
@@ -35,7 +35,7 @@ fn who_waits_can_be_cancelled_and_who_vanishes_lets_go() {
         let one: i32 = waiter.query_one("SELECT 1", &[]).await.unwrap().get(0);
         assert_eq!(one, 1);
 
-        // The holder vanishes in the middle of its transaction: its lock and its change go with it.
+        // The holder disconnects mid-transaction, which releases its lock and undoes its write.
         let mut waiting = std::pin::pin!(waiter.execute(add, &[]));
         tokio::time::timeout(WATCH, &mut waiting).await.unwrap_err();
         drop(holder);
@@ -71,7 +71,7 @@ fn who_is_in_the_way_is_seen_and_ended_from_another_session() {
         assert_eq!(row.get::<_, &str>(3), "active");
         assert_eq!(row.get::<_, &str>(4), "UPDATE t SET n = n + 10");
 
-        // Not by anybody.
+        // An unprivileged role can neither terminate nor inspect other sessions.
         other.batch_execute("SET ROLE guest").await.unwrap();
         let end = "SELECT pg_terminate_backend($1)";
         let refused = other.query_one(end, &[&in_the_way]).await.unwrap_err();
@@ -80,7 +80,7 @@ fn who_is_in_the_way_is_seen_and_ended_from_another_session() {
         assert_eq!(other.query_one(hidden, &[]).await.unwrap().get::<_, i64>(0), 0);
         other.batch_execute("RESET ROLE").await.unwrap();
 
-        // Its transaction goes with it, and who has waited goes on.
+        // Termination rolls back the holder and unblocks the waiter.
         assert!(other.query_one(end, &[&in_the_way]).await.unwrap().get::<_, bool>(0));
         let changed = tokio::time::timeout(PATIENCE, waiting).await.unwrap().unwrap();
         assert_eq!(changed, 1);
@@ -111,7 +111,7 @@ fn who_is_in_the_way_is_seen_and_ended_from_another_session() {
     assert_eq!(node.terminate(), Some(0));
 }
 
-/// What only a connection has: two ends, and a format for the rows of a simple query.
+/// Covers features that need a real connection: socket addresses and binary rows in a simple query.
 #[test]
 fn a_session_knows_its_addresses_and_a_cursor_may_be_binary() {
     let directory = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What lies in the store of a node that does not run.
+//! Tests of `meridian debug` on a stopped node's store.
 
 use crate::harness::{Node, free, run, text};
 

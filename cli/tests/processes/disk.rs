@@ -1,4 +1,4 @@
-//! Disks that are full, and disks that give back something else than was written.
+//! Tests of full disks and corrupted files.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,17 +6,17 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, Node, eventually, free, text};
 
-/// As many rows of a megabyte fill more than one table of the engine in memory, which it then writes to its files.
+/// Enough 1 MB rows to overflow a memtable and force a flush.
 const ROWS: usize = 90;
-/// How often a replica is damaged until it is the lease holder's, and how many rows are read each time: others than
-/// before, since those are in the holder's cache.
+/// Attempts to corrupt the leaseholder's replica. Each reads new rows, since earlier ones are
+/// cached.
 const ROUNDS: usize = 6;
 const ROWS_READ: usize = 10;
-/// How long the two good replicas may take until they answer: a lease ends within four seconds, and a debug build on
-/// a busy machine reads eighty megabytes.
+/// Time for the two healthy replicas to respond: a lease expires within four seconds, and a debug
+/// build on a busy machine reads slowly.
 const TAKE_OVER_MAX: Duration = Duration::from_secs(30);
 
-/// A file size limit is a disk that takes no more.
+/// A file size limit simulates a full disk.
 #[test]
 fn a_full_disk_stops_the_node_by_its_name() {
     let directory = tempfile::tempdir().unwrap();
@@ -65,7 +65,7 @@ fn settled_tables(store: &Path) -> Vec<PathBuf> {
     })
 }
 
-/// Changes a bit in every half kilobyte of the files, beside their ends, and returns what they were.
+/// Flips a bit every 512 bytes, except in each file's last tenth. Returns the original contents.
 fn flip(files: &[PathBuf]) -> Vec<(PathBuf, Vec<u8>)> {
     let mut before = Vec::new();
     for file in files {
@@ -90,7 +90,7 @@ fn a_replica_with_flipped_bits_stops_and_the_other_two_take_over() {
         cluster.node(0).sql(&insert);
     }
     let expected = format!("{ROWS_READ}\t{}\n", ROWS_READ * 1_000_000);
-    // Only the lease holder reads. Whichever node it is by now, its own replica is damaged.
+    // Only the leaseholder reads, so corrupt each node in turn until it is hit.
     for round in 0..ROUNDS {
         let damaged = round % 3;
         let (first, end) = (round * ROWS_READ, (round + 1) * ROWS_READ);

@@ -1,5 +1,5 @@
-//! Clients that leave as soon as they have said what they want: a commit that was asked for is done, and so is what was
-//! sent before the end of the connection. Nobody waits for it, but somebody may count on it.
+//! Clients that disconnect without waiting for a response. Commits and statements sent before the
+//! disconnect must still execute, since an application may rely on them.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use crate::harness::{Cluster, Node, eventually, free};
 
-/// Much longer than a statement without a client goes on.
+/// Much longer than a statement keeps running after a disconnect.
 const DELAY: Duration = Duration::from_millis(500);
 
 /// Rows of a transaction: too many for a commit in one step.
 const ROWS: usize = 12_000;
 
-/// A connection that says exactly what it is told to.
+/// A connection that sends raw protocol messages.
 struct Raw(TcpStream);
 
 impl Raw {
@@ -61,7 +61,7 @@ fn a_commit_that_takes_long_is_done_without_its_client() {
     // With a Terminate and without.
     for (row, farewell) in [(1, false), (2, true)] {
         let mut client = Raw::connect(node);
-        // Whoever drops a commit between its steps loses it.
+        // A multi-step commit would be lost if the server dropped it midway.
         let rows = format!("SELECT 100000 * {row} + g FROM generate_series(1, {ROWS}) g");
         client.query(&format!("BEGIN; INSERT INTO t {rows}"));
         client.wait();
@@ -89,7 +89,7 @@ fn what_was_sent_before_the_end_is_done() {
     let node = Node::start_alone(directory.path(), &free());
     node.sql("CREATE TABLE t (a int PRIMARY KEY)");
     let slow = "SELECT count(*) FROM generate_series(1, 300000)";
-    // A message each; then all of them in a block.
+    // First as separate transactions, then in one transaction block.
     let mut client = Raw::connect(&node);
     for text in [slow, "INSERT INTO t VALUES (1)", slow, "INSERT INTO t VALUES (2)"] {
         client.query(text);
@@ -102,7 +102,7 @@ fn what_was_sent_before_the_end_is_done() {
         client.query(text);
     }
     client.0.shutdown(std::net::Shutdown::Write).unwrap();
-    // It is answered all the same.
+    // A half-closed connection still receives the responses.
     for _ in 0..4 {
         client.wait();
     }

@@ -1,4 +1,4 @@
-//! A cluster that begins with one node, grows, and replaces what it loses.
+//! A cluster that starts with one node, grows and replaces lost nodes.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use crate::harness::{Node, eventually, free, run, text};
 use crate::kill::{Written, write};
 
 const WRITERS: i64 = 3;
-/// Ranges of a cluster that has split none: each has a replica on every one of three nodes.
+/// Number of ranges before any split. Each has three replicas.
 const RANGES: usize = 3;
 
-/// What `meridian node status` says of each node: its number, its status, how many replicas it has.
+/// Returns each node's ID, status and replica count from `meridian node status`.
 fn status(rpc: &str) -> Vec<(String, String, usize)> {
     let output = run(&["node", "status", "--insecure", "--rpc-addr", rpc]);
     let shown = text(&output.stdout);
@@ -56,12 +56,12 @@ fn one_node_grows_to_three_and_a_fourth_replaces_a_lost_one_under_writes() {
         .collect();
 
     let second = start(1, Some(&rpc[0]));
-    // Through a node that has only just come.
+    // Join through a node that has only just joined.
     second.sql("SELECT 1 FROM t LIMIT 1");
     let third = start(2, Some(&rpc[1]));
     are_placed(&rpc[0], &["1", "2", "3"]);
 
-    // The first of all, and its disk with it.
+    // Lose the first node and its disk.
     drop(first);
     std::fs::remove_dir_all(directory.path().join("0")).unwrap();
     let fourth = start(3, Some(&rpc[2]));
@@ -75,13 +75,13 @@ fn one_node_grows_to_three_and_a_fourth_replaces_a_lost_one_under_writes() {
     let (acknowledged, stall) = (all.acknowledged.len(), all.longest_stall);
     eprintln!("{acknowledged} acknowledged, stall {stall:?}");
     assert!(acknowledged > 100, "{acknowledged} acknowledged");
-    // What is left without another one is a majority only if the fourth has what it says.
+    // The remaining two nodes form a quorum only if the fourth really has its replicas.
     drop(second);
     all.check(&fourth.sql("SELECT id FROM t"));
     all.check(&third.sql("SELECT id FROM t"));
 }
 
-/// Starts a node that is not let in, and gives what it says.
+/// Starts a node that must be refused, and returns its log.
 fn refused(store: &Path, join: &str) -> String {
     let [sql, rpc] = free();
     let mut node = Node::start_or_join(store, &sql, &rpc, Some(join), &[]);
@@ -104,7 +104,7 @@ fn a_node_that_leaves_is_told_so_and_a_store_of_another_cluster_is_refused() {
     assert_eq!(second.sql("SELECT a FROM t"), "1\n");
     let tell =
         |what: &str, node: &str| run(&["node", what, node, "--insecure", "--rpc-addr", &rpc[0]]);
-    // The only node that is left has everything then, whoever had it before.
+    // All replicas must move to the only remaining node.
     let left = tell("decommission", "2");
     assert!(left.status.success(), "{}", text(&left.stderr));
     assert_eq!(second.ended(), Some(1));
@@ -122,7 +122,7 @@ fn a_node_that_leaves_is_told_so_and_a_store_of_another_cluster_is_refused() {
     assert!(other.contains("to join that one, start with an empty store"), "{other}");
 }
 
-/// Waits until the nodes have found each other: longer than a statement does.
+/// Waits until the nodes have reconnected, which may exceed a statement's timeout.
 fn serves(node: &Node) {
     let has_read = || node.try_sql("SELECT 1 FROM t LIMIT 1").status.success().then_some(());
     eventually("the table is read", has_read);
@@ -132,7 +132,7 @@ fn serves(node: &Node) {
 fn nodes_that_have_moved_find_each_other() {
     let directory = tempfile::tempdir().unwrap();
     let start = |index: usize, rpc: &str, join: Option<&str>| {
-        // What is free now need not be later.
+        // Use a new port, since an earlier one may no longer be free.
         let [sql] = free();
         Node::start_or_join(&directory.path().join(index.to_string()), &sql, rpc, join, &[])
     };
@@ -142,13 +142,13 @@ fn nodes_that_have_moved_find_each_other() {
     let nodes = vec![first, start(1, &two, Some(&one)), start(2, &three, Some(&one))];
     are_placed(&one, &["1", "2", "3"]);
     assert!(nodes.into_iter().all(|node| node.terminate() == Some(0)));
-    // One is where it was, and hears from the others where they are.
+    // One node keeps its address and learns the others' new ones.
     let [one, two] = free();
     let nodes = vec![start(0, &one, None), start(1, &two, None), start(2, &three, None)];
     serves(&nodes[1]);
     assert_eq!(nodes[1].sql("INSERT INTO t VALUES (2); SELECT count(*) FROM t"), "2\n");
     assert!(nodes.into_iter().all(|node| node.terminate() == Some(0)));
-    // None is, and two are told of the third.
+    // All addresses change, and two nodes get the third's through --join.
     let [one, two, three] = free();
     let nodes = [start(0, &one, None), start(1, &two, Some(&one)), start(2, &three, Some(&one))];
     serves(&nodes[2]);

@@ -1,4 +1,4 @@
-//! The binary as child processes, and clusters of them.
+//! Runs nodes and clusters as child processes.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -11,13 +11,14 @@ use node::real::SparePort;
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
-/// How long anything may take to come up: a debug build on a busy machine.
+/// Startup timeout, sized for a debug build on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// Lines of each node's log that a test shows when it fails.
 const LAST_LINES: usize = 20;
 
-/// What is tested: the binary that was built with these tests, or the one at the absolute path `MERIDIAN`, as the one to ship.
+/// Returns the binary under test: the absolute path in `MERIDIAN` (a release build, for example),
+/// or the one built with these tests.
 fn binary() -> PathBuf {
     std::env::var_os("MERIDIAN").map_or(env!("CARGO_BIN_EXE_meridian").into(), PathBuf::from)
 }
@@ -36,12 +37,12 @@ pub(crate) fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Addresses that nobody else is given while these tests run.
+/// Reserves addresses for the rest of the test run.
 pub(crate) fn free<const N: usize>() -> [String; N] {
     [(); N].map(|()| ManuallyDrop::new(SparePort::claim().unwrap()).address().to_string())
 }
 
-/// Tries until it works.
+/// Retries `attempt` until it succeeds, or panics after `PATIENCE`.
 pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     while begun.elapsed() < PATIENCE {
@@ -53,17 +54,17 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
     panic!("{what}: not after {PATIENCE:?}");
 }
 
-/// A node; killed when the test lets go of it.
+/// A node process. Killed on drop.
 pub(crate) struct Node {
     process: Child,
     pub(crate) sql: String,
-    /// What it writes to stderr.
+    /// The file that receives its stderr.
     log: PathBuf,
 }
 
 impl Drop for Node {
     fn drop(&mut self) {
-        // The log goes with the test's directory, and a failure may not come again.
+        // Print the log now: it is deleted with the test directory, and the failure may not recur.
         if std::thread::panicking() {
             let log = text(&std::fs::read(&self.log).unwrap_or_default());
             let earlier = log.lines().count().saturating_sub(LAST_LINES);
@@ -76,7 +77,7 @@ impl Drop for Node {
 }
 
 impl Node {
-    /// Its log goes beside the store.
+    /// Spawns a node with its log file next to the store.
     fn spawn(mut command: Command, sql: &str, store: &Path) -> Node {
         let log = store.with_extension("log");
         let stderr = File::options().create(true).append(true).open(&log).unwrap();
@@ -95,7 +96,7 @@ impl Node {
         [sql, rpc, http]: &[String; 3],
     ) -> Node {
         let store = directory.join("alone");
-        // A write beyond the limit of file sizes is an error, not a signal, where the signal is ignored.
+        // Ignore SIGXFSZ, so that exceeding the file size limit is a write error.
         let mut command = Command::new("sh");
         command.args(["-c", &format!("{setup}; trap '' XFSZ; exec \"$0\" \"$@\"")]).arg(binary());
         command.args(["start-single-node", "--insecure", "--sql-addr", sql]);
@@ -128,7 +129,7 @@ impl Node {
         run(&["sql", "--url", &self.url(), "-e", statements])
     }
 
-    /// Runs statements, again while nobody listens yet. What they print.
+    /// Runs statements, retrying until the node accepts connections. Returns their output.
     pub(crate) fn sql(&self, statements: &str) -> String {
         eventually(&format!("{} listens", self.sql), || {
             let output = self.try_sql(statements);
@@ -158,20 +159,19 @@ impl Node {
         self.process.id().to_string()
     }
 
-    /// Waits until the process ends by itself, and returns how it did.
+    /// Waits for the process to exit and returns its exit code.
     pub(crate) fn ended(&mut self) -> Option<i32> {
         eventually("the process ends", || self.process.try_wait().unwrap()).code()
     }
 
-    /// Asks the process to end, and returns how it did.
+    /// Sends SIGTERM and returns the exit code.
     pub(crate) fn terminate(mut self) -> Option<i32> {
         assert!(Command::new("kill").arg(self.id()).status().unwrap().success());
         self.process.wait().unwrap().code()
     }
 }
 
-/// What a node says when it is asked whether clients may be sent to it: the status and the reason. `None` when nobody
-/// answers.
+/// Returns the readiness check's status and reason, or `None` without a response.
 pub(crate) fn readiness(http: &str) -> Option<(u16, String)> {
     health(http, "ready=1")
 }
@@ -190,20 +190,20 @@ pub(crate) fn health(http: &str, query: &str) -> Option<(u16, String)> {
     Some((status, reason.to_owned()))
 }
 
-/// Connects a driver to an address; `None` if nobody serves it there.
+/// Connects a driver. Returns `None` on failure.
 pub(crate) async fn connect(address: &str) -> Option<Client> {
     let stream = TcpStream::connect(address).await.ok()?;
     let mut config = tokio_postgres::Config::new();
     config.user("root").dbname("defaultdb");
     let (client, connection) = config.connect_raw(stream, NoTls).await.ok()?;
     tokio::spawn(async move {
-        // Its end is the client's error.
+        // The client reports connection errors.
         let _ = connection.await;
     });
     Some(client)
 }
 
-/// Three processes that are a cluster.
+/// A cluster of three processes.
 pub(crate) struct Cluster {
     directory: PathBuf,
     sql: Vec<String>,
@@ -252,7 +252,7 @@ impl Cluster {
         self.directory.join(index.to_string())
     }
 
-    /// Where a node tells of its health.
+    /// Returns a node's health check address.
     pub(crate) fn http_address(&self, index: usize) -> &str {
         &self.http[index]
     }
@@ -270,12 +270,12 @@ impl Cluster {
         self.nodes[index] = None;
     }
 
-    /// Asks a node to end, and returns how it did.
+    /// Sends SIGTERM to a node and returns its exit code.
     pub(crate) fn end(&mut self, index: usize) -> Option<i32> {
         self.nodes[index].take().unwrap().terminate()
     }
 
-    /// Starts a node on the store that it has.
+    /// Starts a node on its existing store.
     pub(crate) fn restart(&mut self, index: usize) {
         let (sql, rpc, http) = (&self.sql[index], &self.rpc[index], &self.http[index]);
         let mut command = meridian(&["start", "--insecure", "--sql-addr", sql, "--rpc-addr", rpc]);
@@ -285,12 +285,12 @@ impl Cluster {
         self.nodes[index] = Some(Node::spawn(command, sql, &store));
     }
 
-    /// Asks all nodes to end, and returns how they did. They can be restarted.
+    /// Stops all nodes and returns their exit codes. They can be restarted.
     pub(crate) fn stop(&mut self) -> Vec<Option<i32>> {
         self.nodes.iter_mut().filter_map(Option::take).map(Node::terminate).collect()
     }
 
-    /// Asks all nodes to end, and returns how they did.
+    /// Stops all nodes and returns their exit codes.
     pub(crate) fn terminate(mut self) -> Vec<Option<i32>> {
         self.stop()
     }

@@ -1,4 +1,4 @@
-//! What operators are told while nodes are down.
+//! Status output, health checks and logs while nodes are down.
 
 use crate::harness::{Cluster, eventually, health, readiness, run, text};
 

@@ -1,7 +1,7 @@
-//! kill -9 of each node in turn, under a load of inserts.
+//! Kills each node in turn with SIGKILL under an insert load.
 //!
-//! Promised: every insert that was acknowledged is there afterwards, counted from each node; nothing is there that nobody
-//! sent; and no client waits longer than [`STALL_MAX`] for its next acknowledgement.
+//! Every node must then return all acknowledged inserts and no unexpected rows, and no client may
+//! wait longer than [`STALL_MAX`] for an acknowledgement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, connect};
 
-/// A client that hears of no success for longer has hung. A lease of a dead node ends within 2 s, an election
-/// takes about as long at most.
+/// A longer gap between successes counts as a hang. A dead node's lease expires within 2 s, and an
+/// election takes at most about as long.
 const STALL_MAX: Duration = Duration::from_secs(10);
 const WRITERS: i64 = 4;
 /// How long the load runs between two faults.
 const PROGRESS: Duration = Duration::from_secs(2);
 
-/// What a client knows at the end.
+/// The outcomes that a writer observed.
 #[derive(Default)]
 pub(crate) struct Written {
-    /// Rows that the cluster said it has.
+    /// Acknowledged rows.
     pub(crate) acknowledged: BTreeSet<i64>,
-    /// Rows that it may have.
+    /// Rows with an unknown outcome.
     unknown: BTreeSet<i64>,
     pub(crate) longest_stall: Duration,
 }
@@ -34,7 +34,7 @@ impl Written {
         self.longest_stall = self.longest_stall.max(other.longest_stall);
     }
 
-    /// Everything that was acknowledged is among the rows, and nothing that failed.
+    /// Asserts that `rows` contains all acknowledged inserts and no failed ones.
     pub(crate) fn check(&self, rows: &str) {
         let rows: BTreeSet<i64> = rows.lines().map(|row| row.parse().unwrap()).collect();
         let lost: Vec<_> = self.acknowledged.difference(&rows).collect();
@@ -45,8 +45,7 @@ impl Written {
     }
 }
 
-/// Inserts rows of its own numbers, every `step`th from the first, through whichever node answers, until it is told to
-/// stop.
+/// Inserts IDs `writer`, `writer + step`, ... through any available node until stopped.
 pub(crate) async fn write(
     writer: i64,
     step: i64,
@@ -76,7 +75,7 @@ pub(crate) async fn write(
                 }
                 Err(error) => {
                     let state = error.code().map(|state| state.code().to_owned());
-                    // An error that says that nothing was written is believed, and checked.
+                    // These errors guarantee that nothing was written, which `check` verifies.
                     if !matches!(state.as_deref(), Some("40001" | "57P01")) {
                         written.unknown.insert(id);
                     }
@@ -108,7 +107,7 @@ fn no_acknowledged_insert_is_lost_when_each_node_is_killed_in_turn() {
         // Longer than a lease: the survivors have to take over, not to wait.
         std::thread::sleep(Duration::from_secs(6));
         cluster.restart(index);
-        // It serves again before the next one goes: two of three are a majority, one is not.
+        // Wait until it serves again, so that the next kill leaves a quorum.
         cluster.node(index).sql("SELECT 1 FROM t LIMIT 1");
     }
     std::thread::sleep(PROGRESS);

@@ -1,5 +1,6 @@
-//! Large values and large statements on three processes: each ends in a result or in a SQLSTATE that says why, and
-//! afterwards every node answers. What no message carries must never get into a range's log.
+//! Large values and statements on three processes. Each must succeed or fail with a specific
+//! SQLSTATE, and leave all nodes responsive. A command too large to send must never enter a Raft
+//! log.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use tokio_postgres::{Client, Error};
 
 use crate::harness::{Cluster, connect};
 
-/// What "at once" is, for a statement that is refused before anything is sent: a debug build on a busy machine.
+/// Time limit for a statement rejected at the gateway, sized for a debug build on a busy machine.
 const AT_ONCE: Duration = Duration::from_secs(5);
 
 fn state(error: &Error) -> String {
@@ -48,7 +49,7 @@ async fn large_things(cluster: &Cluster) {
     client.batch_execute("CREATE TABLE alive (k int PRIMARY KEY)").await.unwrap();
     client.batch_execute("CREATE TABLE t (k int PRIMARY KEY, v text)").await.unwrap();
 
-    // 1,000 rows of 40 KB: small writes, and one large resolution behind them.
+    // 1,000 rows of 40 KB: small writes followed by one large intent resolution.
     let insert = "INSERT INTO t SELECT g, repeat('x', 40000) FROM generate_series(1, 1000) g";
     assert_eq!(client.execute(insert, &[]).await.unwrap(), 1_000);
     assert_eq!(count(&client, "sum(length(v)) FROM t").await, 40_000_000);
@@ -61,7 +62,8 @@ async fn large_things(cluster: &Cluster) {
     assert_eq!(client.execute("DELETE FROM t", &[]).await.unwrap(), 500);
     all_answer(cluster).await;
 
-    // A value that no command holds, through each node: the lease holder's own gateway has no network in between.
+    // Try an oversized value through each node, since the leaseholder's own gateway bypasses the
+    // network.
     for address in addresses {
         let client = connect(address).await.unwrap();
         let start = Instant::now();
@@ -82,7 +84,7 @@ async fn large_things(cluster: &Cluster) {
     client.batch_execute("DROP INDEX t_v_idx").await.unwrap();
     all_answer(cluster).await;
 
-    // The largest that is promised, and 40 of a megabyte in one transaction.
+    // The largest supported value, then 40 values of 1 MB in one transaction.
     client.execute("INSERT INTO t SELECT 2, repeat('x', 7000000)", &[]).await.unwrap();
     client.execute("UPDATE t SET v = repeat('y', 7000000)", &[]).await.unwrap();
     client.batch_execute("BEGIN").await.unwrap();

@@ -1,5 +1,5 @@
-//! What lies between the nodes of a cluster: every connection from one to another goes through here, and may be left
-//! without a word from then on. Nothing is refused and nothing closed, as by a switch that has lost its power.
+//! TCP proxies between nodes that simulate a network partition. Traffic stops without any
+//! connection being refused or closed, as when a switch loses power.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -28,7 +28,7 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Takes its place between the nodes of a cluster, which are restarted for it: each finds the others here.
+    /// Restarts the cluster so that its nodes connect through the proxies.
     pub(crate) fn between(cluster: &mut Cluster) -> Links {
         let runtime = Runtime::new().unwrap();
         let cuts: [Cut; 3] = Default::default();
@@ -60,7 +60,7 @@ impl Links {
         Links { cuts, _runtime: runtime }
     }
 
-    /// From now on nothing passes between this node and the others, or everything does again.
+    /// Partitions a node from the others, or heals the partition.
     pub(crate) fn cut_off(&self, index: usize, cut: bool) {
         self.cuts[index].store(cut, Ordering::Relaxed);
     }
@@ -74,25 +74,25 @@ async fn accept(listener: TcpListener, to: SocketAddr, cuts: [Cut; 2]) {
             let Ok(far) = TcpStream::connect(to).await else { return };
             let (near_reads, near_writes) = near.into_split();
             let (far_reads, far_writes) = far.into_split();
-            // With one direction the other ends, too.
+            // Closing either direction closes both.
             tokio::select! {
                 () = pass(near_reads, far_writes, &cuts) => {}
                 () = pass(far_reads, near_writes, &cuts) => {}
             }
-            // That it has ended is not told either.
+            // A partition also delays the close.
             open(&cuts).await;
         });
     }
 }
 
-/// Waits until nobody is cut off.
+/// Waits until neither end is partitioned.
 async fn open(cuts: &[Cut; 2]) {
     while cuts.iter().any(|cut| cut.load(Ordering::Relaxed)) {
         tokio::time::sleep(POLL).await;
     }
 }
 
-/// What was on its way at a cut arrives after it: TCP sends it again.
+/// Forwards data. Bytes held by a partition arrive once it heals, as with TCP retransmission.
 async fn pass(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, cuts: &[Cut; 2]) {
     let mut chunk = vec![0; CHUNK];
     while let Ok(read @ 1..) = from.read(&mut chunk).await {

@@ -1,4 +1,4 @@
-//! Locks over several processes: waits that are longer than an operation, deadlocks, and clients that go quiet.
+//! Locks across processes: long waits, deadlocks and idle clients.
 
 use std::time::{Duration, Instant};
 
@@ -7,9 +7,9 @@ use tokio_postgres::{Client, Error};
 
 use crate::harness::{Cluster, connect};
 
-/// How long something that must happen may take on a busy machine.
+/// Timeout for expected events on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Longer than an operation may go without an answer.
+/// Longer than the operation timeout.
 const LONG: Duration = Duration::from_secs(12);
 
 async fn client(cluster: &Cluster, node: usize) -> Client {
@@ -75,7 +75,7 @@ async fn silence(cluster: &Cluster) {
 async fn one_deadlock(cluster: &Cluster) {
     let (one, two) = (client(cluster, 0).await, client(cluster, 1).await);
     one.batch_execute("BEGIN; UPDATE t SET n = 1 WHERE a = 2").await.unwrap();
-    // Within a millisecond each node counts for itself: either could be the younger.
+    // Within one millisecond, either node's transaction could be the younger.
     tokio::time::sleep(Duration::from_millis(2)).await;
     two.batch_execute("BEGIN; UPDATE t SET n = 1 WHERE a = 3").await.unwrap();
     let first = async {
@@ -93,7 +93,7 @@ async fn one_deadlock(cluster: &Cluster) {
     assert!(error.as_db_error().unwrap().detail().unwrap().lines().count() >= 2);
 }
 
-/// Blocks that change three of a few rows in any order.
+/// Runs transactions that update three of a few rows in varying order.
 async fn many_deadlocks(cluster: &Cluster) {
     let mut clients = Vec::new();
     for number in 0..6 {

@@ -1,4 +1,4 @@
-//! The binary itself: clusters of processes, SQL through the shell and through drivers, kills and garbage.
+//! End-to-end tests of the binary: clusters, the shell, drivers, crashes and bad input.
 
 #![expect(clippy::unwrap_used, reason = "a test that fails says where")]
 #![expect(

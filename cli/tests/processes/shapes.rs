@@ -1,14 +1,14 @@
-//! Statements as deep, wide and long as a client can write them, on the threads that a server has: it lives, and each
-//! gets its result or its SQLSTATE. Larger ones, of every kind and by the thousand: `jepsen-style-tests shapes`.
+//! Very deep, wide and long statements on real server threads. Each must return a result or a
+//! SQLSTATE without crashing the node. `jepsen-style-tests shapes` runs many more and larger ones.
 
 use tokio_postgres::{Client, Error};
 
 use crate::harness::{Node, connect, free};
 
-/// A statement that grows with a number.
+/// Generates a statement of a given size.
 type Shape = fn(usize) -> String;
 
-/// What must run, and what must be refused: of each shape, how large.
+/// Each shape's name, generator, a size that must run and a size that must be refused.
 const SHAPES: [(&str, Shape, usize, usize); 17] = [
     ("+", |n| format!("SELECT a{} FROM t", " + 0".repeat(n)), 10_000, 100_000),
     ("||", |n| format!("SELECT length(b{}) FROM t", " || 'x'".repeat(n)), 10_000, 100_000),
@@ -102,7 +102,7 @@ fn deep_wide_and_long_statements_get_an_answer() {
         let columns = |n: usize| format!("SELECT 1{}", ", 1".repeat(n - 1));
         assert_eq!(state(ask(&client, &columns(1_600)).await), "ok");
         assert_eq!(state(ask(&client, &columns(1_700)).await), "54011");
-        // Kept, run and forgotten as a prepared statement.
+        // Also prepare, execute and drop a deep statement.
         let sum = format!("SELECT a{} FROM t", " + 0".repeat(10_000));
         let prepared = client.prepare(&sum).await.unwrap();
         let row = client.query_one(&prepared, &[]).await.unwrap();

@@ -1,4 +1,4 @@
-//! The shell beyond its results: whom it may connect as, what it refuses to send, and Ctrl-C.
+//! Tests of the shell's connection handling, TLS refusal, Ctrl-C and meta-commands.
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
@@ -39,7 +39,7 @@ fn there_is_one_user_and_one_database() {
         let error = text(&refused.stderr);
         assert!(!refused.status.success() && error.contains(refusal), "{error}");
     }
-    // The number of the session is the one that a cancel request names.
+    // Sessions have distinct process IDs, which cancel requests use.
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let pids = runtime.block_on(async {
         let mut pids = Vec::new();
@@ -53,7 +53,7 @@ fn there_is_one_user_and_one_database() {
     assert_eq!(node.terminate(), Some(0));
 }
 
-/// Whoever writes the data ends by the same Ctrl-C: the end of the data that the shell sees then is not that of a COPY.
+/// Ctrl-C also kills the data's producer. The resulting EOF must not complete the COPY.
 #[test]
 fn ctrl_c_in_the_data_of_a_copy_commits_none_of_them() {
     let directory = tempfile::tempdir().unwrap();
@@ -67,7 +67,7 @@ fn ctrl_c_in_the_data_of_a_copy_commits_none_of_them() {
         .unwrap();
     let mut input = shell.stdin.take().unwrap();
     input.write_all(b"COPY t FROM STDIN;\n").unwrap();
-    // As soon as all of this is written the shell has read some of it, so that its COPY runs.
+    // Overfill the pipe, which proves that the shell has started the COPY.
     let filler = "x".repeat(MORE_THAN_A_PIPE / 64);
     for key in 0..64 {
         input.write_all(format!("{key}\t{filler}\n").as_bytes()).unwrap();
@@ -79,7 +79,7 @@ fn ctrl_c_in_the_data_of_a_copy_commits_none_of_them() {
     let mut error = String::new();
     shell.stderr.take().unwrap().read_to_string(&mut error).unwrap();
     assert_eq!(status.code(), Some(1), "{error}");
-    // By a cancel request or by the shell's refusal to go on, whichever is first.
+    // Either the cancel request or the shell's CopyFail causes this.
     assert!(error.contains("SQLSTATE: 57014"), "{error}");
     assert_eq!(node.sql("SELECT count(*) FROM t"), "0\n");
     assert_eq!(node.terminate(), Some(0));

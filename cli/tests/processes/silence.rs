@@ -1,5 +1,4 @@
-//! Nodes that are gone without a word: one that is stopped where it stands, closes nothing and answers nothing; one whose
-//! packets are lost. The other two go on without it. And nodes that are told to end, which say farewell.
+//! The other two nodes must keep serving while one is frozen, partitioned or shut down gracefully.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,13 +8,13 @@ use crate::harness::{Cluster, connect, eventually, readiness};
 use crate::kill::{Written, write};
 use crate::links::Links;
 
-/// Longest wait of a client of the other two for its next answer. A quiet machine needs until the silence is noticed and the
-/// lease has ended, about 2 s, and 4 s is the promise; this leaves room for a busy one.
+/// Longest allowed stall for clients of the other nodes. Failure detection and lease expiry take
+/// about 2 s on an idle machine, and 4 s is guaranteed. The rest is slack for a busy machine.
 const STALL_MAX: Duration = Duration::from_secs(9);
-/// The same where a node is told to end. A quiet machine needs a tenth of it, and half a second is the promise; where leases
-/// have to end first it takes at least 2 s.
+/// Longest allowed stall during a graceful shutdown. An idle machine needs a tenth of this, and 500
+/// ms is guaranteed. Waiting for leases to expire would take at least 2 s.
 const FAREWELL_MAX: Duration = Duration::from_millis(1_500);
-/// Longer than that.
+/// Duration of each outage. Longer than `STALL_MAX`.
 const SILENT: Duration = Duration::from_secs(11);
 
 /// Reads through one node until it is told to stop; the longest time without an answer.
@@ -38,7 +37,7 @@ async fn read(address: String, stop: Arc<AtomicBool>) -> Duration {
     longest.max(last.elapsed())
 }
 
-/// Lets each node fall silent in turn, one of which holds the lease, while clients read and write through the others.
+/// Takes out each node in turn, including the leaseholder, while clients use the others.
 fn fall_silent(
     cluster: &mut Cluster,
     (way, stall_max): (&str, Duration),
@@ -71,7 +70,7 @@ fn fall_silent(
             assert!(reads < stall_max, "a reader waited {reads:?}");
             all.add(written);
         }
-        // It is well again, and knows it.
+        // The node must report ready again.
         let ready = || readiness(cluster.http_address(silent)).filter(|(status, _)| *status == 200);
         eventually("ready", ready);
     }
@@ -92,7 +91,7 @@ fn a_node_that_is_stopped_stalls_nobody_for_long() {
     assert_eq!(cluster.terminate(), [Some(0); 3]);
 }
 
-/// Its leases and leaderships are others' before it ends, and nobody has to find out that it is gone.
+/// The node transfers its leases and Raft leadership first, so no failure detection is needed.
 #[test]
 fn a_node_that_is_told_to_end_is_hardly_missed() {
     let directory = tempfile::tempdir().unwrap();

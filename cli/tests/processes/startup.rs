@@ -6,7 +6,7 @@ use crate::harness::{Node, eventually, free, run, text};
 fn an_unusable_store_is_named() {
     let directory = tempfile::tempdir().unwrap();
     let [sql, rpc] = free();
-    // Permissions do not stop root, so other entries stand in the way.
+    // Permissions do not stop root, so block the paths with entries of the wrong type.
     let [file, unwritable, no_data] = ["a", "b", "c"].map(|name| directory.path().join(name));
     std::fs::write(&file, "").unwrap();
     std::fs::create_dir_all(unwritable.join("meridian.store.new")).unwrap();

@@ -1,8 +1,8 @@
-//! Nodes in different places, and tables that ask for some of them.
+//! Tests of localities and zone configurations.
 
 use crate::harness::{Node, eventually, free};
 
-/// Waits until the table has ranges of its own, and all are served by a node and have these replicas.
+/// Waits until all of the table's ranges have this leaseholder and these replicas.
 fn lives(node: &Node, holder: &str, replicas: &str) {
     eventually(&format!("t is served by {holder} and on {replicas}"), || {
         let shown = node.sql("SHOW RANGES FROM TABLE t");
@@ -29,7 +29,7 @@ fn a_table_goes_where_it_is_wanted() {
     };
     let first = start(0, "region=eu,zone=a");
     first.sql("CREATE TABLE t (a int PRIMARY KEY); INSERT INTO t VALUES (1)");
-    // Numbers are given in the order in which they come.
+    // Node IDs are assigned in join order.
     let mut others = Vec::new();
     for (index, locality) in [(1, "region=eu,zone=b"), (2, "region=us,zone=a")] {
         others.push(start(index, locality));
