@@ -1,7 +1,7 @@
-//! Who got something done while a fault lasted: at the nodes that it struck, and at the others.
+//! Measures availability during each fault, at the affected nodes and at the others.
 //!
-//! Counted is time, and not operations: a client that hangs makes none. A side is available in a quarter of a second in which an operation
-//! through one of its nodes has succeeded.
+//! The unit is time, because a blocked client issues no operations. A side is available in a 250 ms
+//! slot if an operation succeeded through one of its nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -13,10 +13,10 @@ use crate::nemesis::{Action, Fault};
 
 const SLOT: Duration = Duration::from_millis(250);
 
-/// What is noted during a run.
+/// Availability data of a run.
 #[derive(Debug, Default)]
 pub struct Availability {
-    /// By slot, the nodes through which something has succeeded.
+    /// The nodes that served a successful operation, by slot.
     served: BTreeMap<u128, BTreeSet<NodeId>>,
     in_force: Vec<(Fault, Duration)>,
     /// Faults that are over, with the slots that lie wholly within them.
@@ -28,18 +28,18 @@ pub struct Availability {
 struct Tally {
     faults: u64,
     slots: u64,
-    /// Those in which a struck node has served; none if it strikes no node in particular.
+    /// Slots in which an affected node served. `None` if the fault targets no specific node.
     struck: Option<u64>,
     others: u64,
 }
 
 impl Availability {
-    /// An operation through a node has succeeded, so long after the start.
+    /// Records a successful operation through `node`, `at` after the start.
     pub fn served(&mut self, node: NodeId, at: Duration) {
         self.served.entry(at.as_nanos() / SLOT.as_nanos()).or_default().insert(node);
     }
 
-    /// A fault begins or ends.
+    /// Records the start or end of a fault.
     pub fn note(&mut self, action: &Action, at: Duration) {
         match action {
             Action::Inflict(fault) => self.in_force.push((fault.clone(), at)),
@@ -52,7 +52,7 @@ impl Availability {
         }
     }
 
-    /// A line for each kind of fault that there was. Where faults overlap, each counts what both did.
+    /// Returns one line per fault kind. Overlapping faults each count their combined effect.
     pub fn lines(&self) -> Vec<String> {
         let mut kinds: BTreeMap<_, Tally> = BTreeMap::new();
         for (fault, slots) in &self.over {

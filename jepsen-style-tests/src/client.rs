@@ -1,7 +1,7 @@
-//! What a client can do, what it can learn, and how both are written into a history.
+//! Client operations, their results and their encoding in a history.
 //!
-//! A harness carries out a [`ClientOp`] and answers with an [`Answer`], or records a failure. The checkers
-//! read the history alone, never these types: so they judge an imported history as well.
+//! A harness executes a [`ClientOp`] and records an [`Answer`] or a failure. Checkers read only the
+//! history, so they also work on imported ones.
 //!
 //! | workload | f | value of the invocation | value of `ok` |
 //! |---|---|---|---|
@@ -12,19 +12,23 @@
 //! | | total | nil | the sum of all balances |
 //! | | transfer | `{:from :to :amount :mode :pause-ms}` | the same |
 //! | pairs | read | `[pair nil]` | `[pair [a b]]` |
-//! | | deposit, withdraw | `{:pair :side :mode :pause-ms}` | and `:read [a b] :wrote value-or-nil` |
-//! | list-append, long-fork, causal-reverse, sequential, schema-change | txn | `[[:append key element] [:r key nil] …]` | the same, each `:r` with its list |
-//! | rw-register, copy | txn | `[[:w key value] [:r key nil] …]` | the same, each `:r` with its value |
-//! | locks, advisory-locks | hold | `{:lock :pause-ms}` | and `:held [a b]`: nanoseconds from lock and commit to the completion |
+//! | | deposit, withdraw | `{:pair :side :mode :pause-ms}` | and `:read [a b] :wrote v-or-nil` |
+//! | lists | txn | `[[:append key element] [:r key nil] …]` | each `:r` has its list |
+//! | rw-register, copy | txn | `[[:w key value] [:r key nil] …]` | each `:r` has its value |
+//! | locks, advisory-locks | hold | `{:lock :pause-ms}` | and `:held [a b]` |
 //! | | store | `{:lock}` | the same |
 //! | set | add | `[set element]` | the same |
 //! | | read | `[set nil]` | `[set [element …]]` |
-//! | monotonic | increment | `[counter nil]` | `[counter value]`, the new one |
-//! | phantom, unique, foreign-key | claim | `{:key :side}` | the same; a key that is taken is a `fail` |
+//! | monotonic | increment | `[counter nil]` | `[counter new-value]` |
+//! | phantom, unique, foreign-key | claim | `{:key :side}` | the same; a taken key is a `fail` |
 //! | queue | enqueue | the element | the same |
 //! | | dequeue | nil | an element, or nil |
 //! | | read | nil | `[element …]` |
 //! | sequence | generate | nil | the number |
+//!
+//! The list workloads are list-append, long-fork, causal-reverse, sequential and schema-change.
+//! `:held` gives the nanoseconds from the lock, and from the start of the commit, to the
+//! completion.
 
 mod workload;
 
@@ -33,10 +37,10 @@ use std::time::Duration;
 use crate::value::Value;
 pub use workload::Workload;
 
-/// How the clients of a test speak to the database.
+/// The interface that test clients use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Through {
-    /// As transactions over keys, which only a client within the process can.
+    /// Key-value transactions, available only in-process.
     Kv,
     /// As SQL over PostgreSQL's protocol.
     Sql,
@@ -51,13 +55,13 @@ impl Through {
         Self::ALL[self as usize].0
     }
 
-    /// What a seed takes that is not told: SQL if its number is odd, so that a series has as much of both.
+    /// Returns a seed's default: SQL for odd seeds, so that a batch covers both equally.
     pub fn of_seed(seed: u64) -> Self {
         if seed % 2 == 1 { Through::Sql } else { Through::Kv }
     }
 }
 
-/// How a transaction reads what it may write.
+/// How a transaction reads keys that it may write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadMode {
     /// Without locks: correctness rests on the timestamp cache and on read refresh.
@@ -108,9 +112,9 @@ pub enum Key {
     List(u64),
     /// An element of a list that has a row for each: the list, and the element's place.
     Item(u64, u64),
-    /// A register that transactions write without a look.
+    /// A register that transactions write blindly.
     Cell(u64),
-    /// What is locked.
+    /// A row to lock.
     Lock(u64),
     /// An element of a set.
     Element(u64, u64),
@@ -127,9 +131,8 @@ impl Key {
         (parts.next()? == "account").then(|| parts.next()?.parse().ok())?
     }
 
-    /// The key's bytes. They begin with two hexadecimal digits which spread each workload over the whole key
-    /// space, so that splits at `40`, `80` and `c0` give every workload several ranges; the keys of a pair are
-    /// half the space apart, so that a pair needs two ranges.
+    /// Encodes the key. A prefix of two hex digits spreads each workload over the ranges split at
+    /// `40`, `80` and `c0`. A pair's keys are half the key space apart, so they span two ranges.
     pub fn bytes(self) -> Vec<u8> {
         let (spread, name, number) = match self {
             Key::Register(n) => (n.wrapping_mul(0x9d), "register", n),
@@ -163,7 +166,7 @@ pub enum Access {
     Append {
         /// The list.
         key: u64,
-        /// Appended nowhere else.
+        /// A unique element.
         element: i64,
     },
     /// Reads a list.
@@ -175,7 +178,7 @@ pub enum Access {
     Put {
         /// The register.
         key: u64,
-        /// Written there by nobody else.
+        /// A value unique to this register.
         value: i64,
     },
     /// Reads a register: as a list of one element at most.
@@ -194,7 +197,7 @@ impl Access {
         }
     }
 
-    /// The read of the same.
+    /// Returns a read of the same key.
     #[must_use]
     pub fn read(self) -> Access {
         match self {
@@ -204,14 +207,14 @@ impl Access {
     }
 }
 
-/// What keeps a key from being claimed twice.
+/// The mechanism that prevents a double claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guard {
-    /// Each searches both sides for rows of the key, and inserts one if there are none.
+    /// The transaction searches both sides for the key and inserts it if absent.
     Search,
-    /// Each inserts a row with the key in a unique column.
+    /// The transaction inserts the key into a unique column.
     Unique,
-    /// The first side takes the key from a parent, the second refers to it.
+    /// The first side removes the key from the parent table; the second references it.
     ForeignKey,
 }
 
@@ -223,29 +226,29 @@ pub enum ClientOp {
         /// The register.
         key: u64,
     },
-    /// Set a register, whatever it holds.
+    /// Set a register unconditionally.
     Write {
         /// The register.
         key: u64,
-        /// Written nowhere else.
+        /// A unique value.
         value: i64,
     },
     /// Set a register if it holds `old`; otherwise the operation fails.
     Cas {
         /// The register.
         key: u64,
-        /// What it must hold.
+        /// The expected value.
         old: i64,
-        /// Written nowhere else.
+        /// A unique value.
         new: i64,
     },
-    /// Move money in one transaction: read both accounts, write both. Fails if `from` holds too little.
+    /// Read and update both accounts in one transaction. Fails if `from` has too little.
     Transfer {
         /// The account that pays.
         from: u64,
         /// Another account.
         to: u64,
-        /// How much.
+        /// The amount to transfer.
         amount: i64,
         /// How the accounts are read.
         mode: ReadMode,
@@ -254,7 +257,7 @@ pub enum ClientOp {
     },
     /// Read every account in one transaction.
     ReadAccounts {
-        /// By one scan over everything, rather than key by key.
+        /// Use one scan instead of point reads.
         scan: bool,
     },
     /// Have the database add all balances up.
@@ -275,8 +278,8 @@ pub enum ClientOp {
         /// Slept between reads and the write.
         pause: Duration,
     },
-    /// In one transaction: read both keys; if their sum is 100, take 100 from the chosen one, which may make
-    /// it negative.
+    /// In one transaction, read both keys. If they sum to 100, take 100 from the chosen one, which
+    /// may go negative.
     Withdraw {
         /// The pair.
         pair: u64,
@@ -289,7 +292,7 @@ pub enum ClientOp {
     },
     /// Read lists, and append to them, in one transaction and in this order.
     Txn {
-        /// What is done.
+        /// The reads and writes.
         accesses: Vec<Access>,
         /// Slept before the last access.
         pause: Duration,
@@ -298,17 +301,17 @@ pub enum ClientOp {
     Hold {
         /// The row.
         lock: u64,
-        /// How long.
+        /// How long to hold the lock.
         pause: Duration,
     },
-    /// The same with an advisory lock.
+    /// Hold an advisory lock for a while.
     HoldAdvisory {
-        /// Its number.
+        /// The advisory lock key.
         lock: u64,
-        /// How long.
+        /// How long to hold the lock.
         pause: Duration,
     },
-    /// Write a row that others lock, without looking at it.
+    /// Blindly write a row that other clients lock.
     Store {
         /// The row.
         lock: u64,
@@ -317,7 +320,7 @@ pub enum ClientOp {
     Add {
         /// The set.
         set: u64,
-        /// Added nowhere else.
+        /// A unique element.
         element: i64,
     },
     /// Read a whole set.
@@ -325,26 +328,26 @@ pub enum ClientOp {
         /// The set.
         set: u64,
     },
-    /// Add one to a counter, and return what it then is.
+    /// Increment a counter and return the new value.
     Increment {
         /// The counter.
         counter: u64,
     },
-    /// In one transaction: take a key, unless somebody has. Otherwise the operation fails.
+    /// Claim a key in one transaction. Fails if it is already claimed.
     Claim {
         /// The key.
         key: u64,
         /// Where the row goes.
         side: Side,
-        /// How that is found out.
+        /// How an existing claim is detected.
         guard: Guard,
     },
     /// Add a task to the queue.
     Enqueue {
-        /// Added by nobody else.
+        /// A unique task.
         element: i64,
     },
-    /// Take the first task away that nobody else is at.
+    /// Remove the first unlocked task.
     Dequeue,
     /// Read all tasks.
     ReadQueue,
@@ -355,11 +358,11 @@ pub enum ClientOp {
         /// The registers.
         keys: Vec<u64>,
     },
-    /// Change the schema of the lists' tables. For the history that is a transaction which does nothing.
+    /// Change the schema of the list tables. Recorded as an empty transaction.
     Alter,
 }
 
-/// What a client learned from an operation that took effect.
+/// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// A write, a compare-and-set that matched, or a transfer is committed.
@@ -370,7 +373,7 @@ pub enum Answer {
     Accounts(Vec<(u64, Option<i64>)>),
     /// The sum of all balances.
     Total(i64),
-    /// What a transaction on a pair read, and what it wrote if it did.
+    /// The values that a transaction on a pair read and wrote.
     Pair {
         /// The first key's value.
         a: i64,
@@ -385,12 +388,12 @@ pub enum Answer {
     Held(Duration, Duration),
     /// The elements of a set or of the queue, as they came.
     Elements(Vec<i64>),
-    /// What a counter is now, or a sequence has given.
+    /// A counter's new value, or a sequence number.
     Counted(i64),
 }
 
 impl ClientOp {
-    /// The same, done without a pause.
+    /// Returns the operation without its pause.
     #[must_use]
     pub fn at_once(mut self) -> ClientOp {
         if let ClientOp::Txn { pause, .. }
@@ -544,8 +547,8 @@ impl ClientOp {
         }
     }
 
-    /// The rule of deposit and withdraw: what the operation writes to its side after having read these values.
-    /// `None` for nothing, and for every other operation.
+    /// Returns the value that a deposit or withdrawal writes after reading `a` and `b`, if any.
+    /// Returns `None` for other operations.
     pub fn pair_write(&self, a: i64, b: i64) -> Option<i64> {
         let (side, when, change) = match self {
             ClientOp::Deposit { side, .. } => (side, 0, 100),
@@ -565,7 +568,7 @@ fn list(elements: &[i64]) -> Value {
     Value::List(elements.iter().copied().map(Value::Int).collect())
 }
 
-/// The accesses as Jepsen writes them, with what was read as far as it is known.
+/// Encodes the accesses in Jepsen's format, with any known read results.
 fn transaction(accesses: &[Access], lists: &[Option<Vec<i64>>]) -> Value {
     let access = |(place, access): (usize, &Access)| {
         let (f, value) = match (access, lists.get(place).and_then(Option::as_deref)) {

@@ -1,17 +1,14 @@
-//! Generators: endless streams of client operations, pure functions of a seed.
+//! Generators: endless, deterministic streams of client operations.
 //!
-//! Promised:
-//! - G1. The operations depend on the configuration and the stream of random numbers alone, never on answers or
-//!   on time. So the same seed gives the same operations, whatever the cluster does.
-//! - G2. Every value written to a register is written once: whoever reads it names its writer.
-//! - G3. A register is retired after its share of operations, so that each key's history stays searchable.
-//! - G4. Transactions that pause for seconds only ever read plainly. A lock would keep all others out; without one
-//!   the others commit meanwhile, and only the timestamp cache and read refresh protect them. These are what finds a
-//!   timestamp cache that was lost on a lease change. Who has locks rests for a moment; or, where that is asked for, now and then beyond a
-//!   lease: the locks may be lost with that.
+//! - G1. Operations depend only on the configuration and the seed, never on results or time.
+//! - G2. Register values are unique, so a read identifies its writer.
+//! - G3. A register is retired after a number of operations, to keep its history searchable.
+//! - G4. Transactions that pause for seconds use non-locking reads. Others can then commit
+//!   meanwhile, protected only by the timestamp cache and read refresh, which exposes a cache lost
+//!   in a lease change. Lock holders pause briefly or, if configured, sometimes outlast a lease and
+//!   may lose their locks.
 //!
-//! A slow transaction occupies its client for seconds: a harness that needs a number of operations gives these
-//! workloads clients enough.
+//! Slow transactions occupy a client for seconds, so these workloads need enough clients.
 
 use std::time::Duration;
 
@@ -23,15 +20,15 @@ use crate::rng::SeedRng;
 
 /// Accounts of the bank.
 pub const ACCOUNTS: u64 = 8;
-/// What each account holds at first.
+/// Each account's initial balance.
 pub const INITIAL_BALANCE: i64 = 100;
 /// Number of pairs.
 pub const PAIRS: u64 = 4;
-/// Longest rest of who has locks.
+/// Longest normal pause while holding locks.
 const LOCKED_REST: Duration = Duration::from_millis(150);
-/// So many of 100 who have locks rest.
+/// Percentage of lock holders that pause.
 const LOCKED_REST_PERCENT: u64 = 20;
-/// How long who rests beyond a lease: a lease change takes about three seconds.
+/// Range of pauses that outlast a lease. A lease change takes about three seconds.
 const LONG_LOCK: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(8)];
 /// Lists in use at one time.
 const LISTS: usize = 6;
@@ -39,11 +36,11 @@ const LISTS: usize = 6;
 const APPENDS: i64 = 40;
 /// Keys of a group, which are read together.
 const GROUP: u64 = 3;
-/// Longest rest of who reads them: shorter than clocks may differ.
+/// Longest pause in a group read; less than the possible clock offset.
 const FORK_REST: Duration = Duration::from_millis(200);
-/// Keys of a workload, of those that have their tables in common.
+/// Size of each workload's key space in shared tables.
 const KEYS: u64 = 1_000_000;
-/// So many of 100 operations change the schema, where any do.
+/// Percentage of operations that are DDL in the schema-change workload.
 const ALTER_PERCENT: u64 = 2;
 /// Rows to lock.
 const LOCKS: u64 = 3;
@@ -52,7 +49,7 @@ const ADDITIONS: i64 = 100;
 /// Number of counters.
 const COUNTERS: u64 = 2;
 
-/// How much of what.
+/// The operation mix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GeneratorConfig {
     /// Registers in use at one time.
@@ -61,7 +58,7 @@ pub struct GeneratorConfig {
     pub ops_per_register: u64,
     /// Share of bank transfers that pause for 1 to 6 seconds.
     pub slow_transfers_percent: u64,
-    /// Share of deposits and withdrawals that pause for 1 to 10 seconds: a lease change takes about 5.
+    /// Percentage of deposits and withdrawals that pause for 1 to 10 s, to span a lease change.
     pub slow_pairs_percent: u64,
     /// Share of the reads of all accounts that scan.
     pub scans_percent: u64,
@@ -69,7 +66,7 @@ pub struct GeneratorConfig {
     pub totals_percent: u64,
     /// Share of transactions over lists that pause for 1 to 6 seconds.
     pub slow_lists_percent: u64,
-    /// Of a thousand that have locks so many rest beyond a lease: all others that want them wait for as long.
+    /// Per-mille share of lock holders that outlast a lease, blocking all waiters.
     pub long_locks_permille: u64,
 }
 
@@ -88,7 +85,7 @@ impl Default for GeneratorConfig {
     }
 }
 
-/// The rows that a workload expects before its first operation. Registers and lists begin without a value.
+/// Returns a workload's initial rows. Registers and lists start empty.
 pub fn initial_rows(workload: Workload) -> Vec<(Key, i64)> {
     match workload {
         Workload::Locks => (0..LOCKS).map(|n| (Key::Lock(n), 0)).collect(),
@@ -121,7 +118,7 @@ pub struct Generator {
 struct Register {
     key: u64,
     left: u64,
-    /// The values sent last, latest at the end: what a compare-and-set may hope to find.
+    /// The latest values written, newest last: candidates for a compare-and-set.
     recent: Vec<i64>,
 }
 
@@ -183,7 +180,7 @@ impl Generator {
         }
     }
 
-    /// What the same client does next, through another node, when an operation has succeeded.
+    /// Returns the follow-up that the client runs through another node after `op` succeeds.
     pub fn sequel(&self, op: &ClientOp) -> Option<ClientOp> {
         let ClientOp::Txn { accesses, pause } = op else { return None };
         let [Access::Append { key, element }] = accesses[..] else { return None };
@@ -193,7 +190,7 @@ impl Generator {
             .then_some(ClientOp::Txn { accesses, pause: *pause })
     }
 
-    /// What to read when the faults are over: everything that the workload ever touched.
+    /// Returns reads of all the workload's keys, to run after the faults end.
     pub fn final_reads(&self) -> Vec<ClientOp> {
         match self.workload {
             Workload::Register => {
@@ -227,7 +224,7 @@ impl Generator {
         }
     }
 
-    /// Where its keys begin, beside those of other workloads with the same tables.
+    /// Returns the workload's first key in the shared tables.
     fn first_key(&self) -> u64 {
         KEYS * match self.workload {
             Workload::LongFork | Workload::Copy => 1,
@@ -252,16 +249,16 @@ impl Generator {
         ClientOp::Txn { accesses, pause }
     }
 
-    /// The keys of a group. Those of a COPY are all even, which is to be in one table.
+    /// Returns a group's keys. COPY uses even keys, so that they share a table.
     fn members(&self, group: u64) -> [u64; GROUP as usize] {
         let step = if self.workload == Workload::Copy { 2 } else { 1 };
         std::array::from_fn(|place| self.first_key() + (group * GROUP + place as u64) * step)
     }
 
-    /// One for each key or two, of clients that come one after the other.
+    /// Generates a claim. Consecutive claims sometimes share a key.
     fn claim_op(&mut self, guard: Guard) -> ClientOp {
         let side = *self.rng.pick(&[Side::A, Side::B]);
-        // One succeeds for each key, and most operations of a seed have to.
+        // Usually advance: only one claim per key succeeds, and most of a seed's operations must.
         self.next_list += self.rng.below(3).min(1);
         ClientOp::Claim { key: self.next_list, side, guard }
     }
@@ -332,7 +329,7 @@ impl Generator {
         }
     }
 
-    /// One to four accesses. The newer a list is, the more is done to it: half of all to the newest.
+    /// Generates one to four accesses. Newer lists get more, and the newest gets half.
     fn lists_op(&mut self) -> ClientOp {
         let count = self.rng.between(1, 4);
         let accesses = (0..count).map(|_| {
@@ -359,8 +356,8 @@ impl Generator {
         ClientOp::Txn { accesses, pause }
     }
 
-    /// A list and its next element, which nobody else gets. `place`: the newest is zero. One that has had its share makes room for a
-    /// new one.
+    /// Returns the list at `place` (zero is the newest) and its next unique element. A list with
+    /// `share` elements is replaced.
     fn element(&mut self, place: usize, lists: usize, share: i64) -> (u64, i64) {
         let used_up = |(_, next): &(u64, i64)| *next > share;
         let mut place = place;
@@ -378,8 +375,8 @@ impl Generator {
         (*key, *next - 1)
     }
 
-    /// A write to the group, or a read of all its keys, in any order. Half of these rest before their last key: two writes, one after the
-    /// other, may come in between, and the reader must not see the second alone.
+    /// Generates a write to the group or a shuffled read of its keys. Half of the reads pause
+    /// before the last key, so two writes can intervene; the reader must not see only the second.
     fn group_op(&mut self) -> ClientOp {
         if self.next_list == 0 || self.rng.percent(30) {
             let share = match self.workload {

@@ -1,15 +1,16 @@
-//! Histories: what the clients asked, what they were told, and in which order.
+//! Histories: the ordered requests and responses of clients.
 //!
-//! The model is Jepsen's: an operation is an invocation and, later, a completion. `ok` says that it certainly
-//! took effect, `fail` that it certainly did not, `info` that nobody knows. The last is the honest answer to
-//! a connection lost after a commit was sent; a wrong `fail` there is the usual bug of a test harness.
+//! As in Jepsen, an operation is an invocation followed by a completion: `ok` (applied), `fail`
+//! (definitely not applied) or `info` (indeterminate). A connection lost after sending a commit is
+//! `info`; recording `fail` there is a common harness bug.
 //!
-//! Promised of every [`History`]:
-//! - H1. An operation's index is its place. The order of the indices is the order of real time.
+//! Invariants of a [`History`]:
+//!
+//! - H1. An entry's index is its position. Index order is real-time order.
 //! - H2. Times never decrease.
 //! - H3. A client process has at most one open operation, and only an open one completes.
-//! - H4. A process that got `info` never appears again: its last operation may take effect at any later time.
-//!   Its worker goes on under the old number plus the concurrency, as in Jepsen.
+//! - H4. A process never reappears after `info`, since its operation may still apply. As in Jepsen,
+//!   its worker continues under the old number plus the concurrency.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use crate::value::{self, Name, Value};
 
-/// Who did it.
+/// The source of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Process {
     /// A client, which does one operation at a time.
@@ -36,7 +37,7 @@ impl fmt::Display for Process {
     }
 }
 
-/// What an entry of a history says.
+/// The type of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The operation begins.
@@ -71,9 +72,9 @@ pub struct Op {
     pub index: u64,
     /// Nanoseconds of simulated (or real) time since the start of the test.
     pub time_ns: u64,
-    /// Who.
+    /// The source of the entry.
     pub process: Process,
-    /// Begin or outcome.
+    /// Invocation or outcome.
     pub kind: Kind,
     /// The name of the function.
     pub f: Name,
@@ -104,8 +105,8 @@ impl Op {
         Value::Map(map)
     }
 
-    /// The op map at this place of a history that somebody else may have written: its own index, which may have gaps, is not
-    /// heeded, what is not the number of a process did not come from a client, and errors are kept as texts.
+    /// Parses an op map, possibly from another tool. `place` replaces its index, which may have
+    /// gaps. A non-numeric process is the nemesis, and errors become text.
     fn from_value(place: usize, mut map: Value) -> Result<Op, String> {
         let wrong = |what: &str, map: &Value| Err(format!("entry {place}: {what}: {}", map.edn()));
         let named = |name: &str| Kind::ALL.into_iter().find(|kind| kind.name() == name);
@@ -135,7 +136,7 @@ impl Op {
 /// An operation of a client: its invocation and, unless the history ends before, its completion.
 #[derive(Clone, Copy, Debug)]
 pub struct Call<'a> {
-    /// The begin.
+    /// The invocation.
     pub invoke: &'a Op,
     /// The outcome.
     pub completion: Option<&'a Op>,
@@ -160,12 +161,12 @@ pub struct Counts {
 }
 
 impl Counts {
-    /// All that have ended.
+    /// Returns the number of completed operations.
     pub fn total(self) -> u64 {
         self.known() + self.info
     }
 
-    /// Those whose outcome is known.
+    /// Returns the number of operations with a known outcome.
     pub fn known(self) -> u64 {
         self.ok + self.fail
     }
@@ -188,7 +189,7 @@ impl std::ops::Add for Counts {
     }
 }
 
-/// What a process may do next (H3, H4).
+/// The state of a process (H3, H4).
 #[derive(Clone, Copy)]
 enum Life {
     Idle,
@@ -203,7 +204,7 @@ pub struct History {
 }
 
 impl History {
-    /// The history of these entries, or what invariant they break.
+    /// Builds a history, or returns the violated invariant.
     pub fn from_ops(ops: Vec<Op>) -> Result<Self, String> {
         let mut open = BTreeMap::new();
         let mut last_time = 0;
@@ -231,9 +232,8 @@ impl History {
         Ok(History { ops })
     }
 
-    /// The history that a text holds: op maps in EDN or JSON, one after another or in one list, as this crate and Jepsen write
-    /// them. Clocks of clients that run on threads of their own are a little apart: what seems to go back in time is moved to
-    /// the time of the entry before.
+    /// Parses op maps in EDN or JSON, as a sequence or one list. Client threads' clocks differ
+    /// slightly, so a decreasing time is raised to that of the previous entry.
     pub fn read(text: &str) -> Result<Self, String> {
         let mut ops: Vec<Op> = Vec::new();
         for map in value::read_all(text)? {
@@ -273,18 +273,18 @@ impl History {
         counts
     }
 
-    /// One EDN map a line: what Elle and Knossos read.
+    /// Writes one EDN map per line, the format of Elle and Knossos.
     pub fn write_edn(&self, out: &mut impl Write) -> io::Result<()> {
         self.ops.iter().try_for_each(|op| writeln!(out, "{}", op.to_value().edn()))
     }
 
-    /// One JSON object a line.
+    /// Writes one JSON object per line.
     pub fn write_jsonl(&self, out: &mut impl Write) -> io::Result<()> {
         self.ops.iter().try_for_each(|op| writeln!(out, "{}", op.to_value().json()))
     }
 }
 
-/// Writes a history down while it happens. Workers are numbered from zero; the recorder gives them processes.
+/// Records a history. Workers are numbered from zero, and the recorder assigns their processes.
 #[derive(Debug)]
 pub struct Recorder {
     ops: Vec<Op>,
@@ -300,7 +300,7 @@ struct Worker {
 }
 
 impl Recorder {
-    /// A recorder for this many workers, which are never more than that many open operations.
+    /// Creates a recorder for `concurrency` workers, each with at most one open operation.
     pub fn new(concurrency: usize) -> Self {
         let workers =
             (0..concurrency as u64).map(|process| Worker { process, open: None }).collect();
@@ -331,13 +331,13 @@ impl Recorder {
         self.complete(worker, now, Kind::Fail, None, Some(error.into()));
     }
 
-    /// Nobody knows about the worker's operation. The worker goes on as a new process.
+    /// Records an indeterminate outcome. The worker continues as a new process.
     pub fn info(&mut self, worker: usize, now: Duration, error: impl Into<String>) {
         self.complete(worker, now, Kind::Info, None, Some(error.into()));
         self.workers[worker].process += self.workers.len() as u64;
     }
 
-    /// Something was done to the cluster.
+    /// Records a nemesis action.
     pub fn nemesis(&mut self, now: Duration, f: impl Into<Name>, value: Value) {
         self.push(Process::Nemesis, now, Kind::Info, f.into(), value, None);
     }
@@ -357,7 +357,7 @@ impl Recorder {
         self.ops.is_empty()
     }
 
-    /// The history. What is still open at the end of the test is unknown.
+    /// Returns the history, marking open operations as indeterminate.
     pub fn finish(mut self, now: Duration) -> History {
         for worker in 0..self.workers.len() {
             if self.workers[worker].open.is_some() {

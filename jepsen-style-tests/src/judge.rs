@@ -1,4 +1,4 @@
-//! Which checker judges which workload, and what a database has to have promised for it.
+//! Maps each workload to its checker.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use crate::client::Workload;
 use crate::generator::{ACCOUNTS, INITIAL_BALANCE};
 use crate::history::History;
 
-/// What is promised.
+/// The guarantees to check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promise {
-    /// Of transactions over lists and registers. The other workloads need what [`Model::LinearizableKeys`] says.
+    /// The model for lists and registers. Other workloads need [`Model::LinearizableKeys`].
     pub model: Model,
-    /// From when on a lock is certainly kept: the nodes that keep them are well.
+    /// The time from which nodes are healthy, so locks cannot be lost.
     pub locks_from: Duration,
 }
 
 impl Default for Promise {
-    /// What Meridian promises.
+    /// Returns Meridian's guarantees.
     fn default() -> Self {
         Promise { model: Model::LinearizableKeys, locks_from: Duration::ZERO }
     }

@@ -1,4 +1,4 @@
-//! Isolation levels: the model that each is judged against, and the workloads whose checkers ask no more than it promises.
+//! Isolation levels, their consistency models and the workloads valid at each.
 
 use crate::checker::transactions::Model;
 use crate::client::Workload;
@@ -15,19 +15,19 @@ pub enum Level {
 }
 
 impl Level {
-    /// Each with its name in SQL.
+    /// All levels with their SQL names.
     pub const ALL: [(&'static str, Level); 3] = [
         ("read committed", Level::ReadCommitted),
         ("repeatable read", Level::RepeatableRead),
         ("serializable", Level::Serializable),
     ];
 
-    /// Its name in SQL.
+    /// Returns the level's SQL name.
     pub fn name(self) -> &'static str {
         Self::ALL[self as usize].0
     }
 
-    /// What Meridian promises of transactions at this level.
+    /// Returns the model that Meridian guarantees at this level.
     pub fn model(self) -> Model {
         match self {
             Level::ReadCommitted => Model::ReadCommitted,
@@ -42,7 +42,7 @@ impl Level {
         match workload {
             // Write skew.
             Pairs | Phantom => Level::Serializable,
-            // They write what they have computed from a plain read.
+            // These write values computed from a non-locking read.
             Register | Bank | BankDeletes | Monotonic => Level::RepeatableRead,
             // Judged against the level's model.
             ListAppend | LongFork | RwRegister | CausalReverse | Sequential | Copy

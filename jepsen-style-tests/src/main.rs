@@ -1,4 +1,4 @@
-//! The command line of the proof kit.
+//! The command line of the test harness.
 
 #![expect(
     clippy::disallowed_methods,
@@ -14,7 +14,7 @@ use clap::{Parser, Subcommand};
 
 use crate::command::Said;
 
-/// A seed is one thread that allocates all the time.
+/// Simulation is allocation-heavy.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -27,27 +27,30 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run workloads and faults against a database, and judge what clients saw. Exits with 0, 1 or 2 as `check` does.
+    /// Run workloads and faults against a database and check the histories. Exit codes as for
+    /// `check`.
     Run(command::run::Run),
-    /// Judge a history. Exits with 0 when it is valid, with 1 when it is not, and with 2 when nobody can tell.
+    /// Check a history. Exits with 0 if valid, 1 if invalid and 2 if inconclusive.
     Check(command::check::Check),
-    /// Run seeds in the simulated world. Exits with 0 when there was no violation; with --mutant, when there was.
+    /// Run seeds in the simulator. Exits with 0 if there is no violation; with --mutant, if there
+    /// is one.
     Sim(command::sim::Sim),
-    /// Kill a real process again and again, or take the power from its disk. Exits with 0 when everything acknowledged was there
-    /// afterwards.
+    /// Repeatedly kill a real process or simulate power loss. Exits with 0 if all acknowledged
+    /// writes survive.
     Crash(command::crash::Crash),
-    /// Take the lease holder of three processes away, again and again, and measure how long writes stand still. Exits with 0 when that was
-    /// two seconds at the median and four at most; half a second where the node was told to end.
+    /// Measure write stalls when the leaseholder among three processes fails. Exits with 0 if the
+    /// median is within 2 s and the maximum within 4 s (0.5 s for a graceful shutdown).
     Failover(command::failover::Failover),
-    /// Send deep, wide and long statements to a real process. Exits with 0 when it answered each of them in time.
+    /// Send deep, wide and long statements to a real process. Exits with 0 if it answers all in
+    /// time.
     Shapes(command::shapes::Shapes),
-    /// Say random statements to Meridian and to PostgreSQL, or to tables with and without indexes. Exits with 0 when the answers are
-    /// the same.
+    /// Run random statements on Meridian and PostgreSQL, or with and without indexes. Exits with 0
+    /// if the results match.
     Compare(command::compare::Compare),
     /// Run random migration histories on Meridian and PostgreSQL. Exits with 0 when rows and dumps
     /// are equal and the dumps restore.
     Migrations(command::migrations::Migrations),
-    /// Has conversations with a simulated node that no client would have. Exits 1 if it takes one badly.
+    /// Fuzz the wire protocol of a simulated node. Exits with 1 on a failure.
     Fuzz(command::fuzz::Fuzz),
 }
 

@@ -1,16 +1,17 @@
-//! Faults, planned: what goes wrong in a test, and when. Pure data; a harness carries it out.
+//! Fault plans: pure data that a harness executes.
 //!
-//! Promised of every plan, whatever the seed:
-//! - N1. Each fault is healed by its own later step, and every heal is at [`Limits::calm_from`] or before.
-//! - N2. At any time a majority of the nodes is up and mutually connected, except during a loss of power of
-//!   all nodes, which has no crash or cut beside it, and except in a majority ring: there every node sees a
-//!   majority, no two the same, and again no crash or cut is beside it.
-//! - N3. Any two clocks differ by at most three quarters of the maximum offset, because from four fifths on a node stops
-//!   itself; but for a clock that goes beyond the whole of it on purpose, when all others are true.
-//! - N4. From 60 seconds on there are at least five faults of at least three kinds.
-//! - N5. At most one fault at a time concerns a node's clock, and at most one of each kind concerns all links.
+//! Every plan satisfies these rules:
 //!
-//! Crashes and cuts overlap with slow links, repeated messages and wrong clocks as chance has it.
+//! - N1. Each fault is healed by its own later step, no later than [`Limits::calm_from`].
+//! - N2. A majority of nodes is always up and mutually connected, except during a full power loss
+//!   or a majority ring (each node sees a different majority). Neither overlaps a crash or cut.
+//! - N3. Clocks differ by at most 3/4 of the maximum offset, because a node stops at 4/5. One clock
+//!   may deliberately exceed the offset while all others are accurate.
+//! - N4. A plan of 60 seconds or more has at least five faults of at least three kinds.
+//! - N5. At most one fault at a time affects a node's clock, and at most one of each kind affects
+//!   all links.
+//!
+//! Crashes and cuts overlap randomly with slow links, duplicated messages and clock skew.
 
 mod fault;
 
@@ -34,7 +35,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The usual: a fifth of the test is calm at its end, and clocks may be half a second apart.
+    /// Returns the defaults: no faults in the last fifth, and a maximum offset of 500 ms.
     pub fn new(duration: Duration) -> Self {
         Limits { duration, last_phase: duration / 5, max_offset: Duration::from_millis(500) }
     }
@@ -44,7 +45,7 @@ impl Limits {
         self.duration.saturating_sub(self.last_phase)
     }
 
-    /// How far a clock may be from the true time, in microseconds: three eighths of the offset either way (N3).
+    /// Returns the maximum clock error in microseconds: 3/8 of the offset either way (N3).
     fn clock_bound_us(&self) -> i64 {
         (self.max_offset.as_micros() * 3 / 8) as i64
     }
@@ -56,32 +57,31 @@ const WARM_UP: Duration = Duration::from_secs(3);
 const RECOVERY: Duration = Duration::from_millis(1500);
 const SHORTEST: Duration = Duration::from_millis(500);
 const LONGEST: Duration = Duration::from_secs(8);
-/// So many of 100 crashes are over within [`AT_ONCE`]: sooner than an election, and than clocks may differ.
+/// Percentage of crashes that end within [`AT_ONCE`], less than an election or the clock offset.
 const AT_ONCE_PERCENT: u64 = 30;
 const AT_ONCE: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(200)];
-/// So many of 100 faults that cut a node off, and leave it running, last [`AGES`]: until all that it was promised for a
-/// time is over (a lease on a schema, a transaction's heartbeat), while it goes on as if it were not.
+/// Percentage of isolating faults that last [`AGES`], so that the running node's schema leases and
+/// transaction heartbeats expire.
 const AGES_PERCENT: u64 = 55;
 const AGES: [Duration; 2] = [Duration::from_secs(11), Duration::from_secs(14)];
-/// Beyond the time after which a node whose disk gives no answer ends itself ([`kv::store::ENDED_AFTER`]).
+/// Exceeds the time after which a disk stall stops a node ([`kv::store::ENDED_AFTER`]).
 const STALL_MAX: Duration = Duration::from_secs(20);
-/// So many of 100 stalls may last that long.
+/// Percentage of stalls that may last up to `STALL_MAX`.
 const STALLS_PERCENT: u64 = 30;
-/// The longest time of a clock that leaves the offset. Until it has, and what its node held then has ended by the true
-/// time and not by that clock, some seven seconds pass: it is after that that a node which trusts such a clock does harm.
+/// Maximum duration of a clock drifting beyond the offset. It can do harm only after about seven
+/// seconds, when its node's leases have expired in true time but not by that clock.
 const OUT_OF_TIME: Duration = Duration::from_secs(14);
-/// So many of 100 such clocks are behind: one ahead gives up early what it holds.
+/// Percentage of such clocks that run behind. A fast clock only gives up leases early.
 const BEHIND_PERCENT: u64 = 75;
-/// In so many of 100 tests all clocks are wrong from the beginning to the end, each by a time of its own: what one node knows of time, and
-/// the next one does not, then meets whatever else happens.
+/// Percentage of tests with all clocks skewed throughout, so that skew overlaps every other fault.
 const WRONG_THROUGHOUT_PERCENT: u64 = 40;
-/// The same where no clock is to leave the offset, which needs all others to be true.
+/// That percentage for plans without `ClockBeyond`, which needs the other clocks to be accurate.
 const WRONG_WITHIN_PERCENT: u64 = 80;
 
 /// A plan of faults over the time of a test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FaultPlan {
-    /// What to do when, in order.
+    /// The steps in time order.
     pub steps: Vec<Step>,
 }
 
@@ -98,7 +98,8 @@ impl FaultPlan {
         Self::deal(rng, nodes, limits, || fresh_deck(rng, &kinds))
     }
 
-    /// A plan of nothing but these kinds, as far as they exist in a cluster of this size. N4 is not promised of it.
+    /// Generates a plan of those `kinds` that the cluster size allows. The minimums of N4 do not
+    /// apply.
     pub fn generate_of(
         rng: &SeedRng,
         nodes: &[NodeId],
@@ -155,7 +156,7 @@ impl FaultPlan {
                 deck.extend(fresh_deck());
             }
             if clocks_are_wrong {
-                // Nothing else happens to them (N5).
+                // Allow no second clock fault (N5).
                 deck.retain(|kind| !kind.is_of_clocks());
             }
             for place in 0..deck.len() {
@@ -194,9 +195,9 @@ impl FaultPlan {
     }
 }
 
-/// Each kind once, but for two. A clock that leaves the offset is there twice: it does visible harm, where it can, only while
-/// it is behind and its node holds what is read. Of the two stalls there is one: they are long, and keep others away. And of
-/// the two ways to hand leases over: where one is handed over, nobody finds out what happens when one ends.
+/// Shuffles the fault kinds. `ClockBeyond` appears twice, as it only does harm when a slow node
+/// serves the reads. Only one stall kind appears, as stalls are long and exclude other faults. Only
+/// one lease transfer kind appears, as transfers leave lease expiry untested.
 fn fresh_deck(rng: &SeedRng, kinds: &[FaultKind]) -> Vec<FaultKind> {
     let alternatives =
         [[FaultKind::EngineStall, FaultKind::DiskStall], [FaultKind::Drain, FaultKind::MoveLeases]];
@@ -237,7 +238,7 @@ fn shortest(kind: FaultKind) -> Duration {
     }
 }
 
-/// A clock that is as wrong as half of what may be, or more.
+/// Draws a clock offset between half the bound and the full bound.
 fn wrong_clock(rng: &SeedRng, node: NodeId, limits: &Limits) -> Fault {
     let bound = limits.clock_bound_us() as u64;
     let size = rng.between(bound / 2, bound) as i64;
@@ -291,7 +292,7 @@ fn draw(
         },
         FaultKind::ClockOffset => Fault::ClockOffset { node, offset_us: signed(bound_us) },
         FaultKind::ClockRate => {
-            // The clock gains or loses rate times time; at the end it must still be within the bound (N3).
+            // The accumulated drift must stay within the bound (N3).
             let allowed = bound_us.saturating_mul(1_000_000) / (lasts.as_micros() as u64).max(1);
             Fault::ClockRate { node, drift_ppm: signed(allowed.min(20_000)) }
         }
@@ -327,7 +328,7 @@ fn fits(fault: &Fault, at: Duration, booked: &[Booked], nodes: usize) -> bool {
             if fault.is_exclusive() || other.is_exclusive() {
                 return false;
             }
-            // Nothing is done twice to a node, nor to a link: the first heal would undo both.
+            // Faults must not overlap on a node or link: the first heal would undo both.
             if fault.involved().iter().any(|node| other.involved().contains(node)) {
                 return false;
             }

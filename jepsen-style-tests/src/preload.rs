@@ -1,4 +1,4 @@
-//! Libraries in C that are loaded into a process, to stand between it and its system. They are compiled when they are needed.
+//! Compiles C libraries on demand that intercept a process's system calls.
 
 #![expect(clippy::disallowed_methods, reason = "a compiler takes files")]
 
@@ -7,10 +7,10 @@ use std::process::Command;
 
 use anyhow::{Context, bail};
 
-/// Compiles a library within a directory. What it gives is for `LD_PRELOAD`.
+/// Compiles a library in `directory` and returns its path for `LD_PRELOAD`.
 ///
 /// # Errors
-/// When there is no `cc`, or the system is not like Linux.
+/// When `cc` is missing or the system is not Linux-like.
 pub(crate) fn build(directory: &Path, name: &str, text: &str) -> anyhow::Result<PathBuf> {
     let library = std::path::absolute(directory.join(name).with_extension("so"))?;
     let source = library.with_extension("c");
@@ -20,10 +20,10 @@ pub(crate) fn build(directory: &Path, name: &str, text: &str) -> anyhow::Result<
     Ok(library)
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 ///
 /// # Errors
-/// What it has said, if it fails.
+/// Returns its standard error if it fails.
 pub(crate) fn finish(command: &mut Command) -> anyhow::Result<()> {
     let shown = command.get_program().to_string_lossy().into_owned();
     let output = command.output().with_context(|| shown.clone())?;

@@ -1,7 +1,7 @@
-//! Reports: one line for each seed, one for all of them; and a page with pictures for a run.
+//! Reports: a line per seed, a summary line, and an HTML page for a run.
 //!
-//! Whole numbers only: the same run prints the same line everywhere. CPU time is the one figure that the seed
-//! does not decide; who compares lines byte for byte leaves it at zero.
+//! Lines use integer arithmetic, so they are identical on all machines. Only CPU time is
+//! nondeterministic; leave it at zero to compare lines.
 
 mod cycle;
 mod page;
@@ -17,10 +17,10 @@ use crate::history::Counts;
 
 pub use page::{Page, Part};
 
-/// Operations with a known outcome that a seed has at least.
+/// Minimum operations with a known outcome per seed.
 pub(crate) const OPERATIONS_MIN: u64 = 2_000;
 
-/// What one seed showed.
+/// The result of one seed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SeedReport {
     /// The root seed.
@@ -35,17 +35,17 @@ pub struct SeedReport {
     pub faults: usize,
     /// Different kinds among them.
     pub kinds: usize,
-    /// Snapshots that took the place of what a replica had.
+    /// Snapshots installed.
     pub snapshots: u64,
-    /// What all checkers together say.
+    /// The combined verdict.
     pub verdict: Verdict,
     /// Processor time that it took.
     pub cpu: Duration,
 }
 
 impl SeedReport {
-    /// Why the run is too thin to count as a seed: at least 60 simulated seconds, 2,000 operations with a known
-    /// outcome, 5 faults of 3 kinds, and half of all operations ok. A failure of the harness, not of the database.
+    /// Lists the unmet minimums: 60 simulated seconds, 2,000 known outcomes, 5 faults of 3 kinds,
+    /// and half of all operations ok. These are harness failures, not database failures.
     pub fn shortfalls(&self) -> Vec<String> {
         let (ok, known, all) = (self.counts.ok, self.counts.known(), self.counts.total());
         let mut found = Vec::new();
@@ -83,7 +83,7 @@ impl fmt::Display for SeedReport {
     }
 }
 
-/// What all seeds of a run showed.
+/// Totals over the seeds of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// Seeds run.
@@ -96,9 +96,9 @@ pub struct Summary {
     pub violations: u64,
     /// Seeds with at least one violation.
     pub violated: Vec<u64>,
-    /// Seeds about which a checker could not tell.
+    /// Seeds with an unknown verdict.
     pub unknown: Vec<u64>,
-    /// Seeds that were too thin to count.
+    /// Seeds below the coverage minimums.
     pub short: Vec<u64>,
     /// Processor time of all.
     pub cpu: Duration,
@@ -201,7 +201,7 @@ impl fmt::Display for Grouped {
     }
 }
 
-/// Text as HTML takes it.
+/// Escapes text for HTML.
 fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

@@ -1,11 +1,8 @@
-//! Randomness: one root seed, one ChaCha8 stream for each purpose and number.
+//! The crate's only randomness: one root seed, with a ChaCha8 stream per purpose and number.
 //!
-//! Promised:
-//! - R1. A stream is a pure function of (root seed, purpose, number), on every machine and in every build.
-//! - R2. Streams are independent: drawing more from one never shifts another. So a change of the nemesis
-//!   leaves the generator's operations of the same seed as they were.
-//!
-//! No other source of randomness exists in this crate.
+//! - R1. A stream is a pure function of (root seed, purpose, number) on every machine and build.
+//! - R2. Streams are independent. For example, changing the nemesis does not change a seed's
+//!   operations.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

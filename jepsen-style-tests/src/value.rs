@@ -1,7 +1,7 @@
-//! Values of histories: the few shapes that Jepsen's op maps need, and their two spellings.
+//! Values of Jepsen op maps, with EDN and JSON encoders.
 //!
-//! Written by hand: both formats of so small a model are shorter than a dependency's set-up. JSON has no keywords: there they
-//! are strings, and a checker asks for a [`Value::name`], which is either.
+//! The model is too small to justify a dependency. JSON encodes keywords as strings, so checkers
+//! use [`Value::name`], which accepts both.
 
 mod read;
 
@@ -26,8 +26,8 @@ pub enum Value {
     Str(String),
     /// Values in order.
     List(Vec<Value>),
-    /// Values by key, in the order of insertion. That no key repeats is not promised: a checker shall see what
-    /// the database returned.
+    /// Entries in insertion order. Keys may repeat, so that checkers see duplicates from the
+    /// database.
     Map(Vec<(Value, Value)>),
 }
 
@@ -50,12 +50,12 @@ impl<T: Into<Value>> From<Option<T>> for Value {
 }
 
 impl Value {
-    /// A name that the program knows.
+    /// Creates a keyword.
     pub fn keyword(name: &'static str) -> Value {
         Value::Keyword(Cow::Borrowed(name))
     }
 
-    /// The text of a keyword, or of a string, which is what becomes of one in JSON.
+    /// Returns the text of a keyword or string. JSON does not distinguish them.
     pub fn name(&self) -> Option<&str> {
         match self {
             Value::Keyword(name) => Some(name),
@@ -88,7 +88,7 @@ impl Value {
         }
     }
 
-    /// What a map holds under a name.
+    /// Returns a map's value for `name`.
     pub fn get(&self, name: &str) -> Option<&Value> {
         match self {
             Value::Map(entries) => {
@@ -98,7 +98,7 @@ impl Value {
         }
     }
 
-    /// Takes what a map holds under a name out of it.
+    /// Removes and returns a map's value for `name`.
     pub fn take(&mut self, name: &str) -> Option<Value> {
         let Value::Map(entries) = self else { return None };
         let place = entries.iter().position(|(key, _)| key.name() == Some(name))?;

@@ -1,6 +1,6 @@
-//! Workers: each does its workload's operations, one after another, through one node or another.
+//! Workers run their workload's operations sequentially, through varying nodes.
 //!
-//! They know nothing of the database but a [`Way`] to it, which is the same for a simulated cluster and for real servers.
+//! They access simulated and real databases alike through a [`Way`].
 
 #![expect(
     clippy::disallowed_methods,
@@ -25,17 +25,17 @@ use crate::rng::SeedRng;
 
 /// A client gives up on an operation after this.
 pub const OP_TIMEOUT: Duration = Duration::from_secs(15);
-/// A client waits so long for a node that is up. A store that a bug has damaged starts no more, on one node or on all:
-/// then its complaint must be heard, and the run end.
+/// Time limit for finding a running node. The run must end and report even if damaged stores never
+/// restart.
 const REACH_TIMEOUT: Duration = Duration::from_secs(15);
-/// So many of 100 reads of a register are given up early. A node that has answers for some keys only must not keep every
-/// client busy with the others: else nobody looks at what it says while it is wrong.
+/// Percentage of register reads with a short timeout. Otherwise a node that serves only some keys
+/// would block all clients, and its wrong answers would go unobserved.
 const IMPATIENT_PERCENT: u64 = 60;
 const IMPATIENT_TIMEOUT: Duration = Duration::from_millis(700);
 /// Attempts of one operation after serialization failures.
 pub const ATTEMPTS_MAX: u32 = 8;
-/// Share of acknowledged writes to a register that are read at once through another gateway: what its clock does not
-/// know yet, only the uncertainty interval can.
+/// Percentage of register writes read back at once through another gateway, which tests the
+/// uncertainty interval.
 const READ_BACK_PERCENT: u64 = 60;
 /// After the load, each final read must succeed within this.
 const SETTLE_MAX: Duration = Duration::from_secs(30);
@@ -43,9 +43,9 @@ const SETTLE_MAX: Duration = Duration::from_secs(30);
 /// How an operation that has no answer ended.
 #[derive(Debug)]
 pub enum Failure {
-    /// Certainly nothing happened.
+    /// The operation definitely had no effect.
     Fail(String),
-    /// Nobody knows.
+    /// The outcome is indeterminate.
     Info(String),
 }
 
@@ -54,9 +54,9 @@ pub fn retry_pause(rng: &SeedRng) -> Duration {
     rng.duration_between(Duration::from_millis(1), Duration::from_millis(20))
 }
 
-/// A client's way to a database.
+/// A client's interface to a database.
 pub trait Way {
-    /// Its nodes.
+    /// Returns the database's nodes.
     fn nodes(&self) -> Vec<NodeId>;
 
     /// Gets ready to use a node. False if it is down.
@@ -76,19 +76,19 @@ pub struct Worker {
     pub number: usize,
     /// Where its operations come from.
     pub generator: Rc<RefCell<Generator>>,
-    /// Where it writes down what comes of them.
+    /// Records its operations.
     pub recorder: Rc<RefCell<Recorder>>,
-    /// Where it says through which node something has succeeded.
+    /// Records which nodes served successful operations.
     pub availability: Rc<RefCell<Availability>>,
-    /// Its own choices.
+    /// The worker's random stream.
     pub rng: SeedRng,
-    /// Its way to the database.
+    /// The database client.
     pub way: Rc<dyn Way>,
     /// The start of the test.
     pub start: Instant,
     /// Longest pause between two operations.
     pub think: Duration,
-    /// It never pauses within an operation: when it gets nothing done, that is the database's doing.
+    /// Never pauses within an operation, so any lack of progress is due to the database.
     pub is_witness: bool,
 }
 
@@ -112,18 +112,18 @@ impl Worker {
         }
     }
 
-    /// One operation, on a random node that is up. Returns whether it succeeded.
+    /// Runs an operation on a live node and returns whether it succeeded.
     pub async fn invoke(&self, op: &ClientOp) -> bool {
         self.invoke_elsewhere(op, None).await.is_some()
     }
 
-    /// One operation on a node that is up and, if there are several, not `other`. Returns where it succeeded.
+    /// Runs an operation on a live node, avoiding `other` if possible. Returns the node on success.
     async fn invoke_elsewhere(&self, op: &ClientOp, other: Option<NodeId>) -> Option<NodeId> {
         let at = tokio::time::timeout(REACH_TIMEOUT, self.reach(other)).await.ok()?;
         self.recorder.borrow_mut().invoke(self.number, self.start.elapsed(), op.f(), op.value());
         let limit = match op {
             ClientOp::Read { .. } if self.rng.percent(IMPATIENT_PERCENT) => IMPATIENT_TIMEOUT,
-            // Everything else has an end of its own.
+            // Other operations have their own timeouts.
             _ => Duration::MAX,
         };
         let given_up = |_| Err(Failure::Fail("given up".into()));
@@ -141,9 +141,8 @@ impl Worker {
         Some(at)
     }
 
-    /// A node that is up and not `other`: every other client stays at its own while that is there, so that a node that is silent does
-    /// not keep all of them waiting; the others go anywhere. While there is none, nothing is recorded: a refused connection is no
-    /// operation.
+    /// Waits for a live node other than `other`. Half of the clients prefer a home node, so that
+    /// one silent node cannot block them all. Refused connections are not recorded as operations.
     async fn reach(&self, other: Option<NodeId>) -> NodeId {
         let mut nodes = self.way.nodes();
         let home = nodes[self.number / 2 % nodes.len()];
@@ -187,13 +186,13 @@ fn clients_of(workload: Workload) -> (usize, Duration) {
 /// How busy the clients are.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pace {
-    /// How much of what they do.
+    /// The operation mix.
     pub generator: GeneratorConfig,
-    /// Their pauses between operations are so many times shorter; zero is as one.
+    /// Divisor of the think time. Zero means one.
     pub haste: u32,
-    /// There are so many times more clients; zero is as one.
+    /// Multiplier of the client count. Zero means one.
     pub crowd: usize,
-    /// Those who stay at their own nodes are witnesses ([`Worker::is_witness`]), and in no haste.
+    /// Clients with a home node are witnesses ([`Worker::is_witness`]) and ignore `haste`.
     pub has_witnesses: bool,
 }
 
@@ -203,7 +202,7 @@ impl Pace {
     }
 }
 
-/// Makes a client's way to the database, from its name and a stream of randomness.
+/// Creates a database client from a name and a random stream.
 pub type MakeWay = dyn Fn(String, SeedRng) -> Rc<dyn Way>;
 
 /// The workloads of a test, each with its generator and its history.
@@ -213,7 +212,8 @@ pub struct Loads {
     pace: Pace,
     way: Box<MakeWay>,
     loads: Vec<Load>,
-    /// How often all clients were started. Each time they draw other lots: keys that they make up must not come twice.
+    /// How often the clients were started. Each start uses new random streams, so keys do not
+    /// repeat.
     shifts: Cell<u64>,
     availability: Rc<RefCell<Availability>>,
 }
@@ -225,7 +225,7 @@ struct Load {
 }
 
 impl Loads {
-    /// Nothing has begun yet but the time of the test.
+    /// Creates the workloads without starting their clients.
     pub fn new(
         seed: u64,
         start: Instant,
@@ -252,7 +252,7 @@ impl Loads {
         self.workers().map(|worker| tokio::task::spawn_local(worker.run(end))).collect()
     }
 
-    /// The same with pauses of up to `think` between their operations.
+    /// Like `begin`, with pauses of up to `think` between operations.
     pub fn begin_slowly(&self, end: Duration, think: Duration) -> Vec<JoinHandle<()>> {
         let slow = self.workers().map(|worker| Worker { think, ..worker });
         slow.map(|worker| tokio::task::spawn_local(worker.run(end))).collect()
@@ -266,7 +266,7 @@ impl Loads {
         })
     }
 
-    /// Writes into every history what is done to the database.
+    /// Records a nemesis action in every history.
     pub fn note_fault(&self, action: &Action) {
         self.availability.borrow_mut().note(action, self.start.elapsed());
         for load in &self.loads {
@@ -280,7 +280,7 @@ impl Loads {
         self.loads.iter().fold(Counts::default(), |sum, load| sum + load.recorder.borrow().counts())
     }
 
-    /// Who has served during the faults that are over: [`Availability::lines`].
+    /// Returns the availability during healed faults; see [`Availability::lines`].
     pub fn availability(&self) -> Vec<String> {
         self.availability.borrow().lines()
     }
@@ -304,8 +304,8 @@ impl Loads {
         }
     }
 
-    /// When all clients have ended: reads everything once more, which must succeed, and gives the histories back. The texts say what
-    /// was not answered.
+    /// Runs the final reads after all clients have ended. Returns a violation for each unanswered
+    /// read, and the histories.
     pub async fn finish(self) -> (Vec<String>, Vec<(Workload, History)>) {
         let mut unanswered = Vec::new();
         for load in &self.loads {
@@ -334,7 +334,7 @@ impl Loads {
     }
 }
 
-/// Waits for the clients' ends. Those that come to none within `limit` are a violation, and are dropped.
+/// Waits for the clients. Any still running after `limit` are aborted and reported as a violation.
 pub async fn drain(tasks: Vec<JoinHandle<()>>, limit: Duration) -> Option<String> {
     let deadline = Instant::now() + limit;
     let mut stuck = 0;

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::Command;
 
-/// Judges a history; the exit code and what was printed.
+/// Runs `check` and returns its exit code and output.
 fn check(name: &str, history: &str, model: &str) -> (Option<i32>, String) {
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     std::fs::write(&file, history).unwrap();

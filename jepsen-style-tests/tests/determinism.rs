@@ -1,4 +1,4 @@
-//! A seed is a function of its number: run twice, it leaves the same bytes.
+//! Running a seed twice must give identical traces.
 
 #![expect(clippy::disallowed_methods, reason = "each seed runs on a thread of its own")]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
@@ -8,9 +8,9 @@ use std::time::Duration;
 use jepsen_style_tests::client::Through;
 use jepsen_style_tests::sim::{SeedOptions, run_seed};
 
-/// Long enough for elections, crashes, splits and lease changes; the command line runs the full length.
+/// Long enough for elections, crashes, splits and lease changes, but shorter than a full seed.
 const DURATION: Duration = Duration::from_secs(15);
-/// A trace of so much time has more lines than this.
+/// Minimum number of lines in a trace of that duration.
 const LINES_MIN: usize = 10_000;
 
 fn trace(seed: u64, through: Through) -> Vec<u8> {
@@ -21,8 +21,8 @@ fn trace(seed: u64, through: Through) -> Vec<u8> {
 }
 
 fn runs_alike(through: Through) {
-    // Not on one thread: whatever a thread or its address space brings along must not show. Nor must what the process
-    // counts: the names of prepared statements differ between the runs.
+    // Use separate threads: neither thread state, addresses nor process-wide counters (such as
+    // prepared statement names) may affect the trace.
     let seeds = [1, 2];
     let run = || seeds.map(|seed| std::thread::spawn(move || trace(seed, through)));
     let traces: Vec<Vec<Vec<u8>>> =

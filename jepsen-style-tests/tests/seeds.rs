@@ -1,4 +1,4 @@
-//! A handful of whole seeds, and the deliberate bugs that whole seeds must find. The command line runs many more.
+//! Runs a few full seeds and mutants. The command line runs many more.
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -13,9 +13,7 @@ use jepsen_style_tests::nemesis::FaultKind;
 use jepsen_style_tests::sim::{Hunts, Parts, SeedOptions, run_seed};
 use kv::mutant::Mutant;
 
-/// An odd seed speaks SQL, an even one speaks to keys: here as on the command line.
-///
-/// Caught, by seed 2: a range fell asleep while a replica took its snapshot, and told it that all of the log was committed.
+/// Odd seeds use SQL and even ones use KV, as on the command line.
 #[test]
 fn seeds_hold_what_is_promised() {
     for seed in 1..=2 {
@@ -25,10 +23,7 @@ fn seeds_hold_what_is_promised() {
     }
 }
 
-/// It begins with one node, and one of those that join is lost for good.
-///
-/// Caught: a commit in one round that others had finished while its gateway was cut off, and collected, was reported as failed; placement
-/// counted a member whose disk was nearly full among those that take replicas.
+/// The cluster starts with one node, and one that joins is lost permanently.
 #[test]
 fn a_cluster_that_places_its_replicas_itself_holds_the_same() {
     let report = run_seed(&SeedOptions { seed: 0, grows: true, ..SeedOptions::default() }).report;
@@ -36,9 +31,7 @@ fn a_cluster_that_places_its_replicas_itself_holds_the_same() {
     assert!(report.shortfalls().is_empty(), "{:?}", report.shortfalls());
 }
 
-/// Those that no seed has unless it is asked to.
-///
-/// Caught: a connection was used on after a COPY that did not begin, when its driver is out of step.
+/// Covers the workloads that seeds run only on request.
 #[test]
 fn the_workloads_of_sql_hold_what_is_promised() {
     let all = Workload::ALL.into_iter().map(|(_, workload)| workload);
@@ -54,7 +47,7 @@ fn the_workloads_of_sql_hold_what_is_promised() {
     assert!(outcome.report.verdict.is_valid(), "{}", outcome.report.verdict);
 }
 
-/// A level that was not in force would pass for the weaker one that was asked for.
+/// A stronger level would also pass, so check that the weaker level's anomalies occur.
 #[test]
 fn a_weaker_level_holds_its_own_model_and_not_the_next_one() {
     for (level, next) in [
@@ -68,7 +61,7 @@ fn a_weaker_level_holds_its_own_model_and_not_the_next_one() {
     }
 }
 
-/// What docs/isolation.md says of real time: where clocks differ, it takes commit wait.
+/// With clock skew, real-time order requires commit wait (docs/transactions.md).
 #[test]
 fn later_writes_are_seen_without_earlier_ones_unless_commits_wait() {
     for strict in [false, true] {
@@ -113,7 +106,7 @@ fn the_observer_names_the_rule_that_a_mutant_breaks() {
     }
 }
 
-/// Deliberate bugs of one kind each, that any seed finds. `sim --mutants` looks for all, as optimised as a release.
+/// Mutants of different kinds that any seed finds. `sim --mutants` tests all in an optimised build.
 const QUICK: [Mutant; 5] = [
     Mutant::IntentsPassedOver,
     Mutant::WriteUnderReads,

@@ -1,13 +1,14 @@
-//! The bank: money moves between accounts, and never appears or disappears.
+//! Checks that transfers between accounts preserve the total.
 //!
-//! Every read of all accounts that took effect, the one at the end included, must show
-//! - B1. exactly the accounts, each once, each with a balance;
-//! - B2. the total that the bank began with;
-//! - B3. no balance below zero: a transfer checks before it pays.
+//! Every successful read of all accounts, including the final one, must show:
 //!
-//! Where the database added the balances up itself, B2 is all that can be asked.
+//! - B1. each account exactly once, with a balance, and no others;
+//! - B2. the initial total;
+//! - B3. no negative balance, since transfers check their funds.
 //!
-//! A total that is wrong once and right later is read skew; one that stays wrong is a lost update or half a commit.
+//! Only B2 applies to a sum computed by the database.
+//!
+//! A temporarily wrong total is read skew. A permanent one is a lost update or a partial commit.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +16,8 @@ use super::Verdict;
 use crate::history::{History, Kind, Op};
 use crate::value::Value;
 
-/// Judges a bank history of `accounts` accounts, numbered from zero, which hold `total` together. Unknown
-/// unless something was read after the last transfer ended: without that, a loss at the end goes unseen.
+/// Checks a history of `accounts` accounts, numbered from zero, that sum to `total`. Returns
+/// unknown unless a read follows the last transfer, since a late loss would go unseen.
 pub fn check(history: &History, accounts: u64, total: i64) -> Verdict {
     let mut violations = Vec::new();
     let mut last_transfer = 0;
@@ -29,7 +30,7 @@ pub fn check(history: &History, accounts: u64, total: i64) -> Verdict {
             }
             ("total", Kind::Ok, Some(read)) => violations.extend(wrong_total(read, total)),
             ("read" | "total", _, _) => {}
-            // One that is unknown may end at any time: only its begin says something.
+            // An indeterminate transfer may finish at any time, so use its invocation.
             ("transfer", outcome, completion) => {
                 let known = completion.filter(|_| outcome == Kind::Ok);
                 last_transfer = last_transfer.max(known.unwrap_or(call.invoke).index);
@@ -46,7 +47,7 @@ pub fn check(history: &History, accounts: u64, total: i64) -> Verdict {
     Verdict::of(violations).and(silent)
 }
 
-/// B2 of a sum that the database made.
+/// Checks a sum computed by the database (B2).
 fn wrong_total(read: &Op, total: i64) -> Option<String> {
     let right = read.value == Value::Int(total);
     (!right).then(|| format!("bank: the sum is not {total}: {}", read.to_value().edn()))

@@ -1,11 +1,12 @@
-//! Linearizability of registers: is there one order of the operations which respects real time and in which
-//! every result is right?
+//! Checks registers for linearizability: some order of the operations must respect real time and
+//! explain every result.
 //!
-//! A history is linearizable iff each key's part is, so every key is searched on its own (see `search`).
+//! A history is linearizable iff each key's part is, so keys are searched separately (see
+//! `search`).
 //!
-//! A history that is linearizable stays so when it is cut short. So a violation happens at one moment, the return
-//! of one operation, and bisection finds it: the report shows an order for all that returned before, and what
-//! was under way when it ended. What comes later does not matter.
+//! Every prefix of a linearizable history is linearizable, so bisection finds the return that
+//! causes a violation. The report shows a legal order of the operations that returned earlier, and
+//! the operations in flight at that point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -15,12 +16,12 @@ use super::register::{Action, Event, events_by_key};
 use super::search::{Outcome, search};
 use crate::history::History;
 
-/// Steps for one key before the checker gives up. A sound key of 400 operations takes some thousands.
+/// Step limit per key. A valid history of 400 operations takes a few thousand steps.
 pub const DEFAULT_BUDGET: u64 = 1_000_000;
-/// So many of the operations before a violation are shown.
+/// Number of operations shown before a violation.
 const FITTING_SHOWN: usize = 8;
 
-/// Judges every key of a register history. `budget` bounds the steps of each search on one key.
+/// Checks every key of a register history. `budget` limits the steps of each search.
 pub fn check(history: &History, budget: u64) -> Verdict {
     analyse(history, budget).0
 }
@@ -58,18 +59,18 @@ pub struct Stuck {
     prefix: Vec<Event>,
     /// The operation with whose return no legal order is left.
     culprit: Event,
-    /// What else was under way at that moment, and is not in the prefix.
+    /// Other operations in flight at that point and not in the prefix.
     beside: Vec<Event>,
 }
 
-/// What an operation has to do with a violation.
+/// An operation's role in a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It has a place in a legal order of what came before.
+    /// Part of the legal prefix.
     Fits,
     /// With its return no legal order is left.
     Broken,
-    /// It was under way then.
+    /// In flight at the violation.
     Beside,
 }
 
@@ -84,7 +85,7 @@ impl Role {
 }
 
 impl Stuck {
-    /// `events` are not linearizable.
+    /// Locates the violation in `events`, which must not be linearizable.
     fn find(key: i64, events: &[Event], budget: u64) -> Self {
         let mut returns: Vec<u64> = events.iter().filter_map(|event| event.returned).collect();
         returns.sort_unstable();
@@ -113,12 +114,12 @@ impl Stuck {
             returned: sound,
             culprit: *culprit.expect("every return is of an operation"),
             beside: events.iter().filter(under_way).copied().collect(),
-            // With their own ends, not those of the cut.
+            // Restore the return times that `cut` removed.
             prefix: prefix.iter().map(|event| all[&event.invoked]).collect(),
         }
     }
 
-    /// The operations that tell it: the last that fit, in their legal order; the culprit; and those beside it.
+    /// Returns the end of the legal prefix, the culprit and the concurrent operations.
     pub(crate) fn shown(&self) -> impl Iterator<Item = (Role, &Event)> {
         let fitting = self.prefix[self.hidden()..].iter().map(|event| (Role::Fits, event));
         let beside = self.beside.iter().map(|event| (Role::Beside, event));
@@ -145,7 +146,7 @@ impl fmt::Display for Stuck {
     }
 }
 
-/// The history as it stood at the moment `end`: what had not returned was unknown, and reads told nothing.
+/// Truncates the history at `end`. Pending writes become indeterminate; pending reads are dropped.
 fn cut(events: &[Event], end: u64) -> Vec<Event> {
     let begun = events.iter().filter(|event| event.invoked < end);
     begun

@@ -1,11 +1,11 @@
-//! Locks: no two transactions hold the same row at once, and nobody else writes it meanwhile.
+//! Checks that row locks exclude other lockers and writers.
 //!
-//! - K1. A lock is certainly held from the answer to the statement that took it until its transaction begins to commit, if it then
-//!   commits. Two such times of one lock do not overlap.
-//! - K2. Nor does a write of the row begin and end within one.
+//! - K1. A transaction that commits holds its lock from the locking statement's response until the
+//!   commit starts. Two such intervals of one lock never overlap.
+//! - K2. No write to the row starts and ends within such an interval.
 //!
-//! A transaction that did not commit may have lost its lock before, as with the node that kept it, and says nothing. Where nodes fail,
-//! even one that commits may have: so only what happens from a given time on is judged.
+//! Uncommitted transactions are ignored, because they may have lost the lock, for example in a node
+//! failure. While nodes fail, committed ones can too, so checking starts at a given time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -48,7 +48,7 @@ pub fn check(history: &History, from: Duration) -> Verdict {
             }
         }
         times.sort_unstable();
-        // Who of those before held it longest: others in between may have ended sooner.
+        // The earlier interval that ends last, which need not be the previous one.
         let mut last = (0, 0, 0);
         for next in times {
             if next.0 < last.1 {
@@ -66,10 +66,10 @@ pub fn check(history: &History, from: Duration) -> Verdict {
     Verdict::of(violations)
 }
 
-/// From when to when, in nanoseconds, by the operation that ends with which entry.
+/// Start and end in nanoseconds, and the history index of the completion.
 type Times = (u64, u64, u64);
 
-/// The row that was written, and from when to when that took.
+/// Returns the written row and the interval of the write.
 fn write_times(call: &Call<'_>) -> Option<(i64, Times)> {
     let ok = call.completion.filter(|completion| completion.kind == Kind::Ok)?;
     Some((ok.value.get("lock")?.as_int()?, (call.invoke.time_ns, ok.time_ns, ok.index)))

@@ -1,7 +1,7 @@
 //! Checkers: pure functions from a history to a verdict.
 //!
-//! A checker never guesses. [`Verdict::Invalid`] is a proof that the database broke its promise (or that the
-//! harness recorded a wrong `fail`), and says where; [`Verdict::Unknown`] is neither proof nor comfort.
+//! [`Verdict::Invalid`] proves and locates a violated guarantee (or a `fail` that the harness
+//! recorded wrongly). [`Verdict::Unknown`] is inconclusive.
 
 pub mod bank;
 pub mod linearizable;
@@ -19,7 +19,7 @@ pub mod transactions;
 
 use std::fmt;
 
-/// What a history shows.
+/// The result of checking a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// No violation exists in it.
@@ -36,7 +36,7 @@ impl Verdict {
         if violations.is_empty() { Verdict::Valid } else { Verdict::Invalid(violations) }
     }
 
-    /// Both verdicts in one: a violation outweighs a doubt, a doubt outweighs nothing found.
+    /// Combines two verdicts. Invalid overrides unknown, which overrides valid.
     pub fn and(self, other: Verdict) -> Self {
         match (self, other) {
             (Verdict::Invalid(mut left), Verdict::Invalid(right)) => {

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use super::Verdict;
 use crate::history::{History, Kind, Op};
 
-/// What is known of a counter.
+/// The observed increments of a counter.
 #[derive(Default)]
 struct Counter<'a> {
     /// Begin, end and result of each increment that certainly happened.
     known: Vec<(&'a Op, &'a Op, i64)>,
-    /// All that may have.
+    /// Number of increments that may have taken effect.
     possible: i64,
 }
 
@@ -44,7 +44,7 @@ pub fn check(history: &History) -> Verdict {
     for (counter, Counter { mut known, possible }) in counters {
         known.sort_by_key(|(_, ok, value)| (*value, ok.index));
         let mut complain = |what: String| violations.push(format!("counter {counter}: {what}"));
-        // Of those with more: the first that had ended.
+        // Earliest completion among the increments that returned a higher value.
         let mut ended = u64::MAX;
         for (place, (invoke, ok, value)) in known.iter().enumerate().rev() {
             if let Some((_, other, _)) = known.get(place + 1).filter(|(.., next)| next == value) {

@@ -1,15 +1,15 @@
-//! The pairs: two keys whose sum is 0 or 100, whatever serializable transactions do to them.
+//! Checks for write skew: under serializability, each pair of keys sums to 0 or 100.
 //!
-//! A deposit reads both keys and, if their sum is 0, adds 100 to one; a withdrawal takes 100 from one if the sum
-//! is 100. Two withdrawals from different sides at once write different keys: only a database that also guards
-//! what a transaction *read* keeps the sum.
+//! A deposit reads both keys and adds 100 to one if the sum is 0. A withdrawal takes 100 from one
+//! if the sum is 100. Concurrent withdrawals can write different keys, so the database must also
+//! protect reads.
 //!
-//! - P1. Every operation that took effect saw a sum of 0 or 100.
-//! - P2. It wrote what the rule says for the values that it saw.
-//! - P3. The writes of a pair are steps of one walk from the initial values to the final ones: each state that was
-//!   left must have been entered. Every write with an unknown outcome excuses one missing step. This finds lost
-//!   updates whose sum is right. It needs serializability and, for the values at the end, that single keys are
-//!   linearizable; it asks for no order of transactions in real time.
+//! - P1. Every successful operation saw a sum of 0 or 100.
+//! - P2. Its write follows from the values it read.
+//! - P3. A pair's writes form one walk from the initial to the final values: each state that was
+//!   left must have been entered. Each indeterminate write allows one missing step. This finds lost
+//!   updates that preserve the sum. It requires serializability and, for the final values,
+//!   single-key linearizability, but no real-time order of transactions.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ struct Pair {
     last_read: Option<(u64, Values)>,
 }
 
-/// Judges a history of the pairs workload. Unknown unless every pair was read after its last write ended.
+/// Checks a pairs history. Returns unknown unless every pair was read after its last write.
 pub fn check(history: &History) -> Verdict {
     let mut violations = Vec::new();
     let mut pairs: BTreeMap<i64, Pair> = BTreeMap::new();
@@ -70,7 +70,7 @@ pub fn check(history: &History) -> Verdict {
             _ => {}
         }
         if writes {
-            // One that is unknown may end at any time: only its begin says something.
+            // An indeterminate write may finish at any time, so use its invocation.
             let known = call.completion.filter(|_| call.outcome() == Kind::Ok);
             pair.last_write = pair.last_write.max(known.unwrap_or(call.invoke).index);
         }
@@ -80,7 +80,7 @@ pub fn check(history: &History) -> Verdict {
 }
 
 impl Pair {
-    /// P3.
+    /// Checks that the writes form one walk (P3).
     fn check_walk(mut self, number: i64) -> Verdict {
         let (end, silent) = match self.last_read {
             Some((read, values)) if read >= self.last_write => (Some(values), Verdict::Valid),
@@ -93,8 +93,8 @@ impl Pair {
         if let Some(end) = end {
             *self.balance.entry(end).or_default() -= 1;
         }
-        // A step that is missing here left one state too few: the state it entered shows a deficit of one. An
-        // unknown write may still take effect after the last read, which adds none.
+        // A missing step leaves a deficit of one in the state it entered. An indeterminate write
+        // that applies after the last read adds no deficit.
         let unentered: i64 =
             self.balance.values().filter(|balance| **balance < 0).map(|b| -b).sum();
         if unentered <= self.unknown {
@@ -126,8 +126,8 @@ fn values_seen(value: &Value, writes: bool) -> Option<Values> {
     Some((a.as_int()?, b.as_int()?))
 }
 
-/// The values after an operation that saw `seen`: `Some(None)` when it rightly wrote nothing, `None` when what it
-/// wrote is against the rule (P2).
+/// Returns the values after an operation that read `seen`: `Some(None)` if it correctly wrote
+/// nothing, `None` if its write was wrong (P2).
 fn after(f: &str, value: &Value, seen: Values) -> Option<Option<Values>> {
     let (when, change) = if f == "deposit" { (0, 100) } else { (100, -100) };
     let wrote = value.get("wrote")?;

@@ -1,7 +1,8 @@
-//! Phantoms: of several transactions that insert a row only where a search finds none, one succeeds.
+//! Checks for phantoms: when transactions insert a row only if a search finds none, at most one
+//! succeeds.
 //!
-//! After Jepsen's test of Adya's phenomenon of predicates: what each has searched would have a row by the other's insertion, so that one of them comes too
-//! late in any serial order. The same is asked of keys that a constraint guards.
+//! Based on Jepsen's test of Adya's predicate anomaly: in any serial order, the later search would
+//! see the earlier insert. Keys guarded by a constraint are checked the same way.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
-//! A queue: each task is done once, or is still there. After Jepsen's total queue; the order of tasks is not judged.
+//! Checks that each task is dequeued once or remains queued. Based on Jepsen's total queue; order
+//! is not checked.
 //!
-//! - U1. No task is taken twice, or taken and there at the end.
-//! - U2. None is taken, or there, that nobody has tried to add, or whose addition certainly failed.
-//! - U3. Of those that were certainly added no more are missing than takings ended without an answer.
+//! - U1. No task is dequeued twice, or both dequeued and present at the end.
+//! - U2. No task appears whose enqueue was never attempted or definitely failed.
+//! - U3. Missing acknowledged tasks do not outnumber the indeterminate dequeues.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use super::Verdict;
 use crate::history::{History, Kind};
 use crate::value::Value;
 
-/// Judges a history of the queue workload. Unknown unless its last operation is a read of what is left.
+/// Checks a queue history. Returns unknown unless it ends with a read of the remaining tasks.
 pub fn check(history: &History) -> Verdict {
     let mut added: BTreeMap<i64, Kind> = BTreeMap::new();
     let (mut seen, mut unanswered, mut left) = (Vec::new(), 0, None);
@@ -59,7 +60,7 @@ mod tests {
     use crate::client::{Answer, ClientOp};
     use crate::history::Recorder;
 
-    /// Additions of 1, 2 and 3 (failed); takings, of which `None` has no answer; and what is left.
+    /// Checks enqueues of 1, 2 and 3 (failed), dequeues (`None` times out) and a final read.
     fn verdict(taken: &[Option<i64>], left: &[i64]) -> Verdict {
         let mut ops = Vec::new();
         ops.extend([1, 2].map(|element| (ClientOp::Enqueue { element }, Some(Answer::Done))));

@@ -1,4 +1,4 @@
-//! The model of a register, and how a history speaks of it.
+//! The register model, and parsing of its operations from a history.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use crate::history::{Call, History, Kind, Process};
 use crate::value::Value;
 
-/// What a register holds; nothing at first.
+/// A register's value, initially `None`.
 pub(crate) type State = Option<i64>;
 
 /// One operation on a register, with the result that a read was given.
@@ -30,7 +30,7 @@ impl Action {
         }
     }
 
-    /// The state that the action proves to have existed just before it; `None` if it would go through in any.
+    /// Returns the state that the action requires, or `None` if it is valid in any state.
     pub(super) fn observes(self) -> Option<State> {
         match self {
             Action::Read(value) => Some(value),
@@ -64,11 +64,11 @@ impl fmt::Display for Action {
 pub(crate) struct Event {
     /// Index of the invocation in the history.
     pub(crate) invoked: u64,
-    /// Index of the `ok`. `None`: the outcome is unknown, so it may happen at any time after, or never.
+    /// Index of the `ok`. `None` if indeterminate: it may apply at any later time, or never.
     pub(crate) returned: Option<u64>,
-    /// Who.
+    /// The invoking process.
     pub(crate) process: Process,
-    /// What.
+    /// The operation.
     pub(crate) action: Action,
 }
 
@@ -82,7 +82,7 @@ impl fmt::Display for Event {
     }
 }
 
-/// The operations that count, by key. Failed ones and reads without an answer say nothing and are left out.
+/// Groups operations by key, omitting failures and unanswered reads.
 pub(super) fn events_by_key(history: &History) -> Result<BTreeMap<i64, Vec<Event>>, String> {
     let mut keys: BTreeMap<i64, Vec<Event>> = BTreeMap::new();
     for call in history.calls() {

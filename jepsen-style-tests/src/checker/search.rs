@@ -1,40 +1,42 @@
-//! The search for a legal order of one register's operations.
+//! Searches for a legal order of one register's operations.
 //!
-//! The method is Wing and Gong's, with Lowe's cache. The history is a doubly linked list of calls and returns.
-//! The search takes an operation whose call stands before the first return, applies it, lifts it and its return
-//! out of the list, and begins anew; where nothing goes it puts the last operation back and tries the next.
+//! Uses Wing and Gong's algorithm with Lowe's cache. The history is a doubly linked list of calls
+//! and returns. The search applies an operation whose call precedes the first return, unlinks it
+//! and repeats, backtracking when stuck.
 //!
-//! Concurrent writes make the search exponential, and those with an unknown outcome more so: such a one never
-//! returns, so at each point it might happen, or not. Six reductions keep it small; each preserves the verdict:
-//! - L1. A read that matches the state is taken at once, without alternative: it changes nothing, and any order
-//!   in which it comes later stays legal with it first.
-//! - L2. An unknown operation whose value no other operation observes is dropped: leaving it out of a
-//!   legal order leaves a legal order.
-//! - L3. An unknown operation is only tried where its value is observed next: otherwise it is overwritten unseen
-//!   and might as well be left out. An observer must be callable already, as nothing returns in between.
-//! - L4. A position with the same certain operations done, the same state, and more unknown ones used up than in
-//!   an earlier position cannot succeed where that failed.
-//! - L5. A value that operations without a place must still observe, and that nobody will write again, is not
-//!   overwritten.
-//! - L6. Before a write goes, all callable writes whose values nobody observes: overwritten at once, they do
-//!   no harm, and any order in which they come later stays legal without them there.
+//! Concurrent writes make the search exponential, especially indeterminate ones, which never return
+//! and so may apply at any point. Six reductions preserve the verdict:
+//!
+//! - L1. A read that matches the state is taken without branching. It changes nothing, so moving it
+//!   earlier keeps an order legal.
+//! - L2. An indeterminate operation whose value is never observed is dropped. Omitting it keeps an
+//!   order legal.
+//! - L3. An indeterminate operation is tried only where its value is observed next; otherwise it
+//!   could be omitted. The observer must already be callable, as nothing returns in between.
+//! - L4. A position fails if an earlier one failed with the same state, the same definite
+//!   operations and a subset of its indeterminate ones.
+//! - L5. A value is not overwritten if a remaining operation must observe it and none writes it
+//!   again.
+//! - L6. All callable writes of unobserved values are placed just before the next write. They are
+//!   overwritten at once, and removing them from later positions keeps an order legal.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::register::{Action, Event, State};
 use super::timeline::{Bits, Place, Timeline};
 
-/// What the search found.
+/// The result of the search.
 pub(super) enum Outcome {
     /// A legal order, in which dropped operations (L2) are left out.
     Linearizable(Vec<Event>),
     /// There is no legal order.
     Stuck,
-    /// Not known.
+    /// The step limit was reached.
     OutOfBudget,
 }
 
-/// L2, repeated because a dropped compare-and-set observed something too.
+/// Drops unobserved indeterminate operations (L2). Repeats, because a dropped compare-and-set was
+/// also an observer.
 fn relevant(events: &[Event]) -> Vec<Event> {
     let mut kept = events.to_vec();
     loop {
@@ -63,7 +65,7 @@ pub(super) fn search(events: &[Event], budget: u64) -> Outcome {
 struct Taken {
     event: usize,
     before: State,
-    /// The choice that this began; `None` for what was taken without alternative.
+    /// The branch that this step began; `None` for a forced step.
     choice: Option<usize>,
 }
 
@@ -73,11 +75,11 @@ struct Search<'a> {
     demand: Demand,
     state: State,
     stack: Vec<Taken>,
-    /// How many operations that must find a place have none yet.
+    /// Number of definite operations not yet ordered.
     open: usize,
     done: Bits,
     used: Bits,
-    /// Failed positions: certain operations done and state, with the unknown operations used there (L4).
+    /// Failed positions: maps definite operations and state to the indeterminate ones used (L4).
     cache: BTreeMap<(Bits, State), Vec<Bits>>,
 }
 
@@ -134,10 +136,10 @@ impl<'a> Search<'a> {
         Outcome::Linearizable(self.stack.iter().map(|taken| self.events[taken.event]).collect())
     }
 
-    /// L1. Returns how many it took.
+    /// Takes all reads that match the state (L1) and returns their count.
     fn take_matching_reads(&mut self) -> u64 {
         let mut taken = 0;
-        // A read that goes may lift the first return, and so let more in: look again from the beginning.
+        // Taking a read can make more operations callable, so rescan from the start.
         while let Some(read) = self.matching_read() {
             self.take(read, self.state, None);
             taken += 1;
@@ -169,7 +171,7 @@ impl<'a> Search<'a> {
             .any(|event| event != writer && self.events[event].action.observes() == Some(state))
     }
 
-    /// Takes an operation for which there may be alternatives, after what goes with it (L6).
+    /// Branches on an operation. A write is preceded by the unobserved writes (L6).
     fn take_as_choice(&mut self, event: usize, state: State) {
         let mut choice = Some(event);
         if let Action::Write(_) = self.events[event].action {
@@ -189,7 +191,7 @@ impl<'a> Search<'a> {
         self.list.lift(event);
     }
 
-    /// Puts operations back to the last choice, and returns what was chosen.
+    /// Backtracks to the last branch and returns the operation chosen there.
     fn back(&mut self) -> Option<usize> {
         while let Some(Taken { event, before, choice }) = self.stack.pop() {
             self.list.unlift(event);
@@ -216,7 +218,7 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// True iff this position, or one that leaves more open, was here before. Remembers it otherwise.
+    /// Returns true if this position or a less constrained one was visited. Otherwise records it.
     fn seen_before(&mut self) -> bool {
         let failed = self.cache.entry((self.done.clone(), self.state)).or_default();
         if failed.iter().any(|used| used.is_subset(&self.used)) {
@@ -228,12 +230,12 @@ impl<'a> Search<'a> {
     }
 }
 
-/// Who still observes and who still writes each value, among the operations without a place (L5, L6).
+/// Counts each value's observers and writers among the remaining operations (L5, L6).
 struct Demand {
-    /// Only operations that must find a place.
+    /// Definite operations only.
     observers: BTreeMap<State, i64>,
     writers: BTreeMap<State, i64>,
-    /// For each operation: it is a write that must find a place, and whose value no operation observes.
+    /// Whether each operation is a definite write whose value is never observed.
     unobserved: Vec<bool>,
 }
 
@@ -260,7 +262,7 @@ impl Demand {
         }
     }
 
-    /// L5, where `by` is about to go.
+    /// Returns true if `by` would overwrite a value that is still needed (L5).
     fn forbids_overwriting(&self, state: State, by: &Event) -> bool {
         let own = i64::from(by.returned.is_some() && by.action.observes() == Some(state));
         self.observers.get(&state).is_some_and(|count| *count > own)

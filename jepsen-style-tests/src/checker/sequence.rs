@@ -1,4 +1,4 @@
-//! Sequences: no number is given out twice. Gaps and the order are a server's own affair.
+//! Checks that a sequence never returns a number twice. Gaps and any order are allowed.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
-//! Sets: what was added stays.
+//! Checks that sets never lose elements.
 //!
-//! - S1. A read has every element whose addition was acknowledged before it began.
-//! - S2. It has none that nobody has tried to add, or whose addition certainly failed, and none twice.
-//! - S3. What one read showed is in every read that began later.
+//! - S1. A read contains every element acknowledged before it began.
+//! - S2. It contains no duplicate, and no element whose add was never attempted or definitely
+//!   failed.
+//! - S3. An element seen by one read appears in every later read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,16 +13,16 @@ use crate::value::Value;
 
 #[derive(Default)]
 struct Set {
-    /// Elements by the entry from which on they must be there.
+    /// Maps each element to the history index from which it must be present.
     there: BTreeMap<i64, u64>,
     tried: BTreeSet<i64>,
     failed: BTreeSet<i64>,
-    /// Begin and end of each read, and what it showed.
+    /// Start, end and result of each read.
     reads: Vec<(u64, u64, Vec<i64>)>,
     last_add: u64,
 }
 
-/// Judges a history of the set workload. Unknown unless each set was read after the last addition to it.
+/// Checks a set history. Returns unknown unless each set was read after its last add.
 pub fn check(history: &History) -> Verdict {
     let mut sets: BTreeMap<i64, Set> = BTreeMap::new();
     for call in history.calls() {

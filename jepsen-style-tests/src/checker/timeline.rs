@@ -1,4 +1,4 @@
-//! The two data structures of the linearizability search: the list of calls and returns, and sets of operations.
+//! Data structures of the linearizability search: the call/return list and operation sets.
 
 use super::register::Event;
 
@@ -13,10 +13,10 @@ pub(super) enum Place {
     End,
 }
 
-/// Calls and returns in the order of real time, doubly linked, so that an event can be lifted out and put back in
-/// constant time. Events are put back in the reverse order of their lifting.
+/// Calls and returns in real-time order, doubly linked for constant-time removal and reinsertion.
+/// Events are reinserted in reverse order of removal.
 ///
-/// The call of event e is node 2e, its return 2e + 1. The last number is both ends of the ring.
+/// Event e has call node 2e and return node 2e + 1. The last node is the ring's sentinel.
 pub(super) struct Timeline {
     next: Vec<usize>,
     prev: Vec<usize>,
@@ -57,7 +57,7 @@ impl Timeline {
         self.place(self.next[2 * event])
     }
 
-    /// Every event whose call stands before the first return: what may happen next.
+    /// Returns the events that may apply next: those called before the first return.
     pub(super) fn callable(&self) -> impl Iterator<Item = usize> + '_ {
         let call = |place| match place {
             Place::Call(event) => Some(event),
@@ -96,7 +96,7 @@ impl Timeline {
         self.prev[behind] = before;
     }
 
-    /// The node remembers its neighbours, which are the same again when everything lifted later is back.
+    /// Relinks a node to its old neighbours. All nodes removed later must already be restored.
     fn relink(&mut self, node: usize) {
         let (before, behind) = (self.prev[node], self.next[node]);
         self.next[before] = node;

@@ -9,11 +9,11 @@ pub enum Workload {
     Bank,
     /// Pairs of keys with a joint invariant. Finds write skew.
     Pairs,
-    /// Transactions that append to lists and read them. Finds every anomaly that a cycle of dependencies shows.
+    /// Transactions that append to and read lists. Finds dependency cycles.
     ListAppend,
-    /// Single appends, and reads of several lists at once. Finds readers that see writes in different orders.
+    /// Single appends and multi-list reads. Finds readers that disagree on the write order.
     LongFork,
-    /// Rows locked for a while. Finds two that hold one lock.
+    /// Row locks. Finds concurrent holders of one lock.
     Locks,
     /// Rows that are only ever added. Finds those that get lost.
     Set,
@@ -21,28 +21,28 @@ pub enum Workload {
     Monotonic,
     /// Rows that may only be written where a search finds none. Finds phantoms.
     Phantom,
-    /// Transactions that overwrite registers in two tables without a look, and read them. Judged as those over lists.
+    /// Reads and blind writes of registers in two tables. Checked like lists.
     RwRegister,
-    /// Single rows that are written once, and reads of all. Finds readers that see a later write without an earlier one, where real time
-    /// counts.
+    /// Write-once rows and reads of all of them. Under real-time order, finds reads that see a
+    /// later write but miss an earlier one.
     CausalReverse,
-    /// The same where one client writes the rows in turn, each through another node.
+    /// Like causal-reverse, but one client writes the rows, each through a different node.
     Sequential,
-    /// Advisory locks, of transactions and of sessions. Finds two that hold one.
+    /// Transaction and session advisory locks. Finds concurrent holders of one lock.
     AdvisoryLocks,
-    /// Rows that want one value of a unique column. Finds two that get it.
+    /// Competing inserts into a unique column. Finds duplicates.
     Unique,
-    /// One refers to a key while another takes it away. Finds that both succeed.
+    /// One transaction references a key while another removes it. Finds dangling references.
     ForeignKey,
     /// Tasks that are taken by SKIP LOCKED. Finds those that are done twice, or lost.
     Queue,
     /// Numbers of a sequence. Finds one that is given out twice.
     Sequence,
-    /// Several rows by one COPY. Finds some of them without the others.
+    /// Several rows per COPY. Finds partially visible copies.
     Copy,
     /// As list-append, while the indexes and columns of its tables come and go.
     SchemaChange,
-    /// The bank, with transfers so large that accounts are emptied all the time: their rows go and come.
+    /// Bank transfers large enough to empty accounts, whose rows are deleted and reinserted.
     BankDeletes,
 }
 
@@ -76,7 +76,7 @@ impl Workload {
         Self::ALL[self as usize].0
     }
 
-    /// True iff it is about something that SQL has, and keys have not.
+    /// Returns true if the workload needs SQL features.
     pub fn needs_sql(self) -> bool {
         use Workload::*;
         matches!(self, AdvisoryLocks | Unique | ForeignKey | Queue | Sequence | Copy | SchemaChange)

@@ -1,4 +1,4 @@
-//! `check`: judges a history from a file, whoever wrote it.
+//! `check`: checks a history file from any source.
 
 use std::path::PathBuf;
 
@@ -11,24 +11,24 @@ use jepsen_style_tests::report::{Page, Part};
 
 use super::Said;
 
-/// A history, and what to ask of it.
+/// Check a history file.
 #[derive(clap::Args)]
 pub(crate) struct Check {
     /// Jepsen's op maps, as JSON lines or EDN.
     file: PathBuf,
-    /// What the database promises of transactions: read-committed, repeatable-read, snapshot-isolation, serializable,
+    /// The consistency model: read-committed, repeatable-read, snapshot-isolation, serializable,
     /// linearizable-keys or strict-serializable.
     #[arg(long, value_parser = super::model, default_value = "serializable")]
     model: Model,
-    /// What the clients did. list-append stands for all transactions over lists or registers.
+    /// The history's workload. Use list-append for any transactions over lists or registers.
     #[arg(long, value_parser = super::workloads(), default_value = "list-append")]
     workload: Workload,
-    /// Write a page with pictures there.
+    /// Write an HTML report to this file.
     #[arg(long)]
     report: Option<PathBuf>,
 }
 
-/// Judges it.
+/// Checks the history and prints the verdict.
 pub(crate) fn run(check: &Check) -> anyhow::Result<Said> {
     let file = check.file.display();
     let text = std::fs::read_to_string(&check.file).with_context(|| file.to_string())?;

@@ -1,4 +1,4 @@
-//! `compare`: random statements, said to two servers.
+//! `compare`: runs random statements on two servers.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -22,23 +22,25 @@ pub(crate) struct Compare {
     /// How many connections to each server, with tables of their own.
     #[arg(long, default_value_t = 4)]
     connections: u64,
-    /// Say calls of all functions, operators and casts instead of statements. Needs PostgreSQL.
+    /// Test all functions, operators and casts instead of statements. Needs PostgreSQL.
     #[arg(long, requires = "postgres")]
     expressions: bool,
-    /// Compare nothing, and write a script with PostgreSQL's answers for each function, operator and cast to this file.
+    /// Instead of comparing, write a script of PostgreSQL's results for each function, operator and
+    /// cast to this file.
     #[arg(long, requires = "expressions")]
     record: Option<PathBuf>,
-    /// An empty database of PostgreSQL with the collation C, as libpq understands it ("host=… dbname=…"). Without it the same server is
-    /// asked twice: with indexes and without, with the planner's rules and without, in batches and not, for a whole and for its parts.
+    /// Connection string ("host=… dbname=…") of an empty PostgreSQL database with collation C. By
+    /// default Meridian is compared with itself: with and without indexes, planner rules and
+    /// batching, and a whole query against its partitions.
     #[arg(long)]
     postgres: Option<String>,
-    /// The Meridian that listens there (host:port), instead of one that is started.
+    /// Use the Meridian at this host:port instead of starting one.
     #[arg(long)]
     address: Option<String>,
-    /// The binary of the server to start; without it, the one beside this one.
+    /// The Meridian binary to start. By default, the one beside this program.
     #[arg(long)]
     meridian: Option<PathBuf>,
-    /// Ask for each query's plan, and stay with those whose plans have a shape that is new.
+    /// Explain each query, and favour queries with new plan shapes.
     #[arg(long, conflicts_with = "expressions")]
     steer: bool,
     /// Print how often each construct was used.
@@ -46,7 +48,7 @@ pub(crate) struct Compare {
     constructs: bool,
 }
 
-/// Says the statements. True iff there was no difference.
+/// Runs the statements. Returns true if no result differed.
 pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
     let directory = std::env::temp_dir().join(format!("meridian-compare-{}", std::process::id()));
     let mut server = match &compare.address {

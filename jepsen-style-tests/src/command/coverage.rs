@@ -8,7 +8,7 @@ use jepsen_style_tests::nemesis::FaultKind;
 const SUCCESSES_MIN: u64 = 200;
 const FAULTS_MIN: usize = 5;
 
-/// What the histories lack, given the kinds of faults that were requested.
+/// Returns warnings about missing faults and too few successful operations.
 pub(super) fn warnings(histories: &[(Workload, History)], requested: &[FaultKind]) -> Vec<String> {
     let mut warnings = Vec::new();
     // Every history records all faults.

@@ -1,4 +1,4 @@
-//! `crash`: a real process that ends again and again.
+//! `crash`: crashes a real process repeatedly.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use jepsen_style_tests::shapes;
 enum End {
     /// By kill -9.
     Kill,
-    /// With the power of its disk: takes root, a loop device, ext4 and perl.
+    /// Simulated power loss. Requires root, a loop device, ext4 and perl.
     Power,
 }
 
@@ -19,10 +19,10 @@ pub(crate) struct Crash {
     /// How the process ends.
     #[arg(long, value_enum, default_value = "kill")]
     kind: End,
-    /// How often.
+    /// The number of crashes.
     #[arg(long, default_value_t = 200)]
     cycles: u64,
-    /// Decides what is written, and when the process ends.
+    /// The seed for writes and crash times.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Nodes in the process: all of them end at once.
@@ -31,19 +31,18 @@ pub(crate) struct Crash {
     /// Clients that write at once.
     #[arg(long, default_value_t = 8)]
     writers: u64,
-    /// The deliberate bug: nothing is synced, though the process believes it. Then exits with 0 when something was lost.
+    /// Skip syncs as a deliberate bug. Exits with 0 if data loss is detected.
     #[arg(long)]
     unsynced: bool,
-    /// Meridian's binary; without it, the one beside this one.
+    /// The Meridian binary to start. By default, the one beside this program.
     #[arg(long)]
     meridian: Option<PathBuf>,
-    /// Where the store lives; it stays there. Without it, in a directory of its own in the temporary one, which stays when something was
-    /// lost.
+    /// The store directory, which is kept. By default, a temporary one, kept only after data loss.
     #[arg(long)]
     directory: Option<PathBuf>,
 }
 
-/// Lets it crash. True iff that has shown what it should.
+/// Runs the crash cycles. Returns true if the outcome is as expected.
 pub(crate) fn run(crash: &Crash) -> anyhow::Result<bool> {
     let own = || std::env::temp_dir().join(format!("meridian-crash-{}", std::process::id()));
     let directory = crash.directory.clone().unwrap_or_else(own);

@@ -1,4 +1,4 @@
-//! `failover`: how long writes stand still when a lease holder is gone.
+//! `failover`: measures how long writes stall when a leaseholder fails.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -6,27 +6,27 @@ use std::time::Duration;
 use jepsen_style_tests::live::failover::{Going, measure};
 use jepsen_style_tests::shapes;
 
-/// What is promised of nodes that go without a word: the median of stalls,
+/// Maximum median stall after an abrupt failure.
 const MEDIAN_MAX: Duration = Duration::from_secs(2);
-/// and the longest.
+/// Maximum stall after an abrupt failure.
 const LONGEST_MAX: Duration = Duration::from_secs(4);
-/// The longest where a node is told to end.
+/// Maximum stall after a graceful shutdown.
 const TOLD_MAX: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub(crate) struct Failover {
-    /// How lease holders go: kill, stop, silent, mute, deaf, term. Without it, in all these ways.
+    /// Failure modes: kill, stop, silent, mute, deaf, term. By default, all.
     #[arg(long, value_delimiter = ',', value_parser = |name: &str| super::named(&Going::ALL, name))]
     ways: Vec<Going>,
-    /// How often in each way.
+    /// Rounds per failure mode.
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Meridian's binary; without it, the one beside this one.
+    /// The Meridian binary to start. By default, the one beside this program.
     #[arg(long)]
     meridian: Option<PathBuf>,
 }
 
-/// Measures. True iff all stalls were as short as is promised.
+/// Measures the stalls. Returns true if they are within the limits.
 pub(crate) fn run(failover: &Failover) -> anyhow::Result<bool> {
     let directory = std::env::temp_dir().join(format!("meridian-failover-{}", std::process::id()));
     let binary = failover.meridian.clone().map_or_else(shapes::binary, Ok)?;
@@ -50,7 +50,7 @@ pub(crate) fn run(failover: &Failover) -> anyhow::Result<bool> {
     Ok(is_kept)
 }
 
-/// Prints a line for some stalls, one at least. Gives their median, and the longest.
+/// Prints a summary of `stalls`, which must not be empty. Returns the median and maximum.
 fn show(name: &str, mut stalls: Vec<Duration>) -> (Duration, Duration) {
     stalls.sort_unstable();
     let shown = [0, stalls.len() / 2, stalls.len() - 1].map(|place| stalls[place]);

@@ -1,4 +1,4 @@
-//! `fuzz`: conversations that no client would have, with a simulated node.
+//! `fuzz`: fuzzes the wire protocol of a simulated node.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::Context;
 use jepsen_style_tests::fuzz::{self, MEMORY_MAX, Watch};
 
-/// Who computes for so long at one conversation is told that its time has passed.
+/// Real time in one conversation after which its statement is timed out.
 const LATE: Duration = Duration::from_secs(10);
-/// Who was told so often does not come to an end.
+/// Number of such timeouts after which a conversation counts as hung.
 const STUCK: u32 = 6;
 
 #[derive(clap::Args)]
@@ -16,7 +16,7 @@ pub(crate) struct Fuzz {
     /// The seed of everything.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// The number of a conversation, to begin where its world does.
+    /// Start with the simulation that contains this conversation number.
     #[arg(long, default_value_t = 0)]
     first: u64,
     /// How many messages, about.
@@ -24,7 +24,7 @@ pub(crate) struct Fuzz {
     messages: u64,
 }
 
-/// Has the conversations. True iff the node took them all well.
+/// Runs the fuzzer. Returns true if it found no failure.
 pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
     let watch = Arc::new(Watch::default());
     let watched = Arc::downgrade(&watch);
@@ -54,7 +54,7 @@ pub(crate) fn run(fuzz: &Fuzz) -> anyhow::Result<bool> {
     Ok(outcome.complaints.is_empty() && peak <= MEMORY_MAX)
 }
 
-/// Waits until the main thread has had so long, without what it has waited for a processor: on a busy machine that may be nearly all.
+/// Sleeps for `time` plus the main thread's run-queue wait, which can dominate on a busy machine.
 fn pass(time: Duration) {
     let queued = || {
         let figures = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
@@ -70,7 +70,7 @@ fn pass(time: Duration) {
     }
 }
 
-/// The most that this process had resident, in bytes.
+/// Returns the peak resident memory in bytes.
 fn peak_memory() -> anyhow::Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status").context("Linux says it here")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

@@ -1,4 +1,4 @@
-//! The commands, and what they share.
+//! The subcommands and their shared helpers.
 
 pub(crate) mod check;
 pub(crate) mod compare;
@@ -20,13 +20,13 @@ use jepsen_style_tests::client::{Through, Workload};
 use jepsen_style_tests::history::History;
 use jepsen_style_tests::level::Level;
 
-/// What a command says by its exit code.
+/// A command's exit status.
 pub(crate) enum Said {
-    /// 0: what was hoped for.
+    /// 0: passed.
     Good,
-    /// 1: it was not.
+    /// 1: failed.
     Bad,
-    /// 2: nobody can tell.
+    /// 2: inconclusive.
     Unknown,
 }
 
@@ -46,7 +46,7 @@ impl From<&Verdict> for Said {
     }
 }
 
-/// One of several things with a name.
+/// Looks up a value by name.
 fn named<T: Copy>(known: &[(&'static str, T)], name: &str) -> Result<T, String> {
     let found = known.iter().find(|(known, _)| *known == name);
     found.map(|(_, thing)| *thing).ok_or_else(|| {
@@ -65,7 +65,7 @@ fn workloads() -> impl TypedValueParser<Value = Workload> {
         .try_map(|name| named(&Workload::ALL, &name))
 }
 
-/// As SQL names it, or with a hyphen.
+/// Parses an isolation level, written with a space or a hyphen.
 fn level(name: &str) -> Result<Level, String> {
     named(&Level::ALL, &name.replace('-', " "))
 }

@@ -1,4 +1,4 @@
-//! `run`: workloads and faults in any of the three worlds, by the same names.
+//! `run`: runs workloads and faults in the simulator, on local processes or on external servers.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -26,7 +26,7 @@ enum World {
     Sim,
     /// Three processes of Meridian's binary.
     Processes,
-    /// Servers that run already, of any make.
+    /// Running servers that speak PostgreSQL's protocol.
     Url,
 }
 
@@ -39,38 +39,40 @@ pub(crate) struct Run {
     /// The servers of the world `url`: postgresql://user:password@host:port,host:port/database
     #[arg(long, required_if_eq("world", "url"))]
     url: Option<String>,
-    /// What the clients do: one workload or several, with commas.
+    /// Comma-separated workloads.
     #[arg(long = "workload", value_parser = super::workloads(), value_delimiter = ',', default_value = "list-append")]
     workloads: Vec<Workload>,
     #[arg(long, help = faults_help(), default_value = "none")]
     nemesis: String,
-    /// Begins and ends the faults of the world `url`. It is called as `COMMAND start-pause 2` or `COMMAND stop-cut-one-way 1 3`, with the
-    /// numbers of the URL's hosts, and must succeed.
+    /// Command that injects and heals faults with `--world url`. It is called as
+    /// `COMMAND start-pause 2` or `COMMAND stop-cut-one-way 1 3`, with the numbers of the URL's
+    /// hosts, and must succeed.
     #[arg(long, value_name = "COMMAND", requires = "url")]
     nemesis_command: Option<String>,
     /// How long: 500ms, 60s, 10m or 1h.
     #[arg(long, value_parser = parse_time, default_value = "60s")]
     time: Duration,
-    /// Decides what clients do and what breaks when.
+    /// The seed for operations and faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// How clients speak to the simulated database: sql or kv.
     #[arg(long, value_parser = super::through, default_value = "sql")]
     through: Through,
-    /// The isolation level that clients of SQL ask for; or mixed: serializable, and a weaker one now and then where that is enough.
+    /// The isolation level of SQL clients, or mixed: serializable, with occasional weaker levels
+    /// where they suffice.
     #[arg(long, value_parser = parse_isolation, default_value = "serializable")]
     isolation: String,
-    /// Clients ask for Meridian's commit wait, with which it is strictly serializable.
+    /// Enable commit wait, which makes Meridian strictly serializable.
     #[arg(long)]
     commit_wait: bool,
     /// The consistency model to check; see `check`. By default it follows --isolation:
     /// read-committed, snapshot-isolation for repeatable read, and otherwise linearizable-keys.
     #[arg(long, value_parser = super::model)]
     model: Option<Model>,
-    /// Where the report, the histories, and the stores and logs of processes go. [default: target/runs/WORLD-SEED]
+    /// Directory for the report, histories, stores and logs. [default: target/runs/WORLD-SEED]
     #[arg(long)]
     output: Option<PathBuf>,
-    /// Meridian's binary; without it, the one beside this one.
+    /// The Meridian binary to start. By default, the one beside this program.
     #[arg(long)]
     meridian: Option<PathBuf>,
     /// Drop tables that a former run has left.
@@ -223,7 +225,7 @@ impl Run {
         live::run(world, &options, &|line| eprintln!("{line}"))
     }
 
-    /// The command that does the same again.
+    /// Returns the command that repeats this run.
     fn replay(&self, world: &str) -> String {
         let workloads: Vec<&str> = self.workloads.iter().map(|workload| workload.name()).collect();
         let mut text = format!(

@@ -1,4 +1,4 @@
-//! `shapes`: statements that nobody would write, sent to a real process.
+//! `shapes`: sends extremely deep, wide and long statements to a real process.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -17,26 +17,25 @@ pub(crate) struct Shapes {
     /// How many statements.
     #[arg(long, default_value_t = 10_000)]
     statements: u64,
-    /// The longest of them, in bytes.
+    /// Maximum statement length in bytes.
     #[arg(long, default_value_t = 1 << 20)]
     bytes: usize,
-    /// Until when each must be answered.
+    /// Time limit per statement, in seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// How much memory the server may hold, in MB.
     #[arg(long, default_value_t = 1024)]
     memory: u64,
-    /// Send them to the server that listens there (host:port), instead of starting one.
+    /// Use the server at this host:port instead of starting one.
     #[arg(long)]
     address: Option<String>,
     /// The id of that server's process, whose memory is watched then.
     #[arg(long, requires = "address")]
     pid: Option<u32>,
-    /// The binary of the server to start; without it, the one beside this one.
+    /// The Meridian binary to start. By default, the one beside this program.
     #[arg(long)]
     meridian: Option<PathBuf>,
-    /// Where the server's store lives, and the texts of statements that broke a promise are written. Without it, in a
-    /// directory of its own in the temporary one.
+    /// Directory for the store and the failing statements. By default, a temporary one.
     #[arg(long)]
     directory: Option<PathBuf>,
     /// Only write the statements to this file.
@@ -44,7 +43,7 @@ pub(crate) struct Shapes {
     print: Option<PathBuf>,
 }
 
-/// Sends the statements. True iff no promise was broken.
+/// Sends the statements. Returns true if there was no violation.
 pub(crate) fn run(shapes: &Shapes) -> anyhow::Result<bool> {
     if let Some(path) = &shapes.print {
         let mut file = std::fs::File::create(path)?;

@@ -15,10 +15,10 @@ use jepsen_style_tests::sim::{Hunts, Parts, SeedOptions, SeedOutcome, run_seed};
 use kv::mutant::Mutant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Real time after which a seed is taken to compute for ever: dozens of times what the slowest takes.
+/// Real time after which a seed counts as hung: dozens of times the slowest seed's duration.
 const SEED_MAX: Duration = Duration::from_secs(600);
 
-/// A batch of at least so many seeds must reach every counted path.
+/// Minimum batch size that must reach every counted path.
 const BATCH_MIN: u64 = 20;
 
 #[derive(clap::Args)]
@@ -26,28 +26,28 @@ pub(crate) struct Sim {
     /// How many seeds. A batch of 20 or more fails unless it reaches every recovery path.
     #[arg(long, default_value_t = 1)]
     seeds: u64,
-    /// The first of them; alone it runs just this one.
+    /// The first seed. Without --seeds, the only one.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How the clients speak to the database; without it, each seed's number says.
+    /// The client interface: sql or kv. By default, odd seeds use sql.
     #[arg(long, value_parser = super::through)]
     through: Option<Through>,
     /// The cluster places its replicas itself, while nodes join, leave and are lost for good.
     #[arg(long)]
     grow: bool,
-    /// All clients ask for commit wait, and what they see must be strictly serializable.
+    /// Enable commit wait and check strict serializability.
     #[arg(long)]
     strict: bool,
-    /// All clients speak SQL at this level, and are judged against its model: read-committed, repeatable-read or serializable.
+    /// Use SQL at this level and check its model: read-committed, repeatable-read or serializable.
     #[arg(long, value_parser = super::level, conflicts_with_all = ["through", "strict", "mutants"])]
     isolation: Option<Level>,
     /// Write every message, fault and operation of the last seed to a file.
     #[arg(long)]
     trace: Option<PathBuf>,
-    /// Show what the nodes of the last seed log, with the times of its trace: error, warn, info or debug.
+    /// Show the last seed's node logs, with trace timestamps: error, warn, info or debug.
     #[arg(long, value_name = "LEVEL")]
     log: Option<tracing::Level>,
-    /// Print a hash of each seed's trace, and one of all: a change that moves code and nothing else leaves them as they are.
+    /// Print each seed's trace hash and a combined hash. Moving code must not change them.
     #[arg(long)]
     hashes: bool,
     /// Write the histories of the last seed to this directory, as JSONL and EDN.
@@ -56,10 +56,10 @@ pub(crate) struct Sim {
     /// Switch on a deliberate bug, and stop at the first seed that finds it.
     #[arg(long, value_parser = parse_mutant)]
     mutant: Option<Mutant>,
-    /// How many seeds are to find each deliberate bug: with more than one, the table says how many of how many do.
+    /// The number of seeds that must find each mutant. Above one, the table shows detection rates.
     #[arg(long, default_value_t = 1)]
     finds: usize,
-    /// Look for deliberate bugs, each until seeds have found it, and print how many that took: for these, or for all.
+    /// Run seeds until these mutants (by default, all) are found, and print how many it took.
     #[arg(long, conflicts_with = "mutant", num_args = 0.., value_delimiter = ',', value_parser = parse_mutant)]
     mutants: Option<Vec<Mutant>>,
     /// Run only each seed's drills: faults aimed at protocol steps, without the workloads.
@@ -216,8 +216,8 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
     hunts.unnoticed().is_empty()
 }
 
-/// Runs a seed. A world that goes round in circles while its time stands still meets none of its own timeouts, and nothing can stop its
-/// thread: then the process ends, and says which seed it was.
+/// Runs a seed under a watchdog. A loop that never advances simulated time hits no timeout and its
+/// thread cannot be stopped, so the watchdog prints the seed and exits.
 fn run_watched(options: &SeedOptions) -> SeedOutcome {
     let (_running, ended) = mpsc::channel::<()>();
     let (seed, mutant) = (options.seed, options.mutant);

@@ -1,8 +1,8 @@
-//! Random expressions and queries over some tables.
+//! Generates random expressions and queries.
 //!
-//! What is asked has one answer: rows are compared as a bag, unless they are ordered by all that they have; a limit stands behind such
-//! an order alone; windows and aggregates do not depend on the order of rows that are equal. Where one of several equal values stands
-//! for all, they look alike ([`Type::is_plain`]).
+//! Every query is deterministic. Rows are compared as multisets unless ordered by all columns, and
+//! LIMIT only follows such an order. Windows and aggregates do not depend on the order of ties.
+//! Deduplication uses only types whose equal values print alike ([`Type::is_plain`]).
 
 use std::collections::BTreeMap;
 
@@ -13,9 +13,9 @@ use super::rules;
 use super::tree::{Sort, Tree, Type};
 use crate::rng::SeedRng;
 
-/// How deep expressions are, and queries in each other.
+/// Maximum nesting of expressions and subqueries.
 const DEPTH_MAX: u32 = 3;
-/// Columns by which rows are put in order at the most.
+/// Maximum columns in a total order.
 const TOTAL_MAX: usize = 12;
 
 /// Something that expressions may name.
@@ -25,7 +25,7 @@ pub(super) struct Column {
     pub(super) of: Type,
     /// An aggregate, or a window function: queries within cannot name it.
     pub(super) is_computed: bool,
-    /// GENERATED ALWAYS: nobody writes it.
+    /// GENERATED ALWAYS, so not writable.
     pub(super) is_generated: bool,
 }
 
@@ -43,20 +43,20 @@ pub(super) struct Table {
     pub(super) columns: Vec<Column>,
     /// Where a column takes its values from.
     pub(super) sequence: Option<String>,
-    /// The column `u` has no value twice.
+    /// Whether column `u` is unique.
     pub(super) is_unique: bool,
-    /// Its rows are another's.
+    /// Whether this is a view or CTE.
     pub(super) is_view: bool,
 }
 
 impl Table {
-    /// What a WITH query gives: an integer, and something else.
+    /// Describes a CTE with an integer column and a column of type `of`.
     fn named(name: &str, of: Type) -> Table {
         let columns = vec![Column::new("c1".into(), Type::Int), Column::new("c2".into(), of)];
         Table { name: name.into(), columns, sequence: None, is_unique: false, is_view: true }
     }
 
-    /// What can be written beside the key.
+    /// Returns the writable non-key columns.
     pub(super) fn written(&self) -> Vec<Column> {
         self.columns[1..].iter().filter(|column| !column.is_generated).cloned().collect()
     }
@@ -72,17 +72,17 @@ impl Table {
 pub(super) struct Grammar<'a> {
     pub(super) rng: &'a SeedRng,
     tables: Vec<Table>,
-    /// What can be named, from the outermost query to the innermost.
+    /// The columns in scope, from the outermost query to the innermost.
     pub(super) scopes: Vec<Vec<Column>>,
     aliases: u32,
     /// How often each rule was used.
     pub(super) used: BTreeMap<&'static str, u64>,
 }
 
-/// What a query gives.
+/// A generated query.
 pub(super) struct Query {
     pub(super) tree: Tree,
-    /// How its text ends, if that says how all rows are ordered.
+    /// The trailing ORDER BY clause, if it gives a total order.
     pub(super) order: Option<String>,
 }
 
@@ -92,7 +92,7 @@ impl<'a> Grammar<'a> {
         Grammar { rng, tables: tables.to_vec(), scopes, aliases: 0, used }
     }
 
-    /// Counts what no row of [`rules`] says.
+    /// Counts a use of a construct, which need not be in [`rules`].
     pub(super) fn use_rule(&mut self, rule: &'static str) {
         *self.used.entry(rule).or_default() += 1;
     }
@@ -130,7 +130,7 @@ impl<'a> Grammar<'a> {
         Tree::text(Sort::Value(of), text)
     }
 
-    /// What a rule says, with its holes filled.
+    /// Expands a rule's placeholders.
     pub(super) fn fill(&mut self, rule: &'static str, of: Type, depth: u32) -> Tree {
         self.use_rule(rule);
         let any = self.some_type();
@@ -190,7 +190,7 @@ impl<'a> Grammar<'a> {
                 tree = tree.with(more.and(")"));
             }
         } else if is_plain && self.rng.percent(4) {
-            // The first of those that are equal in one column is the first by all others.
+            // Order by all columns so that each group's first row is deterministic.
             self.use_rule("DISTINCT ON");
             let order = self.order(types.len());
             let tree = tree.with(self.select(types, depth, " DISTINCT ON (1)"));
@@ -202,7 +202,7 @@ impl<'a> Grammar<'a> {
         if let Some(order) = &order {
             tree = tree.with(Tree::text(Sort::Clause, order.clone()));
         } else if self.rng.percent(5) {
-            // Whoever is equal to the last comes too: which rows there are is certain, and their order is not.
+            // WITH TIES makes the set of rows deterministic, but not their order.
             let rows = self.rng.between(0, 4);
             let ties = format!(" ORDER BY 1 FETCH FIRST {rows} ROWS WITH TIES");
             tree = tree.with(Tree::text(Sort::Clause, ties));
@@ -210,7 +210,7 @@ impl<'a> Grammar<'a> {
         Query { tree, order }
     }
 
-    /// By all columns.
+    /// Generates an ORDER BY over all columns, sometimes with a limit.
     fn order(&self, columns: usize) -> String {
         let ways = ["", " DESC", " NULLS FIRST", " DESC NULLS LAST"];
         let keys = (1..=columns).map(|at| format!("{at}{}", self.rng.pick(&ways)));
@@ -224,7 +224,7 @@ impl<'a> Grammar<'a> {
         order
     }
 
-    /// One row at the most.
+    /// Generates a query that returns at most one row.
     pub(super) fn query_of_one(&mut self, types: &[Type]) -> Tree {
         let (table, alias) = (self.rng.pick(&self.tables).clone(), self.alias("a"));
         self.scopes.push(table.aliased(&alias));
@@ -235,7 +235,7 @@ impl<'a> Grammar<'a> {
         Tree::text(Sort::Whole, "SELECT ").list(values, ", ").and(from)
     }
 
-    /// With DISTINCT, or what stands in its place.
+    /// Generates a SELECT with the given DISTINCT clause.
     fn select(&mut self, types: &[Type], depth: u32, distinct: &'static str) -> Tree {
         let (from, columns) = self.source(depth);
         self.scopes.push(columns);
@@ -275,7 +275,7 @@ impl<'a> Grammar<'a> {
         let count = self.rng.between(0, 2).min(scope.len() as u64);
         let mut keys: Vec<Column> = (0..count).map(|_| self.rng.pick(&scope).clone()).collect();
         let (takes, of, rule) = *self.rng.pick(rules::KEYS);
-        // Of a column: where all values are one, PostgreSQL and we do not agree on which constants mean it.
+        // Base the key on a column, because the servers match constant grouping keys differently.
         if self.rng.percent(30)
             && let Some(column) = self
                 .scopes
@@ -287,7 +287,7 @@ impl<'a> Grammar<'a> {
             keys.push(Column { is_computed: true, ..Column::new(key, of) });
         }
         let mut named = keys.clone();
-        // An aggregate over rows from outside alone would be one of theirs.
+        // An aggregate of only outer columns would belong to the outer query.
         let around = self.scopes.len().saturating_sub(1);
         let outside: Vec<_> = self.scopes.drain(..around).collect();
         for _ in 0..4 {
@@ -306,7 +306,8 @@ impl<'a> Grammar<'a> {
         if !keys.is_empty() {
             let names: Vec<&str> = keys.iter().map(|key| &key.name[..]).collect();
             let how = *self.rng.pick(&["", "", "", "ROLLUP ", "CUBE ", "GROUPING SETS "]);
-            // Of `NOT (a IS NULL)` PostgreSQL 15 makes `a IS NOT NULL`, and then does not know it for the key that a set has left out.
+            // PostgreSQL 15 rewrites `NOT (a IS NULL)` to `a IS NOT NULL`, then fails to match it
+            // to a key omitted from a grouping set.
             let is_condition = |key: &Column| key.is_computed && key.of == Type::Bool;
             let how = if keys.iter().any(is_condition) { "" } else { how };
             if !how.is_empty() {
@@ -330,14 +331,14 @@ impl<'a> Grammar<'a> {
         clauses
     }
 
-    /// Window functions can be named, too.
+    /// Adds window functions to the scope.
     fn windows(&mut self, depth: u32) {
         let scope = self.scopes.last().cloned().unwrap_or_default();
         let mut made = Vec::new();
         let mut has_total = false;
         for _ in 0..3 {
-            // By all that a row has: those that are equal look alike to every function. But once only: which of them is the first in
-            // one order says nothing of the other.
+            // Ordering by all columns makes ties indistinguishable. Allow only one such window,
+            // since two could break ties differently.
             let is_total = scope.len() <= TOTAL_MAX && self.rng.percent(40) && !has_total;
             has_total |= is_total;
             let (of, rule) = match is_total {
@@ -375,13 +376,13 @@ impl<'a> Grammar<'a> {
             let name = format!("{function} OVER ({window})");
             made.push(Column { is_computed: true, ..Column::new(name, of) });
         }
-        // None is part of another.
+        // Add them last, since window functions cannot nest.
         if let Some(scope) = self.scopes.last_mut() {
             scope.extend(made);
         }
     }
 
-    /// What stands behind FROM, and what it brings.
+    /// Generates a FROM clause and returns its columns.
     fn source(&mut self, depth: u32) -> (Tree, Vec<Column>) {
         let (first, mut columns) = self.item(depth);
         let mut tree = Tree::new(Sort::Whole).with(first);
@@ -403,7 +404,7 @@ impl<'a> Grammar<'a> {
             let ways = [" JOIN ", " LEFT JOIN ", " RIGHT JOIN ", " FULL JOIN ", " CROSS JOIN "];
             let way = *self.rng.pick(&ways);
             let mut join = Tree::text(Sort::Clause, way).with(item);
-            // Those that both have: of equals PostgreSQL can make a FULL JOIN, of others it refuses to.
+            // PostgreSQL requires an equality condition for a FULL JOIN.
             let left = columns.iter().find(|column| column.of == Type::Int).cloned();
             let right = more.iter().find(|column| column.of == Type::Int).cloned();
             let equal =
@@ -471,7 +472,7 @@ impl<'a> Grammar<'a> {
         }
     }
 
-    /// A function among the sources, about what the queries around it have.
+    /// Generates a table function over the outer queries' columns.
     fn function(&mut self) -> (Tree, Vec<Column>) {
         let alias = self.alias("f");
         let (types, rule) = *self.rng.pick(rules::SOURCES);
@@ -485,7 +486,7 @@ impl<'a> Grammar<'a> {
         (tree, columns.map(|(name, of)| Column::new(format!("{alias}.{name}"), *of)).collect())
     }
 
-    /// A query among the sources.
+    /// Generates a subquery in FROM.
     fn derived(&mut self, depth: u32) -> (Tree, Vec<Column>) {
         let alias = self.alias("q");
         let types: Vec<Type> = (0..self.rng.between(1, 3)).map(|_| self.some_type()).collect();
@@ -530,7 +531,7 @@ impl<'a> Grammar<'a> {
         Query { tree: tree.with(kept).and(") ").with(query.tree), order: query.order }
     }
 
-    /// A query without a condition, and behind [`PARTED_BY`] one about its rows.
+    /// Generates an unfiltered query, followed by [`PARTED_BY`] and a predicate on its rows.
     pub(super) fn parted(&mut self) -> Tree {
         let types: Vec<Type> = (0..self.rng.between(1, 3)).map(|_| self.some_type()).collect();
         let is_distinct = types.iter().all(|of| of.is_plain()) && self.rng.percent(20);
@@ -544,7 +545,7 @@ impl<'a> Grammar<'a> {
         tree.and(PARTED_BY).with(condition)
     }
 
-    /// A query that reads what WITH gives, an integer and something else, more often than any table.
+    /// Generates a query that favours the CTE `name`, whose columns are an integer and an `of`.
     pub(super) fn query_with(&mut self, name: &str, of: Type, types: &[Type]) -> Query {
         let weight = self.tables.len();
         self.tables.extend(std::iter::repeat_n(Table::named(name, of), weight));
@@ -553,7 +554,7 @@ impl<'a> Grammar<'a> {
         query
     }
 
-    /// Rows of one table, held until the statement's end.
+    /// Generates a locking read of one table.
     fn locking(&mut self) -> Query {
         let (table, alias) = (self.rng.pick(&self.tables).clone(), self.alias("a"));
         let how = *self.rng.pick(&[" FOR UPDATE", " FOR SHARE", " FOR NO KEY UPDATE SKIP LOCKED"]);

@@ -1,24 +1,26 @@
-//! Random statements, said to two servers: what one answers, the other does.
+//! Differential testing: two servers must agree on random statements.
 //!
 //! ```text
 //!  seed ─▶ tables with rows ─▶ both
-//!       ─▶ statement ([`grammar`], [`writes`]) ─┬▶ Meridian ──┐
-//!                                               └▶ the other ─┴▶ the same? ─ no ─▶ made smaller ([`tree`]) ─▶ told
+//!       ─▶ statement (grammar, writes) ─┬▶ Meridian ──┐
+//!                                       └▶ reference ─┴▶ differ? ─▶ shrink (tree) ─▶ report
 //! ```
 //!
-//! The other is PostgreSQL, where there is one. Without, it is the same server, made to go another way ([`oracle`]): what it answers must
-//! not depend on how rows are found. Beside statements, [`expressions`] says calls of every function that both have.
+//! The reference is PostgreSQL if available, or else Meridian with a different plan ([`oracle`]).
+//! [`expressions`] separately tests every function that both servers have.
 //!
-//! - S1. What is said has one answer ([`grammar`]). Rows are compared as they come only where they are ordered by all that they have.
-//! - S2. An error that data make (class 22) may come on one side alone: which rows an expression is computed for is a server's own
-//!   affair, and so is which of several comes first. Such statements are counted, and so are those that Meridian does not know yet
-//!   (0A000); neither is a difference.
-//! - S3. After a statement that writes, all tables are the same: what refers to a row changes with it.
-//! - S4. A run that is steered stays with a query whose plan has a new shape ([`plans`]): what is made of it by leaving parts out is
-//!   compared too, and so on as long as shapes are new.
+//! - S1. Statements are deterministic ([`grammar`]). Row order is compared only under a total
+//!   order.
+//! - S2. A data error (class 22) may occur on only one side, since servers choose which rows to
+//!   evaluate and in what order. Such statements and unsupported ones (0A000) are counted, but are
+//!   not differences.
+//! - S3. After a write, all tables match, including referencing rows.
+//! - S4. When a steered run finds a new plan shape ([`plans`]), it also compares reduced variants
+//!   of the query, for as long as they give new shapes.
 //!
-//! Statement N of a seed is a function of both, but for the tables, which earlier ones have changed: `--first` begins with the tables
-//! of its world. Several worlds are compared at once, each with tables and sessions of its own.
+//! A statement depends on its seed and number, but its data depends on earlier statements.
+//! `--first` starts from the initial tables of its *world*: a schema with its own sessions. Several
+//! worlds run concurrently.
 
 pub mod expressions;
 mod grammar;
@@ -47,58 +49,58 @@ use crate::rng::SeedRng;
 
 /// Statements over the same tables.
 const WORLD: u64 = 500;
-/// Queries that are made of one with a new shape; and of one statement in all.
+/// Variants per query with a new shape, and in total per statement.
 const VARIANTS: usize = 6;
 const VARIANTS_MAX: usize = 60;
 
-/// What to compare.
+/// Options of a run.
 #[derive(Clone, Debug)]
 pub struct Run {
     /// The seed of all tables and statements.
     pub seed: u64,
     /// The number of the first statement.
     pub first: u64,
-    /// How many.
+    /// The number of statements.
     pub statements: u64,
     /// How many worlds at once.
     pub connections: u64,
     /// How to connect to Meridian.
     pub ours: String,
-    /// And to PostgreSQL, if there is one.
+    /// PostgreSQL's connection string, if any.
     pub theirs: Option<String>,
-    /// Plans steer it (S4).
+    /// Whether new plan shapes guide generation (S4).
     pub is_steered: bool,
 }
 
-/// A statement to which the two say different things.
+/// A statement on which the servers disagree.
 #[derive(Clone, Debug)]
 pub struct Difference {
-    /// Its number.
+    /// The statement number.
     pub number: u64,
     /// The smallest statement that shows it.
     pub text: String,
-    /// What is different.
+    /// A description of the difference.
     pub what: String,
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Statements that read to which both said the same rows.
+    /// Queries with matching results.
     pub same: u64,
-    /// Those that write, and left the same tables.
+    /// Writes that left matching tables.
     pub written: u64,
-    /// Those that both refused, by SQLSTATE.
+    /// Statements that both servers rejected, by SQLSTATE.
     pub refused: BTreeMap<String, u64>,
-    /// The numbers of those that were not compared, by why.
+    /// The numbers of skipped statements, by reason.
     pub aside: BTreeMap<String, Vec<u64>>,
     /// How often each construct was used.
     pub used: BTreeMap<&'static str, u64>,
-    /// Of a run that is steered: what plans there were, and how many queries were made of others.
+    /// The plan shapes seen in a steered run.
     pub shapes: Shapes,
-    /// See `shapes`.
+    /// The number of query variants in a steered run.
     pub variants: u64,
-    /// What must not be.
+    /// The differences found.
     pub differences: Vec<Difference>,
 }
 
@@ -122,7 +124,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// The tables and statements of a run, for whoever says them to one server.
+/// A schema and statement generator for use with a single server.
 pub struct World {
     tables: Vec<Table>,
     made: Vec<String>,
@@ -136,22 +138,22 @@ impl World {
         World { tables: schema.tables, made }
     }
 
-    /// What makes its tables, with rows and indexes.
+    /// Returns the statements that create the tables, rows and indexes.
     pub fn schema(&self) -> &[String] {
         &self.made
     }
 
-    /// Any statement about them.
+    /// Generates a random statement.
     pub fn statement(&self, rng: &SeedRng) -> String {
         let mut grammar = Grammar::new(rng, &self.tables);
         Statement::new(rng, &mut grammar, &self.tables, Oracle::Postgres).tree.to_string()
     }
 }
 
-/// Compares the statements of a run. Each difference is told as it is found.
+/// Compares a run's statements, passing each difference to `tell`.
 ///
 /// # Errors
-/// When a server cannot be reached, or does not take the tables.
+/// When a server is unreachable or rejects the tables.
 pub async fn run(run: &Run, tell: &mut dyn FnMut(&Difference)) -> anyhow::Result<Outcome> {
     let found = RefCell::new((Outcome::default(), tell));
     let worlds = run.first / WORLD..(run.first + run.statements).div_ceil(WORLD);
@@ -170,7 +172,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&Difference)) -> anyhow::Result
     Ok(outcome)
 }
 
-/// What was found so far, and whom to tell.
+/// The results so far and the reporting callback.
 type Found<'a> = RefCell<(Outcome, &'a mut dyn FnMut(&Difference))>;
 
 /// The statements of one world.
@@ -191,7 +193,7 @@ async fn compare_world(run: &Run, of: u64, world: u64, found: &Found<'_>) -> any
             let Some(tree) = trees.pop() else { break };
             let is_steered = run.is_steered && !statement.writes;
             let plan = if is_steered { pair.plan(&tree).await } else { Vec::new() };
-            // Not all that is left of a query is one.
+            // A reduced query may be invalid.
             if variant > 0 && plan.is_empty() {
                 continue;
             }
@@ -215,7 +217,7 @@ async fn compare_world(run: &Run, of: u64, world: u64, found: &Found<'_>) -> any
     Ok(())
 }
 
-/// Compares a statement, or a variant of it, and takes note of what comes of it.
+/// Compares a statement or variant and records the result.
 async fn compare_one(
     pair: &Pair,
     (number, statement): (u64, &Statement),

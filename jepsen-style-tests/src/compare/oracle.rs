@@ -1,27 +1,28 @@
-//! Who says what is right: PostgreSQL, or the same server where it is made to go another way.
+//! Test oracles: PostgreSQL, or Meridian with a different execution strategy.
 
 use super::Run;
 
-/// What stands between a query and the condition by which [`Oracle::Partitions`] parts its rows.
+/// Separates a query from its predicate for [`Oracle::Partitions`].
 pub(super) const PARTED_BY: &str = " /* parted by */ ";
-/// Stands before a condition in parentheses, which the other side gets as the argument of a `coalesce`: that is the same, and its planner
-/// concludes nothing from it. PostgreSQL 15 takes `x = ANY (array)` within a function for NULL where `x` is, though it is false of an empty
-/// array, and makes an inner join of an outer one.
+/// Marks a parenthesised condition that the reference wraps in `coalesce` to hide it from the
+/// planner. PostgreSQL 15 assumes that `x = ANY (array)` inside a function is NULL for a NULL `x`,
+/// although it is false for an empty array, and wrongly turns an outer join into an inner join.
 const OPAQUE: &str = "/* opaque */";
 
-/// What an answer is compared with.
+/// The source of expected results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Oracle {
-    /// PostgreSQL's.
+    /// PostgreSQL.
     Postgres,
-    /// That about tables without indexes.
+    /// Meridian without indexes.
     Scans,
-    /// That of the plan as it was written.
+    /// Meridian without optimizer rules.
     NoRules,
-    /// That of batches, where direct operators would do.
+    /// Meridian with batch operators instead of direct ones.
     Batches,
-    /// A query's rows are those for which a condition is true, those for which it is false, and those for which it is NULL: ternary logic
-    /// partitioning (Rigger and Su, "Finding Bugs in Database Systems via Query Partitioning", 2020).
+    /// Ternary logic partitioning: a query equals the union of its rows where a predicate is true,
+    /// false and NULL (Rigger and Su, "Finding Bugs in Database Systems via Query Partitioning",
+    /// 2020).
     Partitions,
 }
 
@@ -37,7 +38,7 @@ impl Oracle {
         !matches!(self, Oracle::Postgres | Oracle::Scans)
     }
 
-    /// What its session is told first.
+    /// Returns the SET statement for the reference session.
     pub(super) fn setting(self) -> Option<&'static str> {
         match self {
             Oracle::NoRules => Some("SET debug_plan_without = rules"),
@@ -47,7 +48,8 @@ impl Oracle {
     }
 }
 
-/// What Meridian is asked for a statement, and what the other side is: the same, unless it has [`PARTED_BY`] or [`OPAQUE`].
+/// Returns the SQL for Meridian and the reference. They differ only for [`PARTED_BY`] and
+/// [`OPAQUE`].
 pub(super) fn questions(text: &str) -> [String; 2] {
     let Some((whole, condition)) = text.split_once(PARTED_BY) else {
         return [text.to_owned(), text.replace(OPAQUE, "coalesce")];

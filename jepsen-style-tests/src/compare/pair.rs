@@ -14,20 +14,20 @@ use crate::rng::SeedRng;
 
 /// Attempts to make a statement smaller.
 const ATTEMPTS_MAX: u32 = 400;
-/// Signs that tell one difference from another: "refused here: 42704".
+/// Length of the prefix that classifies a difference, such as "refused here: 42704".
 const KIND_LEN: usize = 19;
 /// How many of a hundred statements write.
 pub(super) const WRITES: u64 = 17;
 /// How many of a hundred statements that read are prepared, and get their values later.
 const PREPARED: u64 = 8;
-/// How many of a hundred statements that write stay. Others are rolled back: their tables are there for the next.
+/// Percentage of writes that commit. The rest roll back to preserve the data.
 const STAYS: u64 = 25;
-/// What stays leaves as many rows in each table: with fewer, the next statements would find nothing.
+/// Table sizes that a committed write must leave, so that later statements still find rows.
 const ROWS: std::ops::RangeInclusive<usize> = 4..=200;
-/// Why that is set aside of which [`is_tied_in_error`] holds.
+/// The skip reason for [`is_tied_in_error`].
 const TIED: &str = "min or max beside WITH TIES";
 
-/// PostgreSQL 15 finds min and max by a subquery with a limit, and gives that the WITH TIES of the query.
+/// Detects a PostgreSQL 15 bug: its LIMIT subquery for min or max inherits the query's WITH TIES.
 fn is_tied_in_error(text: &str, theirs: &Said) -> bool {
     matches!(theirs, Said::Refused(_, what) if what.starts_with("more than one row"))
         && text.contains("WITH TIES")
@@ -45,13 +45,14 @@ pub(super) struct Pair {
 /// A statement that was made.
 pub(super) struct Statement {
     pub(super) tree: Tree,
-    /// How its text ends, if that says how all rows are ordered.
+    /// The trailing ORDER BY clause, if it gives a total order.
     order: Option<String>,
     pub(super) writes: bool,
     is_prepared: bool,
-    /// May stay if it writes.
+    /// Whether a write may be committed.
     stays: bool,
-    /// Where sequences begin before it: what was refused has taken some of them, and not the same on both sides.
+    /// The value to reset sequences to, since failed statements advance them differently per
+    /// server.
     sequences: u64,
 }
 
@@ -123,19 +124,20 @@ impl Pair {
         lines.into_iter().flatten().flatten().collect()
     }
 
-    /// Says a statement to both. What it writes stays if they agree, and it and the lot say so.
+    /// Runs a statement on both servers. A write commits only if they agree and both `stays` flags
+    /// are set.
     pub(super) async fn judge(&self, statement: &Statement, tree: &Tree, stays: bool) -> Verdict {
         let text = match statement.is_prepared {
             true => tree.prepared(rules::literals),
             false => tree.to_string(),
         };
         if !statement.writes {
-            // What is prepared ends otherwise.
+            // Check the original text, as the prepared form ends differently.
             let order = statement.order.as_ref();
             let is_ordered = order.is_some_and(|order| tree.to_string().ends_with(order));
             let (ours, theirs) = self.both(&text).await;
             return match (&ours, &theirs) {
-                // The whole has no condition that could be wrong.
+                // The unpartitioned query lacks the predicate that may have failed.
                 (Said::Refused(state, _), _) if text.contains(PARTED_BY) && state != "XX000" => {
                     Verdict::Aside("a condition that is refused".into())
                 }
@@ -157,11 +159,11 @@ impl Pair {
         let (ours, theirs) = self.both(&text).await;
         let verdict = match (&ours, &theirs) {
             _ if is_tied_in_error(&text, &theirs) => Verdict::Aside(TIED.into()),
-            // Here rows may exchange their keys, in any order (docs/sql.md).
+            // Meridian lets rows swap unique keys in any order (docs/sql.md).
             (Said::Rows(_), Said::Refused(state, _)) if state == "23505" && is_update => {
                 Verdict::Aside("unique keys of rows that are updated".into())
             }
-            // Whether a key has been given up when another row takes it follows from the order of a join.
+            // The join order decides whether a key is freed before another row takes it.
             (Said::Rows(_), Said::Refused(state, _)) | (Said::Refused(state, _), Said::Rows(_))
                 if state == "23505" && is_merge =>
             {
@@ -186,7 +188,7 @@ impl Pair {
         tokio::join!(self.ours.ask(&ours), self.theirs.ask(&theirs))
     }
 
-    /// The smallest statement found to which the two say different things, and what those are.
+    /// Shrinks a differing statement. Returns its text and the difference.
     pub(super) async fn reduce(
         &self,
         statement: &Statement,
@@ -194,7 +196,7 @@ impl Pair {
         what: String,
     ) -> (String, String) {
         let (mut tree, mut what) = (tree.clone(), what);
-        // Who refuses, and with which SQLSTATE.
+        // The rejecting server and its SQLSTATE.
         let kind = |what: &str| what.chars().take(KIND_LEN).collect::<String>();
         let mut attempts = 0;
         'smaller: while attempts < ATTEMPTS_MAX {

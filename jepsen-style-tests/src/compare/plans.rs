@@ -1,13 +1,15 @@
-//! The shapes of plans that a run has come by: its coverage, after Ba and Rigger ("Testing Database Engines via Query Plan Guidance", 2023).
+//! Plan coverage, based on Ba and Rigger ("Testing Database Engines via Query Plan Guidance",
+//! 2023).
 //!
-//! A shape is an operator with the two above it. Whole plans would nearly all be new, and single operators all known after a moment.
+//! A shape is an operator with its parent and grandparent. Whole plans would almost always be new,
+//! and single operators almost never.
 
 use std::collections::BTreeSet;
 
 /// Operators of a shape.
 const HEIGHT: usize = 3;
 
-/// Those that were seen.
+/// The plan shapes seen so far.
 #[derive(Debug, Default)]
 pub struct Shapes(BTreeSet<String>);
 
@@ -32,7 +34,7 @@ impl Shapes {
     }
 }
 
-/// An operator's name, and those of its words that say how it works.
+/// Returns an operator's name and mode keywords.
 fn operator(line: &str) -> String {
     let mut words = line.split_whitespace();
     let name = words.next();

@@ -1,11 +1,12 @@
-//! What expressions are made of: a row for each construct.
+//! Expression templates, one per construct.
 //!
-//! Holes are letters in braces: a type's own ([`hole`]), `{k}` a small number, `{p}` a pattern, `{x}` any type, the same in the
-//! whole row, and `{y}` the type that is asked for. `{q}` is a query of one integer, `{e}` any query. `{1}` repeats the first hole.
-//! Comments are for [`super::oracle`].
+//! Placeholders are letters in braces: a type's letter ([`hole`]), `{k}` a small number, `{p}` a
+//! pattern, `{x}` any type (fixed within a template), `{y}` the requested type, `{q}` a query of
+//! one integer and `{e}` any query. `{1}` repeats the first placeholder. SQL comments are for
+//! [`super::oracle`].
 //!
-//! What rows say must not depend on anything but their arguments, nor on the order in which rows come. Divisions are by what is not
-//! zero: which rows a server computes an expression for is its own affair.
+//! Results must depend only on the arguments, and not on row order. Divisors are never zero, since
+//! servers may evaluate different rows.
 
 use super::tree::Type;
 
@@ -518,8 +519,8 @@ const MOOD: &[&str] = &[
 const PAIR: &[&str] =
     &["ROW({i}, {t})::pair", "({i}, {t})::pair", "ROW(({o}).a + {k}, ({o}).b)::pair"];
 
-/// By what groups are made beside columns: the type of the column, that of the key, and what is computed of it. What only looks alike
-/// would be another group.
+/// Grouping expressions: column type, key type and template. Keys that only look alike would form
+/// separate groups.
 pub(super) const KEYS: &[(Type, Type, &str)] = &[
     (Type::Int, Type::Int, "({} % 3)"),
     (Type::Num, Type::Bool, "({} IS NULL)"),
@@ -530,7 +531,7 @@ pub(super) const KEYS: &[(Type, Type, &str)] = &[
     (Type::Date, Type::Int, "extract(year FROM {})::int"),
 ];
 
-/// What a row is as a whole; the braces are its table's name.
+/// Whole-row expressions. `{}` is the table name.
 pub(super) const ROWS: &[(Type, &str)] = &[
     (Type::Text, "{}::text"),
     (Type::Json, "to_jsonb({})"),
@@ -582,7 +583,7 @@ pub(super) const AGGREGATES: &[(Type, &str)] = &[
     (Type::Big, "regr_count({i}, {i})"),
 ];
 
-/// Window functions that rows which are equal in the window's order do not tell apart. Their windows follow.
+/// Window functions that do not depend on the order of peers. The OVER clause is appended.
 pub(super) const WINDOWS: &[(Type, &str)] = &[
     (Type::Big, "rank()"),
     (Type::Big, "dense_rank()"),
@@ -600,7 +601,7 @@ pub(super) const WINDOWS: &[(Type, &str)] = &[
     (Type::Big, "count(*) FILTER (WHERE {b})"),
 ];
 
-/// Window functions over rows that are in order by all that they have. None for the type that is asked for.
+/// Window functions that need a total order. `None` stands for the requested type.
 pub(super) const ORDERED_WINDOWS: &[(Option<Type>, &str)] = &[
     (Some(Type::Big), "row_number()"),
     (Some(Type::Int), "ntile({k} + 1)"),
@@ -620,7 +621,7 @@ pub(super) const ORDERED_WINDOWS: &[(Option<Type>, &str)] = &[
     (Some(Type::Int), "max({i}) FILTER (WHERE {b})"),
 ];
 
-/// Their frames.
+/// Frames for totally ordered windows.
 pub(super) const ORDERED_FRAMES: &[&str] = &[
     "",
     "",
@@ -631,7 +632,7 @@ pub(super) const ORDERED_FRAMES: &[&str] = &[
     " ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING",
 ];
 
-/// Frames by the distance to the one value that is in order, with its type.
+/// RANGE frames with offsets, by the type of the ordering column.
 pub(super) const RANGES: &[(Type, &str)] = &[
     (Type::Int, " RANGE BETWEEN 2 PRECEDING AND 1 FOLLOWING"),
     (Type::Big, " RANGE BETWEEN 1 FOLLOWING AND 9 FOLLOWING"),
@@ -655,7 +656,7 @@ pub(super) const FRAMES: &[&str] = &[
     " ROWS BETWEEN UNBOUNDED PRECEDING AND UNBOUNDED FOLLOWING EXCLUDE GROUP",
 ];
 
-/// Functions among the sources, with the types of their columns.
+/// Table functions and their column types.
 pub(super) const SOURCES: &[(&[Type], &str)] = &[
     (&[Type::Int], "unnest({a})"),
     (&[Type::Int, Type::Big], "unnest({a}) WITH ORDINALITY"),

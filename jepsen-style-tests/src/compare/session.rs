@@ -9,19 +9,19 @@ use tokio::net::TcpStream;
 use tokio_postgres::config::Host;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
-/// After this a server has nothing to say.
+/// Client-side timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// After this it is asked to give up, and what the other says does not matter.
+/// The `statement_timeout`. A statement that hits it is not compared.
 const STATEMENT_MS: u32 = 1000;
 
-/// What a server says to a statement.
+/// A server's response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Said {
-    /// Of each statement its rows as text, and how many there are or were changed.
+    /// Each statement's rows as text, and its row count.
     Rows(Vec<Vec<String>>),
-    /// An SQLSTATE, and what was said with it.
+    /// An SQLSTATE and message.
     Refused(String, String),
-    /// The connection has ended, or nothing was said in time.
+    /// The connection closed or timed out.
     Nothing(String),
 }
 
@@ -31,7 +31,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Connects, with everything set by which answers would differ.
+    /// Connects and fixes the settings that affect results.
     pub(super) async fn connect(url: &str) -> anyhow::Result<Session> {
         let config: Config = url.parse()?;
         let Some(Host::Tcp(host)) = config.get_hosts().first() else {
@@ -42,7 +42,7 @@ impl Session {
         let stream = stream.with_context(|| format!("nobody listens at {host}:{port}"))?;
         stream.set_nodelay(true)?;
         let (client, connection) = config.connect_raw(stream, NoTls).await?;
-        // Whoever asks hears of its end.
+        // The client reports connection errors.
         tokio::spawn(async move { drop(connection.await) });
         let settings =
             "SET timezone = 'UTC'; SET datestyle = 'ISO, MDY'; SET intervalstyle = 'postgres'";
@@ -65,13 +65,13 @@ impl Session {
         }
     }
 
-    /// The first column of what a statement gives.
+    /// Returns the first column of a statement's result.
     pub(super) async fn values(&self, text: &str) -> Result<Vec<Option<String>>, Said> {
         let answer = tokio::time::timeout(PATIENCE, self.client.simple_query(text)).await;
         let answer = answer.map_err(|_| Said::Nothing("no answer in time".into()))?;
         let messages = answer.map_err(said)?;
         let rows = messages.iter().filter_map(|message| match message {
-            // A value that is no text must not be either.
+            // Invalid UTF-8 must show up as a difference.
             SimpleQueryMessage::Row(row) => {
                 Some(row.try_get(0).unwrap_or(Some("(no UTF-8)")).map(str::to_owned))
             }
@@ -80,7 +80,7 @@ impl Session {
         Ok(rows.collect())
     }
 
-    /// The rows of what must succeed and has no NULL.
+    /// Returns the rows of a query that must succeed. NULL becomes an empty string.
     pub(super) async fn rows(&self, text: &str) -> anyhow::Result<Vec<Vec<String>>> {
         let messages = self.client.simple_query(text).await?;
         let rows = messages.iter().filter_map(|message| match message {
@@ -92,7 +92,8 @@ impl Session {
         Ok(rows.collect())
     }
 
-    /// As [`Session::ask`], for what must succeed, and is given its time. Outside of a transaction.
+    /// Like [`Session::ask`], but must succeed and has no statement timeout. Call it outside a
+    /// transaction.
     pub(super) async fn must(&self, text: &str) -> anyhow::Result<()> {
         self.client.batch_execute("SET statement_timeout = 0").await?;
         let said = self.ask(text).await;

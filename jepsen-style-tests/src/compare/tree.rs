@@ -1,8 +1,8 @@
-//! Statements that know of what they are made, so that they can be made smaller.
+//! Statement trees that can be shrunk.
 
 use std::fmt;
 
-/// Literals of a prepared statement that are given when it is called.
+/// Maximum literals turned into parameters.
 const PARAMETERS_MAX: usize = 5;
 
 /// The types of the expressions that are made.
@@ -51,7 +51,7 @@ pub(super) enum Type {
 }
 
 impl Type {
-    /// All of them.
+    /// All types.
     pub(super) const ALL: [Type; 20] = [
         Type::Int,
         Type::Big,
@@ -75,7 +75,7 @@ impl Type {
         Type::Pair,
     ];
 
-    /// Its name in SQL.
+    /// Returns the type's SQL name.
     pub(super) fn name(self) -> &'static str {
         match self {
             Type::Int => "integer",
@@ -101,12 +101,13 @@ impl Type {
         }
     }
 
-    /// True iff values that are equal look alike: 1.5 and 1.50 do not, nor do 30 days and a month, nor 0 and -0.
+    /// Returns true if equal values print alike, unlike 1.5 and 1.50, 30 days and a month, or 0 and
+    /// -0.
     pub(super) fn is_plain(self) -> bool {
         !matches!(self, Type::Num | Type::Span | Type::Json | Type::Real)
     }
 
-    /// The smallest expression that has it.
+    /// Returns the simplest expression of this type.
     fn least(self) -> &'static str {
         match self {
             Type::Int => "1",
@@ -133,14 +134,14 @@ impl Type {
     }
 }
 
-/// What may stand in the place of a part of a statement.
+/// How a subtree may be replaced during shrinking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sort {
     /// Another expression of the type.
     Value(Type),
-    /// Nothing.
+    /// May be removed.
     Clause,
-    /// Another source of rows, with the same names: nobody can tell, so none.
+    /// Cannot be replaced, since a substitute would need the same names.
     Whole,
 }
 
@@ -158,38 +159,38 @@ enum Part {
 }
 
 impl Tree {
-    /// An empty one.
+    /// Creates an empty tree.
     pub(super) fn new(sort: Sort) -> Tree {
         Tree { sort, parts: Vec::new() }
     }
 
-    /// One without parts.
+    /// Creates a leaf.
     pub(super) fn text(sort: Sort, text: impl Into<String>) -> Tree {
         Tree { sort, parts: vec![Part::Text(text.into())] }
     }
 
-    /// As something in whose place nothing else may stand.
+    /// Marks the tree as irreplaceable.
     #[must_use]
     pub(super) fn whole(mut self) -> Tree {
         self.sort = Sort::Whole;
         self
     }
 
-    /// With more text behind it.
+    /// Appends text.
     #[must_use]
     pub(super) fn and(mut self, text: impl Into<String>) -> Tree {
         self.parts.push(Part::Text(text.into()));
         self
     }
 
-    /// With another part behind it.
+    /// Appends a subtree.
     #[must_use]
     pub(super) fn with(mut self, part: Tree) -> Tree {
         self.parts.push(Part::Tree(part));
         self
     }
 
-    /// With parts behind it, and text between them.
+    /// Appends subtrees separated by `between`.
     #[must_use]
     pub(super) fn list(mut self, parts: impl IntoIterator<Item = Tree>, between: &str) -> Tree {
         for (at, part) in parts.into_iter().enumerate() {
@@ -208,7 +209,7 @@ impl Tree {
         })
     }
 
-    /// Everything below that could stand here.
+    /// Collects the descendants of the given sort.
     fn heirs<'a>(&'a self, sort: Sort, found: &mut Vec<&'a Tree>) {
         for tree in self.trees() {
             if tree.sort == sort {
@@ -218,7 +219,7 @@ impl Tree {
         }
     }
 
-    /// What may stand in its place, the smallest first.
+    /// Returns possible replacements, smallest first.
     fn substitutes(&self) -> Vec<Tree> {
         let mut substitutes = Vec::new();
         match self.sort {
@@ -232,7 +233,8 @@ impl Tree {
         substitutes
     }
 
-    /// Every tree in which one part is replaced by something smaller: from the top down, since what goes there takes most with it.
+    /// Returns every tree with one part shrunk. Works top-down, so the largest reductions come
+    /// first.
     pub(super) fn smaller(&self) -> Vec<Tree> {
         let length = self.to_string().len();
         let mut found = self.substitutes();
@@ -256,7 +258,7 @@ impl Tree {
         found
     }
 
-    /// The statement as one that is prepared, with some of its literals in the places of parameters, and called with them.
+    /// Returns SQL that prepares and executes the statement, with some literals as parameters.
     pub(super) fn prepared(&self, literals: fn(Type) -> &'static [&'static str]) -> String {
         let mut values = Vec::new();
         let text = self.with_parameters(literals, &mut values);

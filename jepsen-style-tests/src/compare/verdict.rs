@@ -2,37 +2,38 @@
 
 use super::session::Said;
 
-/// How a difference begins after which Meridian's session is of no more use.
+/// Prefix of a difference that leaves Meridian's session unusable.
 pub(super) const SILENT: &str = "nothing is said here";
 
-/// What is to be said of two answers.
+/// The result of comparing two responses.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Same,
-    /// With this SQLSTATE.
+    /// Both failed with this SQLSTATE.
     BothRefuse(String),
-    /// By S2.
+    /// Skipped as an allowed difference (S2).
     Aside(String),
     Different(String),
 }
 
-/// What limits and time say: nobody knows what would have come of the statement.
+/// Returns true for resource limit and timeout errors, which leave the result unknown.
 fn is_cut_short(state: &str) -> bool {
     ["53", "54", "57"].contains(&&state[..2])
 }
 
-/// What data, limits and time say.
+/// Returns true for data, resource limit and timeout errors.
 fn is_loose(state: &str, what: &str) -> bool {
     // NaN is no integer.
     is_cut_short(state) || state.starts_with("22") || what.starts_with("cannot convert")
 }
 
-/// What a row's values say: that they come twice, that they do not compute, or that a constraint or a view does not take them.
+/// Returns true for cardinality, data, constraint and view check errors.
 fn is_of_data(state: &str) -> bool {
     ["21", "22", "23", "44"].contains(&&state[..2])
 }
 
-/// Compares what the two say, as bags of rows, or as they come. Answers from number `tables` on are what is in the tables afterwards.
+/// Compares responses, as multisets unless `is_ordered`. Results from index `tables` on are the
+/// final table contents.
 pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usize) -> Verdict {
     match (ours, theirs) {
         (Said::Rows(ours), Said::Rows(theirs)) => {
@@ -49,7 +50,7 @@ pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usiz
         }
         (Said::Nothing(why), _) => Verdict::Different(format!("{SILENT}: {why}")),
         (_, Said::Nothing(why)) => Verdict::Aside(format!("the other says nothing: {why}")),
-        // Whatever the other says: that may be the same server.
+        // Always report internal errors, since the reference may be Meridian too.
         (Said::Refused(state, what), _) if state == "XX000" => {
             Verdict::Different(format!("refused here: {state} {what}"))
         }
@@ -86,7 +87,7 @@ pub(super) fn compare(ours: &Said, theirs: &Said, is_ordered: bool, tables: usiz
     }
 }
 
-/// What errors of one kind have in common: the text before the value that they are about.
+/// Returns an error message up to its first value, to group similar errors.
 fn kind(what: &str) -> &str {
     let end = what.find(|c: char| c == '"' || c == ':' || c.is_ascii_digit());
     what[..end.unwrap_or(what.len())].trim_end()

@@ -9,28 +9,26 @@ use crate::rng::SeedRng;
 
 /// Tables of a world.
 const TABLES: usize = 3;
-/// Keys of rows are below this: half of them are there, so that queries over three tables end soon.
+/// Exclusive upper bound of keys. Half of them exist, which keeps three-table joins fast.
 const KEYS: u64 = 24;
 /// Keys of the rows of tables that are larger.
 const MORE_KEYS: u64 = 160;
-/// What a foreign key does when its row goes, or gets another key.
+/// Foreign key actions.
 const ACTIONS: [&str; 5] = ["NO ACTION", "CASCADE", "SET NULL", "RESTRICT", "SET DEFAULT"];
-/// What the tables' types are made of.
+/// Creates the user-defined types.
 const TYPES: [&str; 2] =
     ["CREATE TYPE mood AS ENUM ('sad', 'ok', 'happy')", "CREATE TYPE pair AS (a integer, b text)"];
 
-/// Some tables, and what makes them.
+/// Tables and the SQL that creates them.
 pub(super) struct Schema {
     pub(super) tables: Vec<Table>,
     /// Types, tables with their rows, views.
     pub(super) made: Vec<String>,
-    /// What may as well not be there: indexes that only find rows.
+    /// Optional indexes, which do not affect results.
     pub(super) indexes: Vec<String>,
 }
 
-/// Makes some tables.
-///
-/// Each table refers to the one before it, and has a column that nobody writes.
+/// Generates a schema. Tables can reference the previous table and have a generated column.
 pub(super) fn schema(rng: &SeedRng) -> Schema {
     let mut schema =
         Schema { tables: Vec::new(), made: TYPES.map(str::to_owned).into(), indexes: Vec::new() };
@@ -48,7 +46,7 @@ pub(super) fn schema(rng: &SeedRng) -> Schema {
     schema
 }
 
-/// One table more, that may refer to rows of the one before it. Gives the keys of its own.
+/// Adds a table that may reference the keys in `known`, and returns its own keys.
 fn table(rng: &SeedRng, number: usize, known: &[u64], schema: &mut Schema) -> Vec<u64> {
     let name = format!("t{number}");
     let mut columns = vec![Column::new("id".into(), Type::Int)];
@@ -88,7 +86,7 @@ fn table(rng: &SeedRng, number: usize, known: &[u64], schema: &mut Schema) -> Ve
     }
     let defined = defined.join(", ");
     let made = &mut schema.made;
-    // A unique key that has not the key of partitions cannot be had.
+    // A unique key must include the partition key.
     let division = if is_unique { 2 } else { rng.below(10) };
     match division {
         0 => {
@@ -139,7 +137,7 @@ fn table(rng: &SeedRng, number: usize, known: &[u64], schema: &mut Schema) -> Ve
 }
 
 impl Grammar<'_> {
-    /// A statement that changes one of the tables, and gives what it changed; or a query about what such a one gives.
+    /// Generates a write with RETURNING, or a query over a data-modifying CTE.
     pub(super) fn writing(&mut self, tables: &[Table]) -> Tree {
         let table = self.rng.pick(tables).clone();
         if self.rng.percent(10) {
@@ -160,7 +158,7 @@ impl Grammar<'_> {
         tree
     }
 
-    /// WITH a statement that writes. Whoever reads beside it sees what was there before.
+    /// Generates a data-modifying CTE. The rest of the query sees the old rows.
     fn modifying(&mut self, table: &Table, tables: &[Table]) -> Tree {
         self.scopes.push(table.aliased("o"));
         let (change, gives_rows) = self.change(table, tables);
@@ -177,7 +175,7 @@ impl Grammar<'_> {
         Tree::text(Sort::Whole, "WITH w(c1, c2) AS (").with(change).and(") ").with(query)
     }
 
-    /// A change of a table, `o`, whose columns can be named; and whether it can give rows.
+    /// Generates a write to a table aliased `o`, and returns whether it supports RETURNING.
     fn change(&mut self, table: &Table, tables: &[Table]) -> (Tree, bool) {
         let other = self.rng.pick(tables).clone();
         let (name, from) = (&table.name, &other.name);
@@ -194,7 +192,7 @@ impl Grammar<'_> {
                 self.scopes.push(other.aliased("s"));
                 let tree = Tree::text(Sort::Whole, format!("UPDATE {name} AS o SET "));
                 let tree = tree.with(self.assignments(table));
-                // Each row meets one: which of several would win is nobody's business.
+                // Match at most one source row, since the winner among several is unspecified.
                 let tree = tree.and(format!(" FROM {from} AS s WHERE o.id = s.id"));
                 let tree = tree.with(self.filter(" AND "));
                 self.scopes.pop();
@@ -202,7 +200,7 @@ impl Grammar<'_> {
             }
             11 => {
                 self.use_rule("UPDATE of a key");
-                // One row alone: of several, one may meet another's old key.
+                // Update one row, since several could collide with each other's old keys.
                 let (old, new) = (self.rng.below(KEYS), KEYS + self.rng.below(KEYS));
                 let tree = format!("UPDATE {name} AS o SET id = {new} WHERE o.id = {old}");
                 Tree::text(Sort::Whole, tree)
@@ -266,12 +264,12 @@ impl Grammar<'_> {
         tree
     }
 
-    /// Values for all that can be written, behind a key.
+    /// Generates the key followed by values for all writable columns.
     fn row(&mut self, key: String, table: &Table, depth: u32, has_defaults: bool) -> Vec<Tree> {
         let mut values = vec![Tree::text(Sort::Whole, key)];
         for column in table.written() {
             values.push(match &column.name[..] {
-                // Most rows that it could name are not there.
+                // Most random references would violate the foreign key.
                 "r" => Tree::text(Sort::Whole, "NULL"),
                 _ if has_defaults && self.rng.percent(8) => Tree::text(Sort::Whole, "DEFAULT"),
                 _ => self.value(column.of, depth),
@@ -282,7 +280,7 @@ impl Grammar<'_> {
 
     fn insert(&mut self, table: &Table) -> Tree {
         self.use_rule("INSERT … VALUES");
-        // Rows that come see none that are there.
+        // VALUES cannot reference the table's columns.
         let scopes = std::mem::take(&mut self.scopes);
         let mut ids: Vec<u64> = (0..KEYS).collect();
         self.rng.shuffle(&mut ids);
@@ -307,7 +305,7 @@ impl Grammar<'_> {
         let tree = Tree::text(Sort::Whole, tree).list(values, ", ");
         let tree =
             tree.and(format!(" FROM {} AS s WHERE s.id < {}", other.name, self.rng.below(20)));
-        // Sequences are asked in this order.
+        // Fix the order in which rows draw sequence values.
         let tree = tree.with(self.filter(" AND ")).and(" ORDER BY s.id");
         let tree = self.on_conflict(tree, table);
         self.scopes = scopes;

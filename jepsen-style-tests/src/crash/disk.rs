@@ -1,7 +1,7 @@
-//! A disk that loses power: what nobody had asked it to keep is gone.
+//! A disk that loses unsynced writes on a simulated power failure.
 //!
-//! A file system of its own (ext4 in a file, behind a loop device). `EXT4_IOC_SHUTDOWN` ends it where it stands, without its own log
-//! being written: what was synced is there when it is mounted again, and of the rest whatever the kernel had come to write by itself.
+//! It is ext4 on a loop device. `EXT4_IOC_SHUTDOWN` stops it without flushing the journal, so a
+//! remount has the synced data plus any that the kernel had already written back.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -26,10 +26,10 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// A new one, empty, with its files in a directory.
+    /// Creates an empty disk in `directory`.
     ///
     /// # Errors
-    /// Who is not root, or has no loop device, no ext4 or no perl, cannot have one: it is said which.
+    /// Without root, a loop device, ext4 or perl.
     pub(super) fn make(directory: &Path) -> anyhow::Result<Disk> {
         let disk = Disk { image: directory.join("disk.img"), mount: directory.join("disk") };
         std::fs::create_dir_all(&disk.mount)?;
@@ -47,10 +47,10 @@ impl Disk {
         &self.mount
     }
 
-    /// From now on it takes nothing and gives nothing.
+    /// Cuts the power, so that further I/O fails.
     ///
     /// # Errors
-    /// When the operating system refuses.
+    /// When the ioctl fails.
     pub(super) fn lose_power(&self) -> anyhow::Result<()> {
         let directory = std::fs::File::open(&self.mount)?;
         let mut perl = Command::new("perl");
@@ -58,10 +58,10 @@ impl Disk {
         finish(&mut perl)
     }
 
-    /// It has power again. Nobody may have files open there.
+    /// Remounts the disk.
     ///
     /// # Errors
-    /// When somebody has, or what is left is no file system.
+    /// When files are still open or the file system is corrupt.
     pub(super) fn come_back(&self) -> anyhow::Result<()> {
         let mount = self.mount.to_string_lossy();
         let mut left = ATTEMPTS;

@@ -1,4 +1,4 @@
-//! What one writer has written, as far as it knows, and what may therefore be found.
+//! Tracks a writer's transactions and the states that are valid after a crash.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,14 +18,14 @@ const REPEATED_MAX: u64 = 2_000;
 struct Set {
     rows: u64,
     version: u64,
-    /// How often a row's text repeats what the row is.
+    /// How often a row's text repeats its identifier.
     repeated: u64,
 }
 
-/// What a writer's rows are.
+/// The expected state of a writer's rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Rows {
-    /// The last transaction that counted itself.
+    /// The last transaction that updated `crash_heads`.
     last: u64,
     sets: BTreeMap<u64, Set>,
 }
@@ -34,7 +34,7 @@ pub(super) struct Rows {
 pub(super) type Row = (u64, u64, String);
 
 impl Rows {
-    /// All of them, in order.
+    /// Returns all expected rows in order.
     fn rows(&self, writer: u64) -> impl Iterator<Item = Row> {
         self.sets.iter().flat_map(move |(number, set)| {
             (1..=set.rows).map(move |row| {
@@ -45,7 +45,7 @@ impl Rows {
     }
 }
 
-/// A writer's memory: what was acknowledged, and the one transaction of which it does not know.
+/// A writer's acknowledged state, and at most one indeterminate transaction.
 pub(super) struct Ledger {
     writer: u64,
     transactions: u64,
@@ -53,7 +53,7 @@ pub(super) struct Ledger {
     open: Option<Rows>,
 }
 
-/// What is wrong with what was found.
+/// A description of lost or wrong data.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Lost(pub String);
 
@@ -68,7 +68,7 @@ impl Ledger {
         Ledger { writer, transactions: 0, settled: Rows::default(), open: None }
     }
 
-    /// The next transaction, as a text for the server. Its outcome is open until it is said.
+    /// Returns the next transaction's SQL. It is indeterminate until `end` or `settle`.
     pub(super) fn begin(&mut self, rng: &SeedRng) -> String {
         let writer = self.writer;
         self.transactions += 1;
@@ -112,7 +112,7 @@ impl Ledger {
                 )
             }
         };
-        // Some are of one statement, which may be committed in one phase; others also write to another table.
+        // Single statements can commit in one phase. The others also write a second table.
         let text = if rng.percent(50) {
             statement
         } else {
@@ -125,7 +125,7 @@ impl Ledger {
         text
     }
 
-    /// The open transaction was acknowledged, or certainly came to nothing.
+    /// Records that the open transaction committed or definitely failed.
     pub(super) fn end(&mut self, committed: bool) {
         if let Some(open) = self.open.take()
             && committed
@@ -139,15 +139,15 @@ impl Ledger {
         self.open.is_some()
     }
 
-    /// The newest set of rows and how many it has, for whoever looks for it by another way.
+    /// Returns the newest set's number and row count, for the index check.
     pub(super) fn newest(&self) -> Option<(u64, u64)> {
         self.settled.sets.iter().next_back().map(|(number, set)| (*number, set.rows))
     }
 
-    /// Everything was read: is it what was acknowledged, with or without the open transaction? True: with it.
+    /// Checks the stored rows. Returns true if they include the open transaction.
     ///
     /// # Errors
-    /// When it is neither.
+    /// When they match the acknowledged state neither with nor without it.
     pub(super) fn settle(&mut self, last: u64, found: &[Row]) -> Result<bool, Lost> {
         let is =
             |rows: &Rows| rows.last == last && rows.rows(self.writer).eq(found.iter().cloned());

@@ -1,19 +1,19 @@
-//! Crashes: what a real process has acknowledged is there after it, whole, and nothing by halves.
+//! Checks that a real process's commits are durable and atomic across crashes.
 //!
 //! ```text
-//!  writers ─▶ process ─▶ store on a disk ◀─ kill -9, or the disk loses its power
-//!     └ each writes down what it was told ([`ledger`])        │
-//!                  the same? ◀── everything is read again ◀── restart
+//!  writers ─▶ process ─▶ store on a disk ◀─ kill -9 or power loss
+//!     └ each records its outcomes (ledger)        │
+//!                   compare ◀── read all ◀── restart
 //! ```
 //!
-//! - K1. A writer has rows of its own and one transaction under way. So after a crash there must be what was acknowledged to it, with or
-//!   without all of that transaction, to the letter; also by way of an index.
-//! - K2. The server says nothing that it might not keep: of a disk that has lost its power acknowledgements are counted like any others.
-//! - K3. A crash may come at any time, also while the process recovers from the one before.
-//! - K4. The proof can fail: with [`Run::unsynced`] every sync is a lie (`unsynced.c`), and a loss of power has to be noticed. `kill -9` is not: what
-//!   was written lives on in the system's memory.
+//! - K1. Each writer has its own rows and one transaction in flight. After a crash, table and index
+//!   must hold exactly the acknowledged writes, plus all or none of that transaction.
+//! - K2. Acknowledgements sent after the disk lost power count like any others.
+//! - K3. A crash may occur at any time, including during recovery.
+//! - K4. The test can fail: [`Run::unsynced`] makes syncs no-ops (`unsynced.c`), and power loss
+//!   must then be detected. `kill -9` loses nothing, since the page cache survives.
 //!
-//! The run ends with the first loss, and leaves the store as it is.
+//! The run stops at the first loss and preserves the store.
 
 #![expect(
     clippy::disallowed_methods,
@@ -44,51 +44,51 @@ use ledger::{Ledger, Row};
 /// Between a restart and the first answer.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
-/// One crash of so many comes while the process recovers from another.
+/// One in this many crashes is followed by another during recovery.
 const DURING_RECOVERY: u64 = 5;
 
-/// How it ends.
+/// The kind of crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// The process is killed; what it wrote is in the system's memory.
+    /// The process is killed. Its writes survive in the page cache.
     Kill,
-    /// The disk loses its power, and what was not synced.
+    /// The disk loses power and unsynced writes.
     Power,
 }
 
-/// What to do.
+/// Options of a run.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// Decides what is written, and when it ends.
+    /// The seed for writes and crash times.
     pub seed: u64,
-    /// How it ends.
+    /// The kind of crash.
     pub kind: Kind,
-    /// How often.
+    /// The number of crashes.
     pub cycles: u64,
     /// Nodes in the process.
     pub nodes: u64,
     /// Clients that write at once.
     pub writers: u64,
-    /// The deliberate bug: see K4.
+    /// Skip syncs as a deliberate bug (K4).
     pub unsynced: bool,
     /// The server's binary.
     pub binary: PathBuf,
-    /// Where everything lies; it is empty.
+    /// An empty working directory.
     pub directory: PathBuf,
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Crashes that were survived.
     pub cycles: u64,
     /// Transactions that were acknowledged.
     pub acknowledged: u64,
-    /// Those with an unknown outcome that were there, and that were not.
+    /// Indeterminate transactions that did and did not commit.
     pub open: (u64, u64),
     /// The longest time from a start to the first answer.
     pub recovery: Duration,
-    /// What must not be.
+    /// The first data loss.
     pub loss: Option<String>,
 }
 
@@ -105,7 +105,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// A client: what it has written, and what it will.
+/// A client and its ledger.
 struct Writer {
     id: u64,
     rng: SeedRng,
@@ -127,7 +127,7 @@ impl Writer {
                 Err(error) => match judge(&error, true) {
                     Trouble::Unknown(_) => return Ok(()),
                     Trouble::Retry(_) => self.ledger.end(false),
-                    // Whoever has lost the disk says so.
+                    // The server reports a lost disk with these codes.
                     Trouble::Fail(said) if said.starts_with("5") => self.ledger.end(false),
                     Trouble::Fail(said) => bail!("writer {}: {said}: {text}", self.id),
                 },
@@ -135,7 +135,7 @@ impl Writer {
         }
     }
 
-    /// Reads everything that it has written. True: with what was open.
+    /// Verifies the writer's rows. Returns true if the open transaction committed.
     async fn check(&mut self, client: &Client) -> anyhow::Result<Result<bool, ledger::Lost>> {
         let id = self.id;
         let heads = format!("SELECT last FROM crash_heads WHERE writer = {id}");
@@ -168,7 +168,7 @@ async fn connect(config: &Config, address: &str) -> anyhow::Result<Client> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     let (client, connection) = config.connect_raw(stream, NoTls).await?;
-    // Whoever asks hears of its end.
+    // The client reports connection errors.
     tokio::spawn(async move { drop(connection.await) });
     Ok(client)
 }
@@ -187,10 +187,10 @@ fn number(row: &SimpleQueryRow, at: usize) -> anyhow::Result<u64> {
     Ok(text.parse()?)
 }
 
-/// Lets the server crash again and again. Each cycle is told.
+/// Crashes the server repeatedly, calling `tell` after each cycle.
 ///
 /// # Errors
-/// When the world is not as it has to be: no binary, no disk that can lose its power, statements that are refused.
+/// When the binary or the disk is unavailable, or statements are rejected.
 pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Outcome> {
     let disk = match run.kind {
         Kind::Kill => None,
@@ -231,7 +231,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Ou
                 Ok(Ok(true)) => outcome.open.0 += 1,
                 Ok(Ok(false)) => outcome.open.1 += u64::from(was_open),
                 Ok(Err(lost)) => outcome.loss = Some(lost.to_string()),
-                // Also a table may be what was lost.
+                // A whole table may have been lost.
                 Err(error) => outcome.loss = Some(format!("{error:#}")),
             }
         }
@@ -253,7 +253,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Ou
             tokio::time::sleep(time).await;
             if let Some(disk) = &disk {
                 disk.lose_power()?;
-                // By K2 there is somebody to hear what is said now.
+                // Keep the writers running to catch acknowledgements after the power loss (K2).
                 tokio::time::sleep(rng.duration_between(Duration::ZERO, PAUSE)).await;
             }
             anyhow::Ok(())

@@ -1,7 +1,7 @@
-//! What is stored, with bytes changed, for everything that takes stored or received bytes apart.
+//! Feeds mutated stored data to the storage and network decoders.
 //!
-//! Checksums keep most of it away from these decoders. They are what is left when a peer is of another build, or mistaken.
-//! Those that a crate keeps to itself are given damaged bytes by its own tests (`kv::sim::damage`).
+//! Checksums catch most corruption, but not bad data from a faulty peer or another build. Each
+//! crate tests its private decoders itself (`kv::sim::damage`).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -63,7 +63,7 @@ pub(super) fn samples(snapshot: &dyn EngineSnapshot) -> Vec<Bytes> {
     all.flatten().take(SAMPLES_MAX).flat_map(|(key, value)| [key, value]).collect()
 }
 
-/// Has changed samples taken apart, so many times each way. Which decoders panicked, and at what.
+/// Runs every decoder on `rounds` mutated samples. Returns each panicking decoder and its input.
 pub(super) fn decode(rng: &SeedRng, samples: &[Bytes], rounds: u64) -> Vec<String> {
     let mut found = Vec::new();
     for _ in 0..rounds {

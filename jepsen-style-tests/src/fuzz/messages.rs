@@ -1,4 +1,4 @@
-//! What a client could say: messages of PostgreSQL's protocol in any order, mostly well-formed.
+//! Generates PostgreSQL protocol messages in random order, mostly well-formed.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ pub(super) const STATEMENT_TIME: Duration = Duration::from_secs(5);
 const PROTOCOL: u32 = 196_608;
 /// Requests for encryption, and to cancel something.
 const OTHERS: [u32; 3] = [80_877_103, 80_877_104, 80_877_102];
-/// Names of statements and portals: few, so that they meet.
+/// Statement and portal names. There are few, so that they collide.
 const NAMES: [&str; 4] = ["", "", "a", "b"];
-/// Oids that a client may give a parameter: unknown, numbers, text, an array, a composite type, and nonsense.
+/// Parameter type oids: unknown, numbers, text, an array, a composite type and an invalid one.
 const TYPES: [u32; 10] = [0, 16, 20, 23, 25, 1007, 1700, 2249, 3802, 4_000_000_000];
 
-/// A message without its tag's length.
+/// Frames a message. The length excludes the tag.
 fn framed(tag: u8, body: &[u8]) -> Vec<u8> {
     let length = (body.len() + 4) as u32;
     [&[tag][..], &length.to_be_bytes(), body].concat()
@@ -36,7 +36,7 @@ fn text(value: &str) -> Vec<u8> {
     [value.as_bytes(), b"\0"].concat()
 }
 
-/// A session that carries out statements, each by itself, and goes.
+/// Encodes a session that runs each statement separately and terminates.
 pub(super) fn opening(statements: &[String]) -> Vec<u8> {
     let queries = statements.iter().map(|statement| framed(b'Q', &text(statement)));
     [startup()].into_iter().chain(queries).chain([framed(b'X', b"")]).flatten().collect()

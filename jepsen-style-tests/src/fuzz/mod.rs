@@ -1,19 +1,19 @@
-//! Conversations that no client would have, with the SQL port of a simulated node.
+//! Fuzzes the SQL port of a simulated node.
 //!
 //! ```text
-//!  seed ─▶ texts ([`texts`]: statements as `compare` makes them, with words lost, doubled and exchanged)
-//!       ─▶ messages ([`messages`]: any order, any names, bytes changed, lengths that lie) ─▶ node ─▶ answers, until it hangs up
+//!  seed ─▶ texts (statements from `compare`, with words dropped, doubled or replaced)
+//!       ─▶ messages (random order and names, mutated bytes, wrong lengths) ─▶ node ─▶ responses
 //! ```
 //!
 //! - Z1. Nothing panics, and no store fails.
-//! - Z2. Once the client has said all it has to say, the node says the rest and hangs up: nobody is waited for.
-//! - Z3. What the node says is well-formed, and never an internal error (XX000).
-//! - Z4. What the node has stored by then, with bytes changed, is refused or understood by everything that takes such bytes apart
-//!   ([`decoders`]).
-//! - Z5. All of it stays within [`MEMORY_MAX`] of memory.
+//! - Z2. After the client's last message, the node finishes responding and disconnects.
+//! - Z3. Responses are well-formed and never an internal error (XX000).
+//! - Z4. Every decoder parses or rejects mutated copies of the stored data ([`decoders`]).
+//! - Z5. Memory stays within [`MEMORY_MAX`].
 //!
-//! Time is simulated, and stands still while the node computes. Who computes for long is seen from outside, by [`Watch`]: then its
-//! `statement_timeout` is made to pass, and it has to stop. Some random statements are joins of billions of rows.
+//! Simulated time stops while the node computes, and some statements join billions of rows. A
+//! watchdog ([`Watch`]) therefore advances time past the `statement_timeout`, and the statement
+//! must stop.
 
 #![expect(
     clippy::disallowed_methods,
@@ -46,44 +46,44 @@ const WORLD: u64 = 2_000;
 const PATIENCE: Duration = Duration::from_secs(300);
 /// Resident memory of the process, in bytes.
 pub const MEMORY_MAX: u64 = 2 << 30;
-/// Stored things, changed, for each decoder and world.
+/// Mutated samples per decoder and cluster.
 const DECODED: u64 = 20_000;
 /// Complaints that are kept.
 const COMPLAINTS_MAX: usize = 20;
 const NODE: NodeId = NodeId(1);
 
-/// What is being said, for whoever watches from outside.
+/// State shared with the watchdog thread.
 #[derive(Default)]
 pub struct Watch {
     /// The number of the conversation, and its bytes.
     pub said: Mutex<(u64, Vec<u8>)>,
-    /// Is told when that has taken long.
+    /// Notified when the conversation takes too long.
     pub is_late: Notify,
 }
 
-/// What to say.
+/// Options of a run.
 #[derive(Clone, Debug)]
 pub struct Run {
     /// The seed of everything.
     pub seed: u64,
-    /// The number of the first conversation: of its world's first, rather.
+    /// The first conversation, rounded down to the first of its cluster.
     pub first: u64,
     /// Messages to send, about.
     pub messages: u64,
 }
 
-/// What came of it.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Conversations.
     pub conversations: u64,
     /// Messages sent.
     pub messages: u64,
-    /// Answers of each kind, by their tags.
+    /// Error responses.
     pub errors: u64,
     /// Commands that were carried out.
     pub completed: u64,
-    /// What must not be, with the conversation's number.
+    /// Violations, with their conversation numbers.
     pub complaints: Vec<(u64, String)>,
 }
 
@@ -99,7 +99,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Says it all. Each complaint is told as it comes up.
+/// Runs the fuzzer, passing each violation to `tell`.
 pub fn run(run: &Run, watch: &Watch, tell: &mut dyn FnMut(u64, &str)) -> Outcome {
     let mut outcome = Outcome::default();
     let mut number = run.first / WORLD * WORLD;
@@ -184,7 +184,7 @@ async fn world(
     }
 }
 
-/// What a node has said.
+/// A summary of the node's responses.
 #[derive(Debug, Default)]
 struct Said {
     /// SQLSTATE and message of each.
@@ -192,12 +192,12 @@ struct Said {
     completed: u64,
 }
 
-/// Says all of it, hears what the node says, and waits until it hangs up.
+/// Sends `bytes` and reads responses until the node disconnects.
 async fn talk(cluster: &Cluster, bytes: &[u8], watch: &Watch) -> Result<Said, String> {
     let pipe = cluster.dial(NODE).await.ok_or("the node is down")?;
     let (mut hears, mut says) = tokio::io::split(pipe);
     let speak = async {
-        // It may hang up before it has heard everything.
+        // The node may disconnect early.
         let _ = says.write_all(bytes).await;
         let _ = says.shutdown().await;
     };
@@ -221,7 +221,7 @@ async fn talk(cluster: &Cluster, bytes: &[u8], watch: &Watch) -> Result<Said, St
     }
 }
 
-/// Takes the node's messages apart (Z3).
+/// Parses the responses, which must be well-formed (Z3).
 fn understand(mut heard: &[u8]) -> Result<Said, String> {
     let mut said = Said::default();
     // The answers to requests for encryption have no length.

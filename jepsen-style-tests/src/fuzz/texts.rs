@@ -5,7 +5,7 @@ use kv::env::Rng;
 use crate::compare::World;
 use crate::rng::SeedRng;
 
-/// Words that may stand in the place of others. No large numbers: who asks for a billion rows is given them.
+/// Replacement tokens. Large numbers are omitted because they could request billions of rows.
 const WORDS: &[&str] = &[
     "(",
     ")",
@@ -145,7 +145,7 @@ impl Texts {
         Texts { world: World::new(seed, number) }
     }
 
-    /// What makes the tables.
+    /// Returns the statements that create the tables.
     pub(super) fn schema(&self) -> &[String] {
         self.world.schema()
     }

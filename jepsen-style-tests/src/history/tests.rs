@@ -69,7 +69,7 @@ fn what_was_written_is_read_again() {
     history.write_jsonl(&mut json).expect("memory takes it");
     let edn = String::from_utf8(edn).expect("it is text");
     assert_eq!(History::read(&edn).as_ref(), Ok(&history));
-    // A list of maps is the same history. So is JSON, but for what it has no words for.
+    // A list of maps gives the same history. So does JSON, apart from types that it lacks.
     assert_eq!(History::read(&format!("; Jepsen's\n[{edn}]")), Ok(history));
     let read = History::read(&String::from_utf8_lossy(&json)).expect("it is a history");
     let mut again = Vec::new();

@@ -1,4 +1,4 @@
-//! Real servers as a run's clients speak to them: at an isolation level, and with settings.
+//! Applies a run's isolation level and settings to connections to real servers.
 
 use std::rc::Rc;
 
@@ -8,10 +8,10 @@ use tokio_postgres::Config;
 
 use crate::sql_client::{Pipe, Servers};
 
-/// What stands for an isolation level: SERIALIZABLE, and now and then a weaker one where that is enough.
+/// A pseudo level: SERIALIZABLE, with occasional weaker levels where they suffice.
 pub const MIXED: &str = "mixed";
 
-/// Servers, and what is asked of them.
+/// Servers with session settings.
 pub(super) struct Asking {
     pub(super) servers: Rc<dyn Servers>,
     /// As SQL names it, or [`MIXED`].

@@ -1,4 +1,4 @@
-//! Faults of servers that are not ours: a command of the user's begins and ends them.
+//! Injects faults into external servers through a user-supplied command.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use crate::nemesis::Action;
 use crate::preload::finish;
 use crate::value::Value;
 
-/// A command for a shell. Behind it come the name of the action and the fault's numbers, as a history has them: `start-cut-one-way 1 3`,
+/// A shell command that receives the action and its arguments, such as `start-cut-one-way 1 3` or
 /// `stop-crash-all`. Nodes are numbered from one, in the order of the URL's hosts.
 pub(super) struct Commands(pub(super) String);
 

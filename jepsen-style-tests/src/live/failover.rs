@@ -1,8 +1,8 @@
-//! How long writes stand still when a lease holder is gone.
+//! Measures how long writes stall when a leaseholder fails.
 //!
-//! A client at each of three processes updates a row of its own, all on one range. The lease holder is made to go, in one of several ways; what
-//! is measured is the longest time between two acknowledgements of the clients at the other two nodes. Then all heals, and it is the turn
-//! of whoever holds the lease now.
+//! A client at each of three processes updates its own row, all in one range. Each round fails the
+//! current leaseholder, measures the longest gap between acknowledgements at the other two nodes,
+//! and heals the fault.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,32 +23,32 @@ use crate::sql_client::Servers;
 
 /// Between two writes of a client, and two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(10);
-/// Clients have written for so long when a node goes, and up to a second longer: a lease is anywhere between two extensions then.
+/// Load time before a failure. Up to a second of jitter varies the time since the lease renewal.
 const CALM: Duration = Duration::from_secs(1);
-/// A node is gone for so long at least: a stall may begin when its lease ends.
+/// Minimum fault duration, since a stall may only begin when the lease expires.
 const GONE_MIN: Duration = Duration::from_secs(3);
-/// Nobody is waited for longer.
+/// Maximum wait for writes to resume.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How a lease holder goes.
+/// A leaseholder failure mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Going {
     /// By `kill -9`.
     Killed,
     /// By SIGSTOP.
     Stopped,
-    /// Its packets are lost, and nobody is told.
+    /// All its packets are silently dropped.
     Silent,
-    /// What it sends is lost.
+    /// Outgoing packets are dropped.
     Mute,
-    /// What is sent to it is lost.
+    /// Incoming packets are dropped.
     Deaf,
     /// By SIGTERM.
     Told,
 }
 
 impl Going {
-    /// All ways, by their names.
+    /// All failure modes with their names.
     pub const ALL: [(&'static str, Going); 6] = [
         ("kill", Going::Killed),
         ("stop", Going::Stopped),
@@ -71,13 +71,13 @@ impl Going {
     }
 }
 
-/// When the client of a node was last answered, and its longest wait since that was forgotten.
+/// Per node: the time of the last acknowledgement, and the longest gap in this round.
 type Heard = Rc<RefCell<BTreeMap<NodeId, (Instant, Duration)>>>;
 
-/// Lets lease holders go in each of these ways, so many times each, and tells of each way how long writes stood still.
+/// Fails the leaseholder `rounds` times in each mode, and passes the stalls to `tell`.
 ///
 /// # Errors
-/// When the cluster does not come up, or does not go on.
+/// When the cluster does not start or stops making progress.
 pub fn measure(
     (binary, directory): (PathBuf, PathBuf),
     ways: &[Going],
@@ -161,7 +161,7 @@ async fn write(processes: Rc<Processes>, node: NodeId, heard: Heard) {
     }
 }
 
-/// A connection, as soon as the node gives one.
+/// Connects to a node, retrying until it accepts.
 async fn connect(processes: &Processes, node: NodeId) -> Client {
     loop {
         if let Some(pipe) = processes.dial(node).await

@@ -1,5 +1,4 @@
-//! What lies between the processes of a cluster: each connection from one to another goes through here, and may be cut in either
-//! direction, with a word or without one.
+//! TCP proxies between processes. Each direction can be cut, silently or by closing connections.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,12 +14,12 @@ use tokio::net::{TcpListener, TcpStream};
 const POLL: Duration = Duration::from_millis(5);
 const CHUNK: usize = 64 << 10;
 
-/// What becomes of the bytes from one node to another.
+/// The state of a directed link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Passage {
-    /// They arrive, so much later.
+    /// Bytes arrive after this delay.
     Open(Duration),
-    /// They arrive when the link is open again, as TCP has it; nobody is told.
+    /// Bytes are silently held until the link reopens, as with TCP.
     Silent,
     /// Connections end, and none is made.
     Refused,
@@ -43,7 +42,7 @@ impl Links {
         self.0.borrow().get(&link).copied().unwrap_or(Passage::Open(Duration::ZERO))
     }
 
-    /// Opens a door through which one node finds another that listens at `address`.
+    /// Starts a proxy to `address` for this link and returns the proxy's address.
     pub(super) async fn door(&self, link: Link, address: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let door = listener.local_addr()?;
@@ -56,7 +55,7 @@ impl Links {
         Ok(door)
     }
 
-    /// One connection, until either side ends it or it is cut with a word.
+    /// Forwards a connection until either side closes it or the link is refused.
     async fn carry(self, (from, to): Link, near: TcpStream, address: SocketAddr) {
         // A connection needs both directions.
         if !self.opens((from, to)).await || !self.opens((to, from)).await {

@@ -1,7 +1,8 @@
-//! A wall clock and a disk of its own for each process: `machine.c` is loaded into it, and does what a small file says, the *dials*.
+//! Injects clock and disk faults into the unmodified binary by preloading `machine.c`, which reads
+//! a per-process control file (the *dials*).
 //!
-//! The binary is the shipped one, and knows nothing of this. Timers keep the true rate, whatever the wall clock does; and a stalled disk
-//! answers reads, as one does whose pages are in memory.
+//! Timers keep the true rate regardless of the wall clock. A stalled disk still serves reads, as if
+//! from the page cache.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -14,7 +15,7 @@ use kv::ids::NodeId;
 use crate::nemesis::{Fault, FaultKind};
 use crate::preload;
 
-/// The faults that take this.
+/// The faults that need the preloaded library.
 pub(super) const FAULTS: [FaultKind; 6] = [
     FaultKind::ClockOffset,
     FaultKind::ClockRate,
@@ -33,7 +34,7 @@ enum Dial {
     Disk,
 }
 
-/// As `enum disk`. Of two at once the worse one holds.
+/// Mirrors `enum disk`. The more severe of two faults applies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Disk {
     Well,
@@ -48,7 +49,7 @@ pub(super) struct Machines {
 }
 
 impl Machines {
-    /// All clocks are true and all disks well. What that takes lies in the directory.
+    /// Creates the library and control files in `directory`, with no fault set.
     pub(super) fn new(directory: &Path, nodes: &[NodeId]) -> anyhow::Result<Machines> {
         let library = preload::build(directory, "machine", include_str!("machine.c"))?;
         let machines = Machines { library };
@@ -60,12 +61,12 @@ impl Machines {
         self.library.with_file_name(format!("{node}.dials"))
     }
 
-    /// The command is to run on this node's machine.
+    /// Makes `command` use this node's clock and disk.
     pub(super) fn house(&self, node: NodeId, command: &mut Command) {
         command.env("LD_PRELOAD", &self.library).env("MACHINE_DIALS", self.dials(node));
     }
 
-    /// Makes a node's machine what these faults together make of it. A clock that `begins` to drift is true at this moment.
+    /// Applies the combined faults to a node. If `begins`, clock drift is measured from now.
     pub(super) fn set(&self, node: NodeId, faults: &[Fault], begins: bool) -> anyhow::Result<()> {
         let (mut offset, mut drift, mut disk) = (0, 0, Disk::Well);
         for fault in faults.iter().filter(|fault| fault.struck().contains(&node)) {
@@ -81,7 +82,7 @@ impl Machines {
             }
         }
         let file = File::options().write(true).open(self.dials(node))?;
-        // One by one: the process looks meanwhile, and must not find a drift that has no beginning yet.
+        // The process reads concurrently, so write the drift's start time before its rate.
         let turn = |dial: Dial, to: i64| file.write_all_at(&to.to_ne_bytes(), 8 * dial as u64);
         if begins {
             turn(Dial::SinceUs, SystemTime::UNIX_EPOCH.elapsed()?.as_micros() as i64)?;

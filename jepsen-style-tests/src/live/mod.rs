@@ -1,15 +1,15 @@
-//! Real servers: the same workloads, faults and checkers as in the simulated world, in real time.
+//! Runs the simulator's workloads, faults and checkers against real servers in real time.
 //!
 //! ```text
-//!  workers ─▶ sql_client ─▶ Servers ─┬▶ url: any servers of PostgreSQL's protocol, and a command of the user's for their faults
-//!                                    └▶ processes: three of our own, with links, clocks and disks that can fail
+//!  workers ─▶ sql_client ─▶ Servers ─┬▶ url: external servers, with a user's fault command
+//!                                    └▶ processes: three nodes with link, clock and disk faults
 //! ```
 //!
-//! Everything runs on one thread, but the servers: what a client does first is first in the history.
+//! All clients run on one thread, so history order matches execution order.
 //!
-//! - V1. A client's outcome is what the server said, by the same rules as in the simulated world (Q1 of `sql_client`).
-//! - V2. Of servers that are not ours, nothing is touched but the tables that the run has made, and what the user's command does.
-//! - V3. Whatever happens, the processes that a run has started end with it.
+//! - V1. Server responses map to outcomes as in the simulator (Q1 of `sql_client`).
+//! - V2. On external servers, a run touches only its own tables, apart from the user's command.
+//! - V3. Processes started by a run always end with it.
 
 #![expect(
     clippy::disallowed_methods,
@@ -51,67 +51,68 @@ pub use servers::Url;
 
 /// After the load every client must have come to its end within this.
 const DRAIN_MAX: Duration = Duration::from_secs(60);
-/// Real time is dear: so many of 100 transactions pause for seconds, and clients rest so many times less.
+/// To save real time, only this percentage of transactions pause for seconds, and think time is
+/// divided by `HASTE`.
 const SLOW_PERCENT: u64 = 1;
 const HASTE: u32 = 20;
-/// How often the run says how far it is.
+/// Interval between progress reports.
 const PROGRESS: Duration = Duration::from_secs(5);
-/// How often somebody looks whether processes still run.
+/// Interval between process liveness checks.
 const WATCH: Duration = Duration::from_millis(200);
-/// Locks of locking reads live where the lease is: from so long after the last fault on, nothing takes them away.
+/// Time after the last fault until leases, and so the locks held by leaseholders, are stable.
 const LEASES_SETTLE: Duration = Duration::from_secs(8);
 
 /// Where the servers are.
 pub enum World {
-    /// They are there already: a URL as PostgreSQL's clients take it, with one host or several; and the command that begins and ends their faults.
+    /// External servers: a PostgreSQL URL with one or more hosts, and the fault command.
     Url(String, Option<String>),
     /// Three processes of this binary, with their stores in a directory.
     Processes(PathBuf, PathBuf),
 }
 
-/// What to do there.
+/// Options of a run.
 pub struct Options {
-    /// Decides what clients do, and which faults come when; not what becomes of it.
+    /// Determines operations and faults, but not their outcomes.
     pub seed: u64,
-    /// What the clients do.
+    /// The workloads to run.
     pub workloads: Vec<Workload>,
-    /// What may break.
+    /// The fault kinds to inject.
     pub faults: Vec<FaultKind>,
     /// The time of load and faults.
     pub duration: Duration,
     /// The isolation level that clients ask for, as SQL names it, or [`MIXED`].
     pub isolation: String,
-    /// They ask for Meridian's commit wait.
+    /// Whether clients enable commit wait.
     pub commit_wait: bool,
     /// Tables of a former run are dropped first.
     pub replace: bool,
 }
 
-/// What came of it.
+/// The result of a run.
 pub struct Outcome {
-    /// One a workload.
+    /// One history per workload.
     pub histories: Vec<(Workload, History)>,
-    /// What is wrong and in no history.
+    /// Violations found outside the histories.
     pub complaints: Vec<String>,
-    /// From when on nothing takes a lock away, since the start of the histories.
+    /// The history time from which locks cannot be lost.
     pub locks_from: Duration,
-    /// Who has served during which faults.
+    /// Availability by fault kind.
     pub availability: Vec<String>,
 }
 
-/// Who carries faults out.
+/// A fault injector.
 trait Nemesis {
-    /// Begins or ends one.
+    /// Injects or heals a fault.
     fn carry_out<'a>(&'a self, action: &'a Action) -> LocalBoxFuture<'a, anyhow::Result<()>>;
 
-    /// Called now and then: to see to what has ended by itself.
+    /// Handles unexpected process exits. Called periodically.
     fn look_after(&self) {}
 }
 
-/// Runs workloads on real servers. `tell` hears now and then how far it is.
+/// Runs workloads on real servers and reports progress to `tell`.
 ///
 /// # Errors
-/// When the servers cannot be reached or started, or do not take the first rows.
+/// When the servers cannot be reached or started, or the initial load fails.
 pub fn run(world: World, options: &Options, tell: &dyn Fn(String)) -> anyhow::Result<Outcome> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(LocalSet::new().run_until(async {
@@ -212,7 +213,7 @@ async fn load(
     Ok(Outcome { histories, complaints, locks_from: calm_from + settle, availability })
 }
 
-/// Waits until a time, and meanwhile looks after the processes and says how far the run is.
+/// Waits until `until`, monitoring the processes and reporting progress.
 async fn wait(until: Instant, nemesis: Option<&dyn Nemesis>, watch: &dyn Fn()) {
     while Instant::now() < until {
         tokio::time::sleep_until(until.min(Instant::now() + WATCH)).await;

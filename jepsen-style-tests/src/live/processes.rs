@@ -1,4 +1,4 @@
-//! Three processes of the shipped binary, and what can be done to them.
+//! A three-process cluster of the release binary, with fault injection.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -40,12 +40,12 @@ const FAULTS: [FaultKind; 10] = [
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// How long a cluster may take to come up.
 const START_MAX: Duration = Duration::from_secs(60);
-/// How long a process that is told to end may take.
+/// Time limit for a graceful shutdown.
 const END_MAX: Duration = Duration::from_secs(30);
-/// How long a process that has given up takes to end, once its disk answers.
+/// Time for a node that detected a disk stall to exit once the disk responds.
 const LAST_BREATH: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
-/// What a link that is one time slower adds to each piece of a message.
+/// Delay per chunk for each unit of a slow link's factor.
 const SLOWNESS: Duration = Duration::from_micros(500);
 
 /// A node: where it listens, and its process if it runs.
@@ -56,7 +56,7 @@ struct Seat {
     process: Option<Child>,
 }
 
-/// A cluster of processes. They end with it.
+/// A cluster of processes, killed on drop.
 pub struct Processes {
     binary: PathBuf,
     links: Links,
@@ -73,11 +73,11 @@ impl Processes {
         [&FAULTS[..], &machine::FAULTS].concat()
     }
 
-    /// Starts three nodes on new stores in a directory, creates their cluster, and takes its place between them; and between them and their
-    /// system, if some of the faults that are to come take that.
+    /// Starts and initialises three nodes on new stores, with proxies between them. Preloads the
+    /// clock and disk library if `faults` need it.
     ///
     /// # Errors
-    /// When there is no such binary, or the cluster does not come up.
+    /// When the binary is missing or the cluster does not start.
     pub async fn start(
         binary: PathBuf,
         directory: PathBuf,
@@ -112,13 +112,13 @@ impl Processes {
         Ok(processes)
     }
 
-    /// What is wrong and in no history.
+    /// Takes the violations found outside the histories.
     pub fn complaints(&self) -> Vec<String> {
         self.revive();
         self.complaints.take()
     }
 
-    /// `meridian init`, as soon as somebody listens.
+    /// Retries `meridian init` until it succeeds.
     async fn create(&self) -> anyhow::Result<()> {
         let rpc = self.seats.borrow()[&NODES[0]].rpc.to_string();
         let mut said = String::new();
@@ -149,7 +149,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Gives each node a door of its own to each of the others, instead of their addresses, and restarts them.
+    /// Replaces each node's peer addresses with proxies and restarts the nodes.
     async fn step_between(&self) -> anyhow::Result<()> {
         for id in NODES {
             self.end(id).await?;
@@ -240,7 +240,7 @@ impl Processes {
         self.in_force.borrow().iter().any(|fault| ends(fault) && fault.struck().contains(&id))
     }
 
-    /// A process that has ended though nobody told it to is a complaint. It is started anew.
+    /// Reports and restarts processes that exited unexpectedly.
     fn revive(&self) {
         for id in NODES.into_iter().filter(|id| !self.may_end(*id)) {
             let mut ended = None;
@@ -270,7 +270,7 @@ impl Processes {
             Fault::CrashAll => NODES.iter().try_for_each(|id| self.kill(*id))?,
             Fault::Pause(id) => self.signal(*id, "-STOP")?,
             Fault::Drain(id) => self.end(*id).await?,
-            // The rest is the links', or the machines'.
+            // Link, clock and disk faults are applied below.
             _ => {}
         }
         self.in_force.borrow_mut().push(fault.clone());
@@ -278,10 +278,10 @@ impl Processes {
         self.shape_machines(&fault)
     }
 
-    /// Ends one.
+    /// Heals a fault.
     ///
     /// # Errors
-    /// When the operating system refuses.
+    /// When a system call fails.
     pub(super) async fn heal(&self, fault: &Fault) -> anyhow::Result<()> {
         if let Fault::ClockBeyond { node, .. } = fault
             && self.runs(*node)?
@@ -298,7 +298,7 @@ impl Processes {
             Fault::Crash(id) | Fault::Drain(id) | Fault::DiskFull(id) => self.restart(*id)?,
             Fault::ClockBeyond { node, .. } => self.restart(*node)?,
             Fault::DiskStall(id) => {
-                // A node that has given up ends as soon as its threads are let go.
+                // A node that detected the stall exits once its threads unblock.
                 tokio::time::sleep(LAST_BREATH).await;
                 if !self.runs(*id)? {
                     self.kill(*id)?;
@@ -318,7 +318,7 @@ impl Processes {
         Ok(process.map(Child::try_wait).transpose()?.is_some_and(|ended| ended.is_none()))
     }
 
-    /// What holds of the machines that a fault has just begun or ended on, from all faults together.
+    /// Applies all active clock and disk faults to the nodes that `changed` affects.
     fn shape_machines(&self, changed: &Fault) -> anyhow::Result<()> {
         let Some(machines) = &self.machines else { return Ok(()) };
         let in_force = self.in_force.borrow();
@@ -326,7 +326,7 @@ impl Processes {
         changed.struck().iter().try_for_each(|id| machines.set(*id, &in_force, drifts))
     }
 
-    /// What holds of the links, from all faults together. A cut outweighs a delay.
+    /// Applies all active link faults. A cut overrides a delay.
     fn shape_links(&self) {
         let mut links = BTreeMap::new();
         let in_force = self.in_force.borrow();
@@ -338,7 +338,7 @@ impl Processes {
         }
         for fault in in_force.iter() {
             let passage = match fault {
-                // One direction alone: TCP hears nothing more, and is told nothing.
+                // TCP gets no error from a one-way cut.
                 Fault::BlackHole(_) | Fault::CutOneWay { .. } => Passage::Silent,
                 _ => Passage::Refused,
             };
@@ -403,7 +403,7 @@ impl Drop for Processes {
     fn drop(&mut self) {
         for seat in self.seats.get_mut().values_mut() {
             if let Some(process) = &mut seat.process {
-                // It may have ended by itself.
+                // The process may already have exited.
                 let _ = process.kill();
                 let _ = process.wait();
             }

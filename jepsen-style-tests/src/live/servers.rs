@@ -1,4 +1,4 @@
-//! Servers that are there already, of whatever make.
+//! External PostgreSQL-compatible servers.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -16,11 +16,11 @@ use crate::sql_client::{Pipe, Servers, tables};
 /// Complaints are kept up to this.
 pub(super) const COMPLAINTS_MAX: usize = 100;
 
-/// SQLSTATEs, by their beginnings, with which clients of any server have to live: lost connections, servers that end or start, too
-/// little of something, and a unique key that two transactions wanted, which some servers say instead of 40001.
+/// Tolerated SQLSTATE prefixes: lost connection, insufficient resources, shutdown or startup, and
+/// unique violation, which some servers return instead of 40001.
 const BEARABLE: [&str; 4] = ["08", "53", "57P", "23505"];
 
-/// True iff clients of real servers have to live with the code.
+/// Returns true if the SQLSTATE is tolerated from real servers.
 pub(super) fn is_bearable(code: &str) -> bool {
     BEARABLE.iter().any(|beginning| code.starts_with(beginning))
 }
@@ -61,7 +61,7 @@ impl Url {
         Ok(Url { config, addresses, complaints: RefCell::default() })
     }
 
-    /// What is wrong and in no history.
+    /// Takes the violations found outside the histories.
     pub fn complaints(&self) -> Vec<String> {
         self.complaints.take()
     }
@@ -89,7 +89,7 @@ impl Url {
     pub async fn clean(&self, workloads: &[Workload]) {
         let Ok(client) = self.connect().await else { return };
         for table in tables(workloads) {
-            // Whoever finds one left can say --replace.
+            // `--replace` removes any leftover table.
             let _ = client.simple_query(&format!("DROP TABLE IF EXISTS {table}")).await;
         }
     }
@@ -98,7 +98,7 @@ impl Url {
         let pipe = self.dial(NodeId(1)).await.context("the first server does not listen")?;
         let (client, connection) = self.config.connect_raw(pipe, NoTls).await?;
         tokio::task::spawn_local(async move {
-            // Its end is the client's error.
+            // The client reports connection errors.
             let _ = connection.await;
         });
         Ok(client)

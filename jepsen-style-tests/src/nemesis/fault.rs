@@ -127,7 +127,7 @@ impl FaultKind {
 /// Something that goes wrong until it is healed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The node loses power: its tasks and what it had not synced. Healed by a restart.
+    /// The node loses power, and with it its tasks and unsynced writes. Healed by a restart.
     Crash(NodeId),
     /// Every node loses power at the same moment. Healed by restarting all.
     CrashAll,
@@ -135,9 +135,9 @@ pub enum Fault {
     Isolate(NodeId),
     /// Messages pass only in the other direction.
     CutOneWay {
-        /// Whose messages are lost.
+        /// The sender.
         from: NodeId,
-        /// Who misses them.
+        /// The receiver.
         to: NodeId,
     },
     /// No message passes between these nodes and the rest, which is a majority.
@@ -145,15 +145,15 @@ pub enum Fault {
         /// The smaller side.
         minority: Vec<NodeId>,
     },
-    /// Every node sees a majority, but no two the same: each reaches only its neighbours in the ring. Of three
-    /// nodes the first and the last do not see each other.
+    /// Each node reaches only its ring neighbours, so each sees a different majority. With three
+    /// nodes, the first and last are disconnected.
     MajorityRing {
         /// All nodes.
         ring: Vec<NodeId>,
     },
     /// Every delay between nodes is multiplied.
     SlowLinks {
-        /// By this.
+        /// The multiplier.
         factor: u32,
     },
     /// Messages between nodes arrive twice, or late, or not at all.
@@ -165,25 +165,25 @@ pub enum Fault {
         /// How many of 100 are lost.
         loss_percent: u32,
     },
-    /// The node's clock jumps to this distance from the true time. Healed by a jump back to the true time.
+    /// The node's clock jumps to this offset from true time. Healed by a jump back.
     ClockOffset {
-        /// Whose clock.
+        /// The affected node.
         node: NodeId,
         /// Microseconds; negative is behind.
         offset_us: i64,
     },
-    /// The node's clock, timers included, gains this many microseconds per second, from the true time on. Healed by
-    /// its old rate and a jump back to the true time.
+    /// The node's clock and timers drift from true time by this many microseconds per second.
+    /// Healed by restoring the rate and time.
     ClockRate {
-        /// Whose clock.
+        /// The affected node.
         node: NodeId,
         /// From -20,000 (rate 0.98) to 20,000 (rate 1.02).
         drift_ppm: i64,
     },
-    /// As [`Fault::ClockRate`], until the clock is beyond the maximum offset: the node has to stop itself, and the others
-    /// go on. Healed by a restart with the true time.
+    /// Like [`Fault::ClockRate`], but drifts beyond the maximum offset. Only this node must stop.
+    /// Healed by a restart with the true time.
     ClockBeyond {
-        /// Whose clock.
+        /// The affected node.
         node: NodeId,
         /// From -400,000 to -200,000, or from 200,000 to 400,000.
         drift_ppm: i64,
@@ -196,30 +196,30 @@ pub enum Fault {
     },
     /// Writes commit at timestamps that no clock has reached, within the maximum offset.
     CommitsAhead,
-    /// The node's tasks stand still, as after SIGSTOP, while its clocks go on and messages to it queue up.
+    /// Suspends the node's tasks, like SIGSTOP. Its clocks run and incoming messages queue up.
     Pause(NodeId),
-    /// No message passes between this node and any other, and nothing says so: connections stay open.
+    /// Silently drops all the node's messages. Connections stay open.
     BlackHole(NodeId),
-    /// The node's disk takes no further byte: the node has to stop itself. Healed by room on the disk and a restart.
+    /// The disk is full, and the node must stop. Healed by freeing space and restarting.
     DiskFull(NodeId),
-    /// The node's disk is nearly full: its ranges take no more rows, and nothing else changes. Healed by room on the disk.
+    /// The disk is nearly full, so the node's ranges reject row writes. Healed by freeing space.
     DiskShort(NodeId),
-    /// What the node reads from its engine fails its checksum: the node has to stop itself. Healed by a good disk and a
-    /// restart.
+    /// Engine reads fail their checksums, and the node must stop. Healed by a repair and restart.
     DiskRot(NodeId),
-    /// The writes of the node's engine do not end, and those of its log do. Beyond its patience the node has to stop
-    /// itself. Healed by an engine that goes on, and by a restart if the node has stopped.
+    /// Engine writes block while log writes succeed. The node must stop after its stall timeout.
+    /// Healed by unblocking the engine, and restarting the node if it stopped.
     EngineStall(NodeId),
-    /// Nothing that the node writes comes to an end. The rest as for [`Fault::EngineStall`].
+    /// Like [`Fault::EngineStall`], but all writes block.
     DiskStall(NodeId),
     /// The node's disk is copied, and a little later the node restarts from the copy. Its peers
     /// must refuse it. Healed by a restart from the real disk.
     RestoreStore(NodeId),
-    /// The node is told to end: it gives its leases to others, and ends. Healed by a restart.
+    /// The node transfers its leases and shuts down gracefully. Healed by a restart.
     Drain(NodeId),
-    /// Leases are handed over at random, again and again.
+    /// Repeated random lease transfers.
     MoveLeases,
-    /// Replicas move at random among all nodes and some spare ones, a range at a time. Healed by bringing them back.
+    /// Moves replicas randomly among all nodes, including spares, one range at a time. Healed by
+    /// moving them back.
     MoveReplicas,
 }
 
@@ -254,10 +254,10 @@ impl Fault {
         }
     }
 
-    /// Every directed link that the fault cuts in a cluster of these nodes.
+    /// Returns the directed links that the fault cuts among `nodes`.
     ///
-    /// HAZARD: two faults at once may cut the same link; it is open again when both are healed. Count, or compute the
-    /// cuts anew from the faults that are active.
+    /// HAZARD: a link cut by two faults reopens only when both heal. Count the cuts, or recompute
+    /// them from the active faults.
     pub fn cut_links(&self, nodes: &[NodeId]) -> Vec<(NodeId, NodeId)> {
         let cut = |from: NodeId, to: NodeId| match self {
             Fault::Isolate(node) | Fault::BlackHole(node) => from == *node || to == *node,
@@ -290,7 +290,7 @@ impl Fault {
         }
     }
 
-    /// The nodes that it strikes; none where it is the same for all.
+    /// Returns the affected nodes. Empty for a cluster-wide fault.
     pub fn struck(&self) -> &[NodeId] {
         match self {
             Fault::ClockOffset { node, .. }
@@ -300,7 +300,7 @@ impl Fault {
         }
     }
 
-    /// The nodes to which the fault does something of its own.
+    /// Returns the nodes directly involved, including both ends of a one-way cut.
     pub(super) fn involved(&self) -> Vec<NodeId> {
         match self {
             Fault::CutOneWay { from, to } => vec![*from, *to],
@@ -328,8 +328,8 @@ impl Fault {
         matches!(self, Fault::ClockBeyond { .. } | Fault::DiskFull(_) | Fault::DiskRot(_))
     }
 
-    /// True iff the fault leaves no room for another wrong clock: what is beyond the offset of two clocks that are
-    /// within it may agree with neither, or seem to.
+    /// Returns true if all other clocks must be accurate. Otherwise it is ambiguous which clock
+    /// exceeds the offset.
     pub(super) fn needs_true_clocks(&self) -> bool {
         matches!(self, Fault::ClockBeyond { .. })
     }
@@ -339,7 +339,7 @@ impl Fault {
         matches!(self, Fault::CrashAll | Fault::ClockStep { .. } | Fault::MajorityRing { .. })
     }
 
-    /// Whose clock is wrong.
+    /// Returns the node whose clock is skewed.
     pub(super) fn clock_of(&self) -> Option<NodeId> {
         match self {
             Fault::ClockOffset { node, .. }
@@ -404,7 +404,7 @@ fn are_neighbours(ring: &[NodeId], one: NodeId, other: NodeId) -> bool {
 pub enum Action {
     /// The fault begins.
     Inflict(Fault),
-    /// It ends.
+    /// The fault ends.
     Heal(Fault),
 }
 
@@ -415,7 +415,7 @@ impl Action {
         format!("{what}-{}", self.fault().kind().name())
     }
 
-    /// What begins or ends.
+    /// Returns the fault that is injected or healed.
     pub fn fault(&self) -> &Fault {
         match self {
             Action::Inflict(fault) | Action::Heal(fault) => fault,
@@ -428,6 +428,6 @@ impl Action {
 pub struct Step {
     /// Since the start of the test, in true time.
     pub at: Duration,
-    /// What to do.
+    /// The action.
     pub action: Action,
 }

@@ -1,4 +1,4 @@
-//! Every promise of the plan, over a thousand seeds and clusters of one to seven nodes.
+//! Checks the plan invariants over a thousand seeds and clusters of one to seven nodes.
 
 use std::collections::BTreeMap;
 

@@ -93,7 +93,7 @@ fn extend(
     }
     range.log.push(after.clone());
 
-    // The old bounds, because a merge takes over the right side's floor after this event.
+    // Use the old bounds: a merge inherits the right side's GC threshold after this event.
     require!(
         state.applied.floor >= model.floors.max(old.span()),
         "I6 of kv::seam",

@@ -16,13 +16,14 @@ use super::model::{Model, Txn, TxnId, txn_id};
 use super::paths::Path;
 use super::span_map::{Span, bounds};
 
-/// A calm period starts so long after the last fault: leases and abandoned transactions expire.
+/// Time from the last fault to a calm period, in which leases and abandoned transactions expire.
 pub(crate) const SETTLE: Duration = Duration::from_secs(6);
 /// The longest wait for a key that no running transaction holds.
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// The longest time in a joint configuration or a merge.
 const CHANGE_MAX: Duration = Duration::from_secs(20);
-/// An up-to-date replica lags in closing by no more than this in so many consecutive reports.
+/// The closed timestamp lag that an up-to-date replica may exceed, and for how many reports in a
+/// row.
 const CLOSED_LAG_MAX: (Duration, u32) = (Duration::from_secs(6), 6);
 
 pub(super) const UNKNOWN_OUTCOME: &str = "40003";
@@ -32,7 +33,7 @@ const UNAVAILABLE: &str = "58000";
 
 /// Retries that the client or a schema change causes, or that select another way to delete.
 const REQUESTED_RETRIES: [&str; 3] = ["interrupted", "deadline", "deleted as a whole"];
-/// Retries of a transaction that was taken for dead. Contention is no reason for them.
+/// Retries of a transaction that was considered expired. Contention does not justify them.
 const EXPIRY_RETRIES: [&str; 3] = ["aborted by another", "given up", "is over"];
 
 const RULE: &str = "calm period";

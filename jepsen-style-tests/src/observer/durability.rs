@@ -1,4 +1,4 @@
-//! The Raft log and the engine: what has been synced, and what may be deleted because of that.
+//! Tracks log and engine syncs, and checks that deletions wait for them.
 
 use kv::engine::{EngineBatch, EngineOp};
 use kv::ids::{NodeId, RangeId};
@@ -13,7 +13,7 @@ use super::Check;
 use super::model::{Model, Position, Process, Range};
 use super::paths::Path;
 
-/// With a healthy disk, a commit index that is owed reaches the log within so many status reports.
+/// Status reports within which a pending commit index must be logged on a healthy disk.
 const COMMIT_REPORTS: u32 = 3;
 
 /// A new process has opened its log. Everything that the previous one synced must be there.

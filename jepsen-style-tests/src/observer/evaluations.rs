@@ -1,5 +1,5 @@
-//! Transaction events. What a request has read or locked is derived from the request and its
-//! response, and every value that it returns is compared with the model.
+//! Transaction events. Derives reads and locks from each request and response, and compares every
+//! returned value with the model.
 
 use bytes::Bytes;
 use kv::ids::NodeId;

@@ -1,4 +1,4 @@
-//! Locks exclude each other, and a new lease holder remembers what its predecessor promised.
+//! Checks that locks are exclusive and that a new leaseholder keeps its predecessor's guarantees.
 
 use bytes::Bytes;
 use kv::ids::NodeId;

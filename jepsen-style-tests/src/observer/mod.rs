@@ -1,4 +1,4 @@
-//! The observer: checks the rules of `docs/protocol-rules.md` across all simulated nodes, at the
+//! The observer: checks the rules of `docs/internals/invariants.md` across all simulated nodes, at the
 //! step where each rule applies.
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! What the observer knows about the cluster. The other modules update and check it.
+//! The observer's model of the cluster. The other modules update and check it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use super::span_map::{Span, SpanMap};
 
 /// A leader commits under the configuration that it has applied, which may be two behind.
 const COMMITTING_CONFIGURATIONS: usize = 3;
-/// So many ended transactions are looked for in a new lease holder's memory.
+/// Number of finished transactions to look for in a new leaseholder's in-memory state.
 const GIVEN_UP_MAX: usize = 64;
 
 #[derive(Default)]
@@ -57,13 +57,13 @@ pub(super) struct Model {
     pub(super) taken_over: SpanMap<u64>,
     /// The latest timestamp that any replica has treated as closed.
     pub(super) closed: SpanMap<u64>,
-    /// The timestamp up to which versions may have been collected.
+    /// The GC thresholds.
     pub(super) floors: SpanMap<u64>,
 
     /// The latest read of each key, and its transaction if there is only one.
     pub(super) reads: SpanMap<(u64, Option<TxnId>)>,
     pub(super) keys: BTreeMap<Vec<u8>, Key>,
-    /// Deleted spans with their timestamps.
+    /// Range tombstones with their timestamps.
     pub(super) erasures: BTreeSet<(u64, Vec<u8>, Vec<u8>)>,
     pub(super) txns: BTreeMap<TxnId, Txn>,
     pub(super) locks: BTreeMap<Vec<u8>, Vec<Lock>>,
@@ -79,7 +79,7 @@ pub(super) struct Trap {
     pub(super) sender: oneshot::Sender<NodeId>,
 }
 
-/// What a node loses in a crash.
+/// A node's volatile state.
 #[derive(Default)]
 pub(super) struct Process {
     pub(super) incarnation: u64,
@@ -104,7 +104,8 @@ pub(super) struct Process {
     pub(super) supported_by: BTreeMap<NodeId, SupportAnswer>,
     /// The lease sequence and generation of each range when its memory was last checked.
     pub(super) probed: BTreeMap<RangeId, (u64, u64)>,
-    /// Consecutive status reports in which a range slept wrongly, or lagged in closing.
+    /// Consecutive status reports in which a range was wrongly quiesced, or its closed timestamp
+    /// lagged.
     pub(super) overslept: BTreeMap<RangeId, u32>,
     pub(super) unclosed: BTreeMap<RangeId, u32>,
 }
@@ -192,7 +193,7 @@ pub(super) struct Election {
     pub(super) leader: Option<u64>,
 }
 
-/// A follower's pledge to its leader.
+/// A follower's fortification of its leader.
 pub(super) struct Pledge {
     pub(super) leader: NodeId,
     pub(super) follower: NodeId,

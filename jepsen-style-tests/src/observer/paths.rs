@@ -1,4 +1,4 @@
-//! Counters of the recovery and hand-over paths. Faults can be aimed at each of them.
+//! Counters of the recovery and lease transfer paths. Faults can target each of them.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Leases on support and sleeping ranges, judged by the pledges and promises seen on the network.
+//! Checks store liveness leases and quiescence against the fortification and support messages.
 
 use kv::clock::{TimeSource, Timestamp};
 use kv::env::ReplicaStatus;

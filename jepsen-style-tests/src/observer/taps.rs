@@ -56,7 +56,7 @@ impl Tap {
         tap
     }
 
-    /// Checks what the store has recovered. To be called before any of its tasks runs.
+    /// Checks the store's recovered state. Call this before any of its tasks runs.
     pub(crate) fn started(&self, store: &StoreHandle) {
         let ranges: Vec<RangeId> = store.descriptors().iter().map(|range| range.id()).collect();
         self.check(|model| durability::recovered(model, self.node, &self.stored(&ranges)));

@@ -1,4 +1,4 @@
-//! The picture of a cycle: transactions in a ring, and between them why one comes before the next.
+//! Draws a dependency cycle as a ring of transactions with labelled edges.
 
 use std::f64::consts::{PI, TAU};
 use std::fmt::Write;
@@ -8,7 +8,7 @@ use crate::checker::transactions::Anomaly;
 const CENTRE: (f64, f64) = (170.0, 120.0);
 const RING: (f64, f64) = (110.0, 78.0);
 const NODE: f64 = 17.0;
-/// Cycles with more transactions are told in words alone: no picture helps there.
+/// Longer cycles are described in text only.
 const TXNS_MAX: usize = 12;
 
 /// A picture, unless the anomaly is no cycle, or one that is too long.
@@ -31,7 +31,7 @@ pub(super) fn picture(anomaly: &Anomaly) -> Option<String> {
     for (number, (kind, _)) in anomaly.steps.iter().enumerate() {
         let (from, to) = (place(number), place(number + 1));
         let (dx, dy) = (to.0 - from.0, to.1 - from.1);
-        // Outwards is to the left, as the ring goes round with the clock.
+        // The ring runs clockwise, so outwards is to the left.
         let bend = if count == 2 { 0.36 } else { 0.18 };
         let control = ((from.0 + to.0) / 2.0 + dy * bend, (from.1 + to.1) / 2.0 - dx * bend);
         let begin = towards(from, control, NODE);

@@ -1,4 +1,4 @@
-//! A run as one page of HTML that needs nothing else, and as a text for a terminal.
+//! Renders a run as self-contained HTML or as terminal text.
 
 mod summary;
 
@@ -16,15 +16,15 @@ use crate::judge::{Promise, judge};
 /// Violations of one workload that the text for a terminal spells out.
 const SHOWN_MAX: usize = 5;
 
-/// What one workload gave.
+/// The result of one workload.
 pub struct Part<'a> {
-    /// Its name.
+    /// The workload's name.
     pub name: &'a str,
-    /// What the clients did.
+    /// The workload's history.
     pub history: &'a History,
-    /// What the checker says.
+    /// The checker's verdict.
     pub verdict: Verdict,
-    /// All that was found, whichever model forbids it, where transactions were judged by their dependencies.
+    /// Anomalies under any model, for workloads checked by dependencies.
     pub analysis: Option<Analysis>,
     /// The registers that are not linearizable.
     pub stuck: Vec<Stuck>,
@@ -58,7 +58,7 @@ impl<'a> Part<'a> {
         forbidden.map(|(_, count)| count).sum::<usize>().max(self.verdict.violations().len())
     }
 
-    /// Judges several.
+    /// Checks several histories.
     pub fn judged_all(histories: &'a [(Workload, History)], promise: &Promise) -> Vec<Self> {
         histories
             .iter()
@@ -69,24 +69,24 @@ impl<'a> Part<'a> {
 
 /// A run.
 pub struct Page<'a> {
-    /// What ran where.
+    /// The run's title.
     pub title: String,
-    /// What was promised, and so asked.
+    /// The consistency model checked.
     pub model: Model,
     /// Workload by workload.
     pub parts: Vec<Part<'a>>,
-    /// What is wrong and in no history.
+    /// Violations found outside the histories.
     pub complaints: Vec<String>,
     /// Why the verdict may mean less than it appears to.
     pub warnings: Vec<String>,
-    /// Who has served during which faults.
+    /// Availability by fault kind.
     pub availability: Vec<String>,
-    /// The command that does the same again.
+    /// The command that repeats the run.
     pub replay: String,
 }
 
 impl Page<'_> {
-    /// What all say together.
+    /// Returns the combined verdict.
     pub fn verdict(&self) -> Verdict {
         let parts = self.parts.iter().map(|part| part.verdict.clone());
         parts.fold(Verdict::of(self.complaints.clone()), Verdict::and)
@@ -174,7 +174,7 @@ impl Page<'_> {
             let badge = badge(&part.verdict, part.violations(self.model));
             add(format_args!("<h2>{name} {badge}</h2><p>{figures}</p>"));
             let Some(analysis) = &part.analysis else {
-                // Of registers each violation has its picture.
+                // Each register violation has a timeline.
                 let mut pictures = part.stuck.iter().map(timeline::picture);
                 for violation in part.verdict.violations() {
                     let picture = pictures.next().unwrap_or_default();
@@ -302,7 +302,7 @@ mod tests {
     use crate::history::Recorder;
     use crate::value::Value;
 
-    /// Two that read each other's list and append to their own.
+    /// Builds a write skew: two transactions read each other's list and append to their own.
     fn skewed() -> History {
         let ms = Duration::from_millis;
         let mut recorder = Recorder::new(2);

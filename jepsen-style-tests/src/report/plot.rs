@@ -1,4 +1,4 @@
-//! What a run looked like over its time: latency, throughput, and the faults, as pictures in SVG.
+//! SVG plots of latency, throughput and faults over time.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -10,7 +10,7 @@ const WIDTH: f64 = 960.0;
 const LEFT: f64 = 56.0;
 const HEIGHT: f64 = 170.0;
 const LANE: f64 = 17.0;
-/// Columns of the pictures: each is a time of its own.
+/// Number of time buckets.
 const COLUMNS: usize = 150;
 
 /// An operation that has ended.
@@ -22,7 +22,7 @@ pub(super) struct Ended {
     pub(super) took: f64,
 }
 
-/// Everything that clients did, in the order of its ends.
+/// Returns all completed operations in completion order.
 pub(super) fn ended<'a>(histories: impl Iterator<Item = &'a History>) -> Vec<Ended> {
     let seconds = |ns: u64| ns as f64 / 1e9;
     let mut all: Vec<Ended> = Vec::new();
@@ -37,13 +37,13 @@ pub(super) fn ended<'a>(histories: impl Iterator<Item = &'a History>) -> Vec<End
     all
 }
 
-/// The time below which so many of 1,000 are, of times in order; zero if there is none.
+/// Returns the per-mille quantile of `sorted`, or zero if it is empty.
 pub(super) fn quantile(sorted: &[f64], per_mille: usize) -> f64 {
     let place = (sorted.len() * per_mille / 1_000).min(sorted.len().saturating_sub(1));
     sorted.get(place).copied().unwrap_or(0.0)
 }
 
-/// A time in words of three digits.
+/// Formats a duration with about three digits.
 pub(super) fn time(seconds: f64) -> String {
     match seconds {
         s if s < 0.000_999_5 => format!("{:.0} µs", s * 1e6),
@@ -53,7 +53,7 @@ pub(super) fn time(seconds: f64) -> String {
     }
 }
 
-/// From when to when a fault was there, and which.
+/// Returns each fault's start, end and name.
 fn faults(history: &History, end: f64) -> Vec<(f64, f64, String)> {
     let mut faults: Vec<(f64, f64, String)> = Vec::new();
     for op in history.ops().iter().filter(|op| op.process == Process::Nemesis) {
@@ -72,7 +72,7 @@ fn faults(history: &History, end: f64) -> Vec<(f64, f64, String)> {
     faults
 }
 
-/// A fault's name without whom it strikes.
+/// Returns a fault's name without its arguments.
 fn kind_of(name: &str) -> &str {
     name.split_once(' ').map_or(name, |(kind, _)| kind)
 }
@@ -148,7 +148,7 @@ pub(super) fn plots(ended: &[Ended], history: Option<&History>) -> String {
         }
         draw(format_args!("<path class=\"{class}\" d=\"{path}\"/>"));
     }
-    // Throughput: what ended, one outcome upon the other.
+    // Throughput, stacked by outcome.
     let base = HEIGHT * 2.0 + 20.0;
     let most = columns.iter().map(|(_, counts)| counts.iter().sum::<usize>()).max().unwrap_or(0);
     let per_second = COLUMNS as f64 / end;

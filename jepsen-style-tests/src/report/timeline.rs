@@ -1,6 +1,6 @@
-//! The picture of a register that is not linearizable, after Porcupine's: each operation is a bar from its call to its return.
+//! Draws a linearizability violation like Porcupine: each operation is a bar from call to return.
 //!
-//! Only the order of calls and returns counts, so they are evenly spaced.
+//! Only the order of calls and returns matters, so they are evenly spaced.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -8,14 +8,14 @@ use std::fmt::Write;
 use crate::checker::linearizable::{Role, Stuck};
 
 const WIDTH: usize = 900;
-/// Left of this is who did what.
+/// Width of the label column.
 const LABELS: usize = 230;
-/// Right of the last return, for what never returns.
+/// Right margin for operations that never return.
 const MARGIN: usize = 40;
 const ROW: usize = 22;
 const BAR: usize = 14;
 
-/// Those that fit are numbered in their legal order. A line marks the return with which none is left.
+/// Draws the legal prefix, numbered in order, and marks the violating return with a line.
 pub(super) fn picture(stuck: &Stuck) -> String {
     let ends = stuck.shown().flat_map(|(_, event)| [Some(event.invoked), event.returned]);
     let moments: BTreeSet<u64> = ends.flatten().collect();

@@ -1,5 +1,4 @@
-//! A client of PostgreSQL's protocol that looks at nothing but whether a statement succeeded: rows are counted by their
-//! bytes and thrown away, however large they are.
+//! A minimal PostgreSQL client that reports success or failure and discards rows of any size.
 
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "a client has a socket")]
 
@@ -7,16 +6,16 @@ use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-/// What became of a statement.
+/// A statement's outcome.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// It ran.
+    /// The statement succeeded.
     Done,
-    /// It failed; of several statements, the first that did.
+    /// The query's first error.
     Error {
-        /// Its SQLSTATE.
+        /// The SQLSTATE.
         state: String,
-        /// What it says.
+        /// The error message.
         message: String,
     },
 }
@@ -29,10 +28,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects, and waits until the server is ready.
+    /// Connects and waits until the server is ready.
     ///
     /// # Errors
-    /// When nobody listens, or the server says no.
+    /// When the connection fails or is rejected.
     pub fn connect(address: &str) -> io::Result<Client> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;

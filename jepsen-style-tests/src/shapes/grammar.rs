@@ -1,14 +1,13 @@
-//! Statements that are deep, wide or long, in every place of the grammar.
+//! Generates deep, wide or long statements for every part of the grammar.
 //!
-//! An expression is built from the inside: wrapped (deep), repeated after an operator (a chain), repeated behind commas
-//! (wide), or one long token; and that again a few times, so that a chain stands within parentheses within a list.
-//! Then it is put into a clause. Other statements have no expression and are wide or long by themselves. Sizes are
-//! drawn by their order of magnitude: there are as many statements of 100 bytes as of 100 kB.
+//! An expression is built inside out, in a few layers of nesting, operator chains, comma-separated
+//! lists or long tokens, and placed in a clause. Other statements repeat their own parts. Sizes are
+//! log-uniform: 100 bytes is as likely as 100 kB.
 
 use crate::rng::SeedRng;
 use kv::env::Rng as _;
 
-/// What a session says first.
+/// Statements that start each session.
 pub const SETUP: [&str; 4] = [
     "CREATE TABLE IF NOT EXISTS t (a int PRIMARY KEY, b text, c bigint, d timestamptz, e int[])",
     "CREATE TABLE IF NOT EXISTS one (x int PRIMARY KEY)",
@@ -19,11 +18,11 @@ pub const SETUP: [&str; 4] = [
 /// A statement to be sent.
 #[derive(Clone, Debug)]
 pub struct Statement {
-    /// What it is, in a few words.
+    /// A short description.
     pub name: String,
-    /// Its text.
+    /// The SQL text.
     pub text: String,
-    /// By the extended protocol.
+    /// Whether to use the extended protocol.
     pub extended: bool,
     /// Changes rows: to be run in a transaction that is rolled back.
     pub writes: bool,
@@ -31,7 +30,7 @@ pub struct Statement {
     pub creates: bool,
 }
 
-/// What is put before and behind an expression to make it deeper.
+/// Prefixes and suffixes that nest an expression.
 const WRAPPERS: [(&str, &str); 58] = [
     ("(", ")"),
     ("(", " + 1)"),
@@ -93,7 +92,7 @@ const WRAPPERS: [(&str, &str); 58] = [
     ("count(*) filter (where ", " is null)"),
 ];
 
-/// What is put behind an expression, again and again.
+/// Suffixes repeated to form a chain.
 const LINKS: [&str; 48] = [
     " + 1",
     " - 1",
@@ -145,7 +144,7 @@ const LINKS: [&str; 48] = [
     " + (select 1)",
 ];
 
-/// What is put around expressions that are separated by commas.
+/// Delimiters of expression lists.
 const LISTS: [(&str, &str); 14] = [
     ("(", ")"),
     ("row(", ")"),
@@ -163,11 +162,11 @@ const LISTS: [(&str, &str); 14] = [
     ("num_nulls(", ")"),
 ];
 
-/// What an expression is made of at last.
+/// Leaf expressions.
 const LEAVES: [&str; 14] =
     ["1", "a", "b", "c", "d", "e", "null", "'x'", "1.5", "true", "'1'", "t.a", "$1", "x"];
 
-/// Clauses that hold an expression. The second says whether it writes, the third whether it makes a table.
+/// Clauses around an expression: prefix, suffix, whether it writes, whether it creates a table.
 const CLAUSES: [(&str, &str, bool, bool); 52] = [
     ("select ", "", false, false),
     ("select ", " from t", false, false),
@@ -223,7 +222,7 @@ const CLAUSES: [(&str, &str, bool, bool); 52] = [
     ("create table made (a int check (", " is null))", false, true),
 ];
 
-/// Whole statements around something that is repeated: before, what is repeated (`#` is its number), between, behind.
+/// Statement templates: prefix, repeated part (`#` is its number), separator, suffix.
 const REPEATED: [(&str, &str, &str, &str); 66] = [
     ("select ", "1", ", ", ""),
     ("select ", "a as c#", ", ", " from t"),
@@ -293,7 +292,7 @@ const REPEATED: [(&str, &str, &str, &str); 66] = [
     ("grant select on ", "t", ", ", " to root"),
 ];
 
-/// Long tokens: before, what is repeated, behind.
+/// Long tokens: prefix, repeated part, suffix.
 const TOKENS: [(&str, &str, &str); 62] = [
     ("", "9", ""),
     ("0.", "9", ""),
@@ -359,7 +358,7 @@ const TOKENS: [(&str, &str, &str); 62] = [
     ("now() at time zone '", "x", "'"),
 ];
 
-/// Statement `number` of a seed, of at most so many bytes (and a little more).
+/// Generates statement `number` of a seed, up to about `max` bytes long.
 pub fn statement(seed: u64, number: u64, max: usize) -> Statement {
     let dice = SeedRng::stream(seed, "shapes", number);
     let max = magnitude(&dice, max);
@@ -411,7 +410,7 @@ fn repeated(dice: &SeedRng, max: usize, extended: bool) -> Statement {
 fn expression(dice: &SeedRng, max: usize, name: &mut String) -> String {
     let mut expr = (*dice.pick(&LEAVES)).to_owned();
     name.push_str(&expr);
-    // What the last layer leaves is for the ones before it.
+    // Inner layers get a smaller share of the size.
     let layers = dice.between(1, 4);
     for layer in 0..layers {
         let share = max / (layers - layer) as usize;
@@ -438,13 +437,13 @@ fn expression(dice: &SeedRng, max: usize, name: &mut String) -> String {
 fn wrapped(dice: &SeedRng, expr: String, size: usize, name: &mut String) -> String {
     let (before, behind) = *dice.pick(&WRAPPERS);
     let count = size.saturating_sub(expr.len()) / (before.len() + behind.len()) + 1;
-    // Some go to where the bound is: beyond it all statements end alike.
+    // Often stay near the depth limit, since all statements beyond it fail alike.
     let count = if dice.percent(60) { count.min(dice.between(1, 1_200) as usize) } else { count };
     name.push_str(&format!(" in ({before}{behind}) x {count}"));
     format!("{}{expr}{}", before.repeat(count), behind.repeat(count))
 }
 
-/// Each level by another wrapper.
+/// Nests `expr` with a random wrapper at each level.
 fn mixed(dice: &SeedRng, expr: String, size: usize, name: &mut String) -> String {
     let depth = dice.between(1, 1_200) as usize;
     let (mut front, mut back) = (Vec::new(), Vec::new());

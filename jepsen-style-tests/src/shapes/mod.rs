@@ -1,19 +1,18 @@
-//! The fuzzer of shapes: whatever a client writes, a node answers it and lives.
+//! The statement shape fuzzer: a node must answer and survive any statement.
 //!
-//! Histories are judged by what statements mean; here nobody cares. A statement is deep, wide or long in one or several
-//! places of the grammar ([`grammar`]), up to a megabyte of it, and goes to a real process over PostgreSQL's protocol
-//! ([`client`]), whose threads have the stacks that they have in production ([`server`]). What must hold of every
-//! statement:
+//! Deep, wide or long statements of up to a megabyte ([`grammar`]) go over PostgreSQL's protocol
+//! ([`client`]) to a real process with production stack sizes ([`server`]). Results are not
+//! checked. For every statement:
 //!
-//! - F1. The process lives.
-//! - F2. The answer is a result, or an error with an SQLSTATE that is not XX000 (an error that nobody foresaw).
-//! - F3. The answer comes within [`Limits::answer`].
-//! - F4. Meanwhile the process never holds more than [`Limits::memory`] of memory.
+//! - F1. The process survives.
+//! - F2. It returns a result, or an SQLSTATE other than XX000 (internal error).
+//! - F3. It answers within [`Limits::answer`].
+//! - F4. Its memory stays within [`Limits::memory`].
 //!
-//! Statement N of a seed is a pure function of both: `shapes --seed S --first N --statements 1` sends it alone. What
-//! comes of it may still depend on the statements before it, if it is their garbage that makes it slow or large.
+//! A statement depends only on its seed and number: `shapes --seed S --first N --statements 1`
+//! sends it alone. Its time and memory use may depend on garbage from earlier statements.
 //!
-//! Not done: several connections at once; statements about large tables; parameters.
+//! Not covered: concurrent connections, large tables and parameters.
 
 pub mod client;
 pub mod grammar;
@@ -28,10 +27,10 @@ use std::time::{Duration, Instant};
 use client::{Answer, Client};
 use server::Server;
 
-/// What a statement may take.
+/// Resource limits per statement.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Until its answer has come.
+    /// Maximum response time.
     pub answer: Duration,
     /// Bytes that the server's process holds at any time.
     pub memory: u64,
@@ -48,18 +47,18 @@ pub struct Run {
     pub first: u64,
     /// How many statements.
     pub statements: u64,
-    /// What each may take.
+    /// Limits per statement.
     pub limits: Limits,
 }
 
-/// A statement that broke a promise.
+/// A statement that violated a rule.
 #[derive(Clone, Debug)]
 pub struct Violation {
-    /// Its number.
+    /// The statement number.
     pub number: u64,
-    /// What it is, in a few words.
+    /// A short description.
     pub name: String,
-    /// Which promise, and how.
+    /// The violated rule, with details.
     pub what: String,
 }
 
@@ -69,18 +68,18 @@ impl fmt::Display for Violation {
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Statements by their answer: an SQLSTATE, or `ok`.
     pub answers: BTreeMap<String, u64>,
     /// Bytes of all statements.
     pub bytes: u64,
-    /// The slowest, with its number and what it is.
+    /// The slowest statement's time, number and description.
     pub slowest: (Duration, u64, String),
     /// The most memory that the server held, in bytes.
     pub memory: u64,
-    /// What must not be.
+    /// The violations found.
     pub violations: Vec<Violation>,
 }
 
@@ -97,10 +96,10 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Sends the statements of a run to a server. Each violation is told as it is found, with the statement's text.
+/// Sends a run's statements, passing each violation and its statement to `tell`.
 ///
 /// # Errors
-/// When the server cannot be started, or started anew after its end.
+/// When the server cannot be started or restarted.
 pub fn run(
     run: &Run,
     server: &mut Server,
@@ -169,7 +168,7 @@ pub fn run(
     Ok(outcome)
 }
 
-/// Sends one statement, and undoes what it did.
+/// Sends one statement and undoes its effects.
 fn ask(client: &mut Client, shape: &grammar::Statement, limit: Duration) -> io::Result<Answer> {
     if shape.writes {
         client.query("BEGIN", limit)?;
@@ -178,7 +177,7 @@ fn ask(client: &mut Client, shape: &grammar::Statement, limit: Duration) -> io::
         true => client.extended(&shape.text, limit)?,
         false => client.query(&shape.text, limit)?,
     };
-    // Back to what every statement starts from.
+    // Restore the initial session state.
     client.query("ROLLBACK", limit)?;
     client.query("RESET ALL; DEALLOCATE ALL", limit)?;
     if shape.creates {
@@ -192,7 +191,7 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Where the binary of this build is: beside the proof kit's.
+/// Returns the path of the `meridian` binary beside this program.
 pub fn binary() -> io::Result<std::path::PathBuf> {
     let own = std::env::current_exe()?;
     Ok(own.parent().unwrap_or(Path::new(".")).join("meridian"))

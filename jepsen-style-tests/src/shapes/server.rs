@@ -1,4 +1,4 @@
-//! The process that is sent to: one of our own, which is started anew when it has ended, or one that is there already.
+//! The server under test: a managed process that is restarted on exit, or an external one.
 
 #![expect(
     clippy::disallowed_types,
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use node::real::SparePort;
 
-/// How often it is tried to connect to a process that starts, and the pause between two attempts.
+/// Connection attempts during startup, and the pause between them.
 const ATTEMPTS: u32 = 600;
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -23,11 +23,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct Server {
     address: String,
     own: Option<Own>,
-    /// Its process, if it is known.
+    /// The process id, if known.
     id: Option<u32>,
 }
 
-/// What is needed to start it.
+/// A managed process and its start options.
 struct Own {
     binary: PathBuf,
     store: PathBuf,
@@ -38,12 +38,12 @@ struct Own {
 }
 
 impl Server {
-    /// One that listens already. With the id of its process, its memory is watched.
+    /// Uses an external server. Its memory is monitored if the process id is given.
     pub fn at(address: String, id: Option<u32>) -> Server {
         Server { address, own: None, id }
     }
 
-    /// One of our own, with its store in a directory, once it is needed.
+    /// Creates a managed server that starts on demand, with its store in `directory`.
     ///
     /// # Errors
     /// When there is no free port.
@@ -55,14 +55,14 @@ impl Server {
         Ok(Server { address, own: Some(own), id: None })
     }
 
-    /// One of our own has so many nodes, in one process.
+    /// Sets the number of nodes in the managed process.
     #[must_use]
     pub fn with_nodes(mut self, nodes: u64) -> Server {
         self.own.iter_mut().for_each(|own| own.nodes = nodes);
         self
     }
 
-    /// One of our own finds this library's functions before those of the system.
+    /// Sets the managed process's `LD_PRELOAD` library.
     #[must_use]
     pub fn with_preload(mut self, library: PathBuf) -> Server {
         self.own.iter_mut().for_each(|own| own.preload = Some(library.clone()));
@@ -92,7 +92,7 @@ impl Server {
         Err(io::Error::new(io::ErrorKind::TimedOut, "the server does not listen"))
     }
 
-    /// Starts it if it is ours and does not run, and does not wait. What it says goes to a file beside its store.
+    /// Starts a stopped managed server without waiting. It logs to a file beside its store.
     ///
     /// # Errors
     /// When it cannot be started.
@@ -104,7 +104,7 @@ impl Server {
         let mut command = Command::new(&own.binary);
         match own.nodes {
             1 => command.args(["start-single-node", "--insecure"]),
-            // It runs for as long as somebody may still type.
+            // `demo` runs until its standard input closes.
             nodes => command.args(["demo", "--nodes", &nodes.to_string()]).stdin(Stdio::piped()),
         };
         command.args(["--sql-addr", &self.address]).arg("--store").arg(&own.store);
@@ -119,7 +119,7 @@ impl Server {
         Ok(())
     }
 
-    /// True iff it runs. Of one that is not ours, whether somebody listens.
+    /// Returns true if the managed process runs, or the external server accepts connections.
     pub fn is_alive(&mut self) -> bool {
         match &mut self.own {
             Some(own) => {
@@ -129,22 +129,22 @@ impl Server {
         }
     }
 
-    /// Ends it, if it is ours.
+    /// Kills a managed server.
     pub fn stop(&mut self) {
         if let Some(mut process) = self.own.as_mut().and_then(|own| own.process.take()) {
-            // It may have ended by itself.
+            // The process may already have exited.
             let _ = process.kill();
             let _ = process.wait();
         }
     }
 
-    /// The most memory that it has held since it was last asked, in bytes; 0 where that is not known.
+    /// Returns the peak memory in bytes since the last call, or 0 if unknown.
     pub fn take_peak(&self) -> u64 {
         let Some(id) = self.id else { return 0 };
         let status = fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
         let peak = peak.and_then(|line| line.trim().strip_suffix("kB")).map(str::trim);
-        // Counts anew from now on.
+        // Reset the peak.
         let _ = fs::write(format!("/proc/{id}/clear_refs"), "5");
         peak.and_then(|kilobytes| kilobytes.parse::<u64>().ok())
             .map_or(0, |kilobytes| kilobytes << 10)

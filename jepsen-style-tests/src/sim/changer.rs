@@ -1,6 +1,6 @@
-//! A client that changes the schema while the others work: indexes and columns come and go under their statements. What
-//! the others read by way of an index must agree with the table all the same (Q3 of `sql_client`), and every change must end: soon, once
-//! all is healed, however busy the others are.
+//! A client that adds and drops indexes and columns under load. Index reads must agree with the
+//! table (Q3 of `sql_client`). Every change must end, and promptly after healing, whatever the
+//! load.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
 use crate::sql_client::{Servers, SqlClient, Trouble, read_every_way};
 
-/// Every one may be repeated, whatever became of it before.
+/// Idempotent schema changes.
 const CHANGES: [&str; 9] = [
     "DROP INDEX IF EXISTS account_branch",
     INDEX,
@@ -30,25 +30,24 @@ const CHANGES: [&str; 9] = [
 ];
 const INDEX: &str = "CREATE INDEX IF NOT EXISTS account_branch ON account (branch, balance)";
 
-/// Whatever the faults, a change comes to its end within this: success, error, or the end of its connection. It waits twice
-/// for blocks that linger for 18 seconds, for another change whose node has died (10), for the lease of a dead node (10),
-/// and meanwhile for nodes that are cut off (14) and for disks that give no answer (20).
+/// Limit for a change to succeed, fail or disconnect under faults. Covers two waits for long
+/// transactions (18 s each), a dead node's change (10 s) and lease (10 s), partitions (14 s) and
+/// disk stalls (20 s).
 const PATIENCE: Duration = Duration::from_secs(100);
-/// With all healed, and the others at work, a change that is asked for until it succeeds has succeeded within this: when
-/// it has waited for what the last faults have left (10 seconds a dead change, 10 a dead node's lease), and twice for
-/// blocks that linger for 18: for those that know the table from before, and, to fill an index, for the rows that those
-/// have locked which came in between.
+/// Limit for a retried change to succeed under load after healing. Covers a dead node's change (10
+/// s) and lease (10 s), and two waits for long transactions (18 s each): those using the old
+/// descriptor, then later ones whose row locks block the backfill.
 const CHANGE_MAX: Duration = Duration::from_secs(60);
 /// Longest pause between two changes.
 const PAUSE: Duration = Duration::from_secs(10);
-/// With all healed, and nobody else at work, an index must be there by then.
+/// Limit for building an index in a healed, idle cluster.
 const GATE: Duration = Duration::from_secs(60);
-/// Attempts at that which do not count, since their client has cancelled them.
+/// Maximum attempts that are excused because the client cancelled them.
 const CANCELS_MAX: u32 = 20;
-/// Share of changes whose client thinks better of it while they run.
+/// Percentage of changes that the client cancels.
 const CANCEL_PERCENT: u64 = 15;
 
-/// Starts everything that changes the schema until `end`, and what lives with it beside the workloads.
+/// Starts the schema changers and the clients of their tables, which run until `end`.
 pub(crate) fn disturb(
     cluster: &Rc<Cluster>,
     seed: u64,
@@ -84,7 +83,7 @@ pub(crate) fn disturb(
     tasks
 }
 
-/// Makes changes one after the other, with pauses of at most so long. To be told one of the `refusals` is an end of a change too.
+/// Runs changes in turn, up to `pause` apart. An error in `refusals` also completes a change.
 async fn change_schema(
     cluster: Rc<Cluster>,
     rng: SeedRng,
@@ -109,7 +108,7 @@ async fn change_schema(
         if client.rng.percent(CANCEL_PERCENT) {
             link.cancel_within(Duration::from_secs(12));
         }
-        // Any outcome will do: what counts is what the others read.
+        // Ignore the outcome; the other clients' reads are checked.
         if tokio::time::timeout(PATIENCE, link.run(text, &[])).await.is_err() {
             link.complain(format!("{text} does not end"));
             link.give_up();
@@ -125,7 +124,7 @@ async fn succeed(
     text: &str,
     refusals: &'static [&'static str],
 ) {
-    // Where a batch has a few keys, the rows of an index take a round trip each: forty seconds, in seed 797.
+    // With tiny batches, a backfill takes a round trip per row and can last 40 seconds.
     let deadline =
         Instant::now() + CHANGE_MAX * if settings::has_tiny_batches(cluster.seed) { 2 } else { 1 };
     let mut last = None;
@@ -170,10 +169,10 @@ pub(crate) async fn final_check(cluster: &Rc<Cluster>, rng: SeedRng) -> Vec<Stri
             }
             reshaped::final_check(&mut link).await
         };
-        // Each table has its time: where a batch has one key, a row that is found by an index takes a round trip (seed 297).
+        // Allow time per table: with one-key batches, an index lookup takes a round trip per row.
         match tokio::time::timeout(PATIENCE * (linger::TABLES as u32 + 2), work).await {
             Ok(Ok(_)) => return Vec::new(),
-            // The client's own doing, and the time that it has taken is not the cluster's (seed 85).
+            // The client cancelled the statement itself, so restart the deadline.
             Ok(Err(Trouble::Fail(said)))
                 if said.starts_with("57014") && cancelled < CANCELS_MAX =>
             {

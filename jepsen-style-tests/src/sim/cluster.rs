@@ -1,4 +1,4 @@
-//! The cluster: nodes that live, crash and come back on disks that outlive them.
+//! The simulated cluster: nodes crash and restart on persistent simulated disks.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -37,24 +37,24 @@ use crate::sql_client::{Pipe, Servers};
 pub(super) const MAX_OFFSET: Duration = Duration::from_millis(500);
 /// When the simulated world begins, in Unix milliseconds: 2026-01-01.
 pub(super) const EPOCH_MS: u64 = 1_767_225_600_000;
-/// Bytes on their way between a client and its node, in either direction: as many as a socket holds.
+/// Bytes buffered in each direction of a client connection, as in a socket.
 const PIPE_BYTES: usize = 64 << 10;
-/// What went wrong is kept up to this.
+/// Maximum violations recorded.
 const FAULTS_MAX: usize = 100;
-/// How long a node that is told to end tries to get rid of its leases, as in a real process.
+/// Time limit for lease transfers during a drain, as in a real process.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(3);
 const CLUSTER_ID: u64 = 0x006d_6572_6964_6961;
 
-/// One place for a node: what survives a crash, and the present life if there is one.
+/// A node's persistent state, and its current process if it is running.
 struct Seat {
     id: NodeId,
     disk: Arc<SimDisk>,
     time: SimTime,
     lives: u64,
     life: Option<Life>,
-    /// The store is made to fail: that it does is right.
+    /// A store failure is expected because of an injected fault.
     failing: bool,
-    /// It never comes back.
+    /// The node is permanently lost.
     is_lost: bool,
 }
 
@@ -62,9 +62,9 @@ struct Life {
     node: Node,
     scope: SimScope,
     engine: Arc<SimEngine>,
-    /// Its SQL port.
+    /// The node's SQL server.
     server: Arc<Server<Sessions>>,
-    /// It was told to end, and others have its leases, as far as they would.
+    /// The node has finished draining its leases.
     drained: Arc<AtomicBool>,
 }
 
@@ -77,7 +77,7 @@ pub struct Cluster {
     /// The network between them.
     pub network: Arc<SimNetwork>,
     chaos: Arc<SeedRng>,
-    /// Which leases and replicas move.
+    /// Randomness for lease and replica moves.
     pub(super) moves: SeedRng,
     /// A range is being moved.
     pub(super) is_moving: Arc<AtomicBool>,
@@ -94,9 +94,9 @@ pub struct Cluster {
     pub(super) strict: Cell<bool>,
     /// All clients are at this level.
     pub(super) level: Cell<Option<Level>>,
-    /// What went wrong and shows in no history: damaged stores, panics, failed stores, errors that no client should see.
+    /// Violations outside the histories: damaged or failed stores, panics and unexpected errors.
     pub faults: RefCell<Vec<String>>,
-    /// Snapshots that took the place of what a replica had, in the lives that are over.
+    /// Snapshots installed by processes that have ended.
     pub snapshots: Cell<u64>,
 }
 
@@ -183,14 +183,14 @@ impl Cluster {
         cluster
     }
 
-    /// The node's present life.
+    /// Returns the node's current process.
     pub fn node(&self, id: NodeId) -> Option<(Node, SimScope)> {
         let seats = self.seats.borrow();
         let life = seats.iter().find(|seat| seat.id == id)?.life.as_ref()?;
         Some((life.node.clone(), life.scope.clone()))
     }
 
-    /// A connection to the node's SQL port, unless the node is down. It ends with the node's present life.
+    /// Connects to a running node's SQL port. The connection ends with the process.
     fn connect(&self, id: NodeId) -> Option<DuplexStream> {
         let seats = self.seats.borrow();
         let life = seats.iter().find(|seat| seat.id == id)?.life.as_ref()?;
@@ -201,13 +201,14 @@ impl Cluster {
         Some(near)
     }
 
-    /// The engine of the node's present life.
+    /// Returns the engine of the node's current process.
     pub fn engine(&self, id: NodeId) -> Option<Arc<SimEngine>> {
         let seats = self.seats.borrow();
         Some(seats.iter().find(|seat| seat.id == id)?.life.as_ref()?.engine.clone())
     }
 
-    /// Runs something as a task of a node: a crash ends it where it stands. None: the node is down, or nobody knows what came of it.
+    /// Runs `work` as a node task, which a crash aborts. Returns `None` if the node is down or the
+    /// outcome is unknown.
     pub(super) async fn run_at<T: Send + 'static>(
         &self,
         id: NodeId,
@@ -219,14 +220,14 @@ impl Cluster {
         let work = work(node.db().clone(), node.env().clock.clone());
         drop(node);
         let task = async move {
-            // Nobody may wait any more.
+            // The caller may have timed out.
             let _ = sender.send(work.await);
         };
         scope.spawn("client", Box::pin(task));
         tokio::time::timeout(patience, answer).await.ok()?.ok()
     }
 
-    /// From now on every link is like this, and takes as much longer as its nodes are apart.
+    /// Applies `profile` to every link, adding the latency between its nodes.
     pub(super) fn shape_links(&self, profile: LinkProfile) {
         self.network.set_profile_all(profile);
         let distances = self.distances.get();
@@ -246,7 +247,7 @@ impl Cluster {
         seats.iter().find(|seat| seat.id == id).expect("one of ALL").time.clone()
     }
 
-    /// The node's clock shows the true time from now on, moved by `error_ms`, whatever its rate was before.
+    /// Sets the node's clock to true time plus `error_ms`, discarding accumulated drift.
     pub fn set_clock_error(&self, id: NodeId, error_ms: i64) {
         let time = self.time(id);
         let node_ms = i64::try_from(time.monotonic().as_millis()).expect("a short simulation");
@@ -260,14 +261,14 @@ impl Cluster {
         seats.iter().find(|seat| seat.id == id).expect("one of ALL").disk.clone()
     }
 
-    /// From now on the node's store may fail, or not any more. Meanwhile its process ends when it does: see
-    /// [`Cluster::end_failed`].
+    /// Sets whether a store failure is expected. If so, [`Cluster::end_failed`] ends the failed
+    /// process.
     pub fn set_failing(&self, id: NodeId, failing: bool) {
         let mut seats = self.seats.borrow_mut();
         seats.iter_mut().find(|seat| seat.id == id).expect("one of ALL").failing = failing;
     }
 
-    /// Tells the node to end: see [`Cluster::end_failed`].
+    /// Starts draining the node. [`Cluster::end_failed`] then ends its process.
     pub fn drain(&self, id: NodeId) {
         let seats = self.seats.borrow();
         let life = seats.iter().find(|seat| seat.id == id).and_then(|seat| seat.life.as_ref());
@@ -280,7 +281,7 @@ impl Cluster {
         life.scope.spawn("drain", Box::pin(drain));
     }
 
-    /// One of the leases that a node holds is handed over.
+    /// Transfers a random lease away from the node.
     pub fn move_a_lease(&self, id: NodeId) {
         let Some((node, scope)) = self.node(id) else { return };
         let held = node.store().held_ranges();
@@ -289,14 +290,14 @@ impl Cluster {
         }
         let (store, range) = (node.store().clone(), self.moves.pick(&held).id());
         let hand_over = async move {
-            // Those who would not take it have their reasons.
+            // The transfer may legitimately be refused.
             let _ = store.hand_over(range).await;
         };
         scope.spawn("hand-over", Box::pin(hand_over));
     }
 
-    /// Ends the processes of nodes that were told to, and of those whose stores have failed as they were made to. As a process
-    /// does, not as a loss of power.
+    /// Ends drained processes and those with an expected store failure, as an exit without power
+    /// loss.
     pub async fn end_failed(&self) {
         for id in ALL {
             let failed = {
@@ -314,8 +315,8 @@ impl Cluster {
         }
     }
 
-    /// The node's clock has been beyond the offset: it must have noticed. That a mutant does not is to show in what clients
-    /// read.
+    /// Checks that a node stopped after exceeding the clock offset. Skipped for mutants, which must
+    /// be caught through client reads.
     pub fn expect_stopped(&self, id: NodeId) {
         if self.mutant.is_none() && self.is_running(id) {
             self.complain(format!("{id} did not stop, though its clock went beyond the offset"));
@@ -327,7 +328,7 @@ impl Cluster {
         self.node(id).is_some_and(|(node, _)| node.store().failure().is_none())
     }
 
-    /// The node loses power: its tasks at their present awaits, and what its disk had not synced.
+    /// Simulates power loss: aborts the node's tasks and drops unsynced writes.
     pub async fn crash(&self, id: NodeId) {
         let Some((life, disk)) = self.take_life(id) else { return };
         self.note_trouble(id, &life);
@@ -345,7 +346,7 @@ impl Cluster {
         Some((seat.life.take()?, seat.disk.clone()))
     }
 
-    /// Starts the node from what its disk holds. A node that is up is left alone.
+    /// Starts the node from its disk, unless it is running or permanently lost.
     pub fn restart(&self, id: NodeId) {
         let mut seats = self.seats.borrow_mut();
         let seat = seats.iter_mut().find(|seat| seat.id == id).expect("one of ALL");
@@ -360,17 +361,18 @@ impl Cluster {
         }
     }
 
-    /// A deletion of many rows leaves something that stays: its span is on one range, and nothing is collected before the end.
+    /// Returns true if bulk deletes leave range tombstones: spans stay in one range and GC does not
+    /// run.
     pub fn keeps_erasures(&self) -> bool {
         settings::keeps_erasures(self.seed)
     }
 
-    /// How long the world has been there.
+    /// Returns the elapsed simulated time.
     pub(super) fn age(&self) -> Duration {
         self.start.elapsed()
     }
 
-    /// From now on a node does not come back. False: it did not before.
+    /// Marks a node as permanently lost. Returns false if it already was.
     pub(super) fn lose(&self, id: NodeId) -> bool {
         let mut seats = self.seats.borrow_mut();
         let seat = seats.iter_mut().find(|seat| seat.id == id).expect("one of ALL");
@@ -391,7 +393,7 @@ impl Cluster {
         }
     }
 
-    /// Ends the world: what every life has to say for itself, and then none is left.
+    /// Stops all nodes and collects their panics and failures.
     pub async fn stop(&self) {
         for id in ALL {
             if let Some((life, _)) = self.take_life(id) {
@@ -437,12 +439,12 @@ impl Servers for Cluster {
         self.level.get().is_none()
     }
 
-    /// At READ COMMITTED a key that one statement has found free may be taken before the next one.
+    /// At READ COMMITTED, another transaction may insert a key between two statements.
     fn bears(&self, code: &str) -> bool {
         self.level.get() == Some(Level::ReadCommitted) && code == "23505"
     }
 
-    /// The first hundred will do.
+    /// Records a violation, up to `FAULTS_MAX`.
     fn complain(&self, what: String) {
         self.note(&|| format!("complaint {what}"));
         let mut faults = self.faults.borrow_mut();
@@ -475,7 +477,7 @@ fn live(
     let mut env = Env {
         node_id: seat.id,
         clock: clock.clone(),
-        // Every life has its own stream: incarnations and transaction ids must not repeat.
+        // Each process has its own stream: incarnations and transaction ids must not repeat.
         rng: Arc::new(SeedRng::stream(seed, &format!("node {}", seat.id), seat.lives)),
         transport: transport.clone() as Arc<dyn Transport>,
         tasks: Arc::new(scope.clone()),

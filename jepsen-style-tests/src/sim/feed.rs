@@ -1,10 +1,11 @@
-//! A feed, beside what the history says.
+//! Checks a change feed against the committed writes.
 //!
-//! Clients write to some keys, mostly one range's, each value once. One follows the feed of these keys, through any node, and begins anew on
-//! another from the last resolved timestamp when that one crashes. From that follows
+//! Clients write unique values to a few keys, mostly in one range. A subscriber follows them
+//! through any node, and after a crash resumes elsewhere from the last resolved timestamp.
 //!
-//! - E1. every commit up to the last resolved timestamp was given out, with its time and its values; and nothing that failed;
-//! - E2. changes come in the order of their times, and none at or before a timestamp that was resolved.
+//! - E1. Every commit up to the last resolved timestamp is emitted with its timestamp and values.
+//!   No failed write is emitted.
+//! - E2. Changes arrive in timestamp order, and never at or below a resolved timestamp.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -29,30 +30,30 @@ use crate::sim::settings::NODES;
 const WRITERS: u64 = 2;
 /// Keys of the feed.
 const KEYS: u64 = 6;
-/// Beside the feed: whoever writes it too commits on two ranges.
+/// A key outside the feed that makes a commit span two ranges.
 const ELSEWHERE: &[u8] = b"3-feed";
 /// Longest pause between two writes of a client.
 const THINK: Duration = Duration::from_millis(400);
-/// Longest that an operation, or a portion, is waited for.
+/// Timeout for an operation or a feed batch.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// Portions that one subscription gives at most.
+/// Maximum batches per subscription.
 const PORTIONS: usize = 30;
 const LINES_MAX: usize = 5;
 
-/// Where something was written, and when.
+/// A write's timestamp and key.
 type Place = (Timestamp, Bytes);
 
 #[derive(Default)]
 struct History {
     committed: BTreeMap<Place, Bytes>,
-    /// Nobody knows whether they were.
+    /// Values of indeterminate writes.
     unknown: Vec<Bytes>,
     given: BTreeMap<Place, Bytes>,
     resolved: Timestamp,
     wrong: Vec<String>,
 }
 
-/// The keys, what was written to them, and what the feed said.
+/// The change feed workload.
 #[derive(Clone)]
 pub(super) struct Follower {
     cluster: Rc<Cluster>,
@@ -64,7 +65,7 @@ fn key(number: u64) -> Bytes {
 }
 
 impl Follower {
-    /// Nothing has been written yet.
+    /// Creates the workload.
     pub(super) fn new(cluster: &Rc<Cluster>) -> Self {
         Follower { cluster: cluster.clone(), history: Rc::default() }
     }
@@ -96,7 +97,7 @@ impl Follower {
                 let (db, keys, value) = (node.db().clone(), keys.clone(), value.clone());
                 drop(node);
                 async move {
-                    // Nobody may wait any more.
+                    // The caller may have timed out.
                     let _ = sender.send(commit(&db, keys, value, is_wide).await).await;
                 }
             };
@@ -129,7 +130,7 @@ impl Follower {
             let (sender, mut portions) = mpsc::channel(1);
             let work = async move {
                 for _ in 0..PORTIONS {
-                    // Who has no answer tries another node.
+                    // On error the subscriber tries another node.
                     let Ok(portion) = feed.next().await else { return };
                     if sender.send(portion).await.is_err() {
                         return;
@@ -164,7 +165,7 @@ impl Follower {
         self.cluster.node(NODES[rng.below(NODES.len() as u64) as usize])
     }
 
-    /// What was wrong.
+    /// Returns the violations.
     pub(super) fn judge(&self) -> Vec<String> {
         let mut history = self.history.borrow_mut();
         let History { committed, unknown, given, resolved, .. } = &*history;

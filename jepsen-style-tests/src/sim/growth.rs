@@ -1,6 +1,6 @@
-//! Seeds in which the cluster places its replicas itself: in half of them it begins with one node. Others join, some are told to
-//! leave and to stay again, one is lost for good, and whoever is down for long is replaced, while clients work and all other faults
-//! happen. At the end the spare nodes are told to leave, and everything has to find its way home by itself.
+//! Seeds with automatic rebalancing; half start with one node. Under load and faults, nodes join,
+//! are decommissioned and recommissioned, one is lost permanently, and long-dead ones are replaced.
+//! Finally the spare nodes are decommissioned, and all replicas must return unaided.
 
 use std::sync::atomic::Ordering;
 
@@ -15,11 +15,10 @@ use crate::sim::settings::{ALL, NODES};
 
 /// The node that is lost for good, if one is.
 const LOST: NodeId = ALL[4];
-/// Of so many looks one changes whether somebody is to leave.
+/// One in this many polls changes a node's membership status.
 const LOOKS: u64 = 20;
 
-/// Faults of these seeds. A clock beyond the offset is noticed by those with whom ranges are shared: not by a node that has none
-/// yet, or none any more.
+/// Returns all faults but `ClockBeyond`, which a node without ranges cannot detect.
 pub(super) fn faults() -> Vec<FaultKind> {
     FaultKind::ALL.into_iter().filter(|kind| *kind != FaultKind::ClockBeyond).collect()
 }
@@ -33,7 +32,7 @@ impl Cluster {
         }
     }
 
-    /// Now and then another node is told to leave, or to stay.
+    /// Occasionally decommissions or recommissions a random node.
     pub(super) fn unsettle(&self) {
         if self.moves.below(LOOKS) == 0 {
             let standing =
@@ -42,7 +41,7 @@ impl Cluster {
         }
     }
 
-    /// Whoever was there at the beginning is to stay, and the others are to leave.
+    /// Recommissions the original nodes and decommissions the spare ones.
     pub(super) fn call_home(&self) {
         let Some((node, _)) = NODES.iter().find_map(|id| self.node(*id)) else { return };
         let known = node.store().nodes();
@@ -54,7 +53,7 @@ impl Cluster {
         }
     }
 
-    /// Says through some node that runs whether another one stays, unless somebody is saying so.
+    /// Sets a node's membership status, unless another change is in progress.
     fn tell(&self, node: NodeId, standing: Standing) {
         let Some((gateway, scope)) = self.node(*self.moves.pick(&NODES)) else { return };
         if self.is_moving.swap(true, Ordering::SeqCst) {
@@ -66,7 +65,7 @@ impl Cluster {
             NodesRequest { wish: Some(NodeWish::Stand(change)), ..NodesRequest::default() };
         let router = gateway.router().clone();
         let work = async move {
-            // Who is not known yet, or nobody to write it down: the next time.
+            // May fail if the node is unknown or the range is unavailable. A later call retries.
             let _ = router.nodes(request).await;
             drop(busy);
         };

@@ -60,7 +60,7 @@ const PAGE_ROWS: usize = 5;
 /// Where the data range is split: every workload gets several ranges.
 const SPLITS: [&[u8]; 6] = [b"20", b"40", b"60", b"80", b"a0", b"c0"];
 
-/// What nobody writes for good.
+/// A value that must never be committed.
 const WRONG: i64 = -1_000_000;
 
 impl From<TxnError> for Failure {
@@ -85,12 +85,12 @@ pub(super) fn split_keys() -> Vec<Bytes> {
     SPLITS.into_iter().map(|at| Bytes::from([&[DATA_PREFIX], at].concat())).collect()
 }
 
-/// A byte that is the transaction's own: what it does at random, it does by that.
+/// Returns a byte of the transaction id, for per-transaction random choices.
 fn lot(txn: &Txn, at: usize) -> u8 {
     txn.id().get(at).copied().unwrap_or_default()
 }
 
-/// One transaction of 128 writes large values, of any size up to the limit: small sizes as often as large ones.
+/// Encodes a value. One transaction in 128 pads it to a log-uniform size up to the limit.
 fn encode(txn: &Txn, value: i64) -> Bytes {
     let mut text = value.to_string().into_bytes();
     if lot(txn, 3).is_multiple_of(128) {
@@ -109,8 +109,8 @@ fn decode(value: Option<Bytes>) -> Option<i64> {
     Some(text.parse().expect("only numbers are written"))
 }
 
-/// A third of the transactions that read plainly take the last row up to the key: a scan backwards that stops at its
-/// first row, and has read everything from there to the key, be it there or not.
+/// Reads a key. A third of the non-locking transactions use a one-row reverse scan, whose read span
+/// extends from that row to the key, even if the key is absent.
 async fn read(txn: &mut Txn, key: Key, mode: ReadMode) -> Result<Option<i64>, TxnError> {
     let key = key_bytes(key);
     Ok(decode(match mode {
@@ -124,12 +124,12 @@ async fn read(txn: &mut Txn, key: Key, mode: ReadMode) -> Result<Option<i64>, Tx
     }))
 }
 
-/// A sum of nothing is no row at all, so that rows come and go.
+/// Stores a value, deleting the row for zero so that deletes are exercised.
 async fn store(txn: &mut Txn, key: Key, value: i64) -> Result<(), TxnError> {
     write(txn, key, (value != 0).then_some(value)).await
 }
 
-/// Writes a key. Some transactions make a detour before or after that.
+/// Writes a key, sometimes with a rolled-back write before or after.
 async fn write(txn: &mut Txn, key: Key, value: Option<i64>) -> Result<(), TxnError> {
     let (detours, is_first) = (lot(txn, 1).is_multiple_of(4), lot(txn, 2) & 2 == 0);
     if detours && is_first {
@@ -137,7 +137,7 @@ async fn write(txn: &mut Txn, key: Key, value: Option<i64>) -> Result<(), TxnErr
     }
     match value {
         None => txn.delete(key_bytes(key))?,
-        // What is never overwritten stays small: snapshots carry it.
+        // Keep permanent rows small, because snapshots carry them.
         Some(value) if matches!(key, Key::Item(..) | Key::Element(..)) => {
             txn.put(key_bytes(key), Bytes::from(value.to_string()))?;
         }
@@ -150,8 +150,7 @@ async fn write(txn: &mut Txn, key: Key, value: Option<i64>) -> Result<(), TxnErr
     Ok(())
 }
 
-/// Writes something else, and goes back behind it. That must leave nothing behind, not even where transactions outgrow their buffers, and
-/// it was sent.
+/// Writes a wrong value and rolls back to a savepoint. It must leave no trace, even if flushed.
 async fn detour(txn: &mut Txn, key: Key) -> Result<(), TxnError> {
     let mark = txn.savepoint()?;
     txn.put(key_bytes(key), encode(txn, WRONG))?;
@@ -169,7 +168,7 @@ async fn scan_accounts(txn: &mut Txn) -> Result<Vec<(u64, i64)>, TxnError> {
     Ok(accounts_of(txn.scan(start, end, usize::MAX).await?))
 }
 
-/// The same from the last row to the first, some rows at a time.
+/// Like `scan_accounts`, but in reverse and paginated.
 async fn scan_accounts_back(txn: &mut Txn) -> Result<Vec<(u64, i64)>, TxnError> {
     let (start, mut end) = (Bytes::from_static(&[DATA_PREFIX]), Bytes::from_static(KEYSPACE_END));
     let mut accounts = Vec::new();
@@ -317,7 +316,7 @@ async fn body(txn: &mut Txn, clock: &Clock, op: &ClientOp) -> Result<Answer, Fai
     }
 }
 
-/// Appends an element, or reads. A third of the lists has a row for each element, as through SQL. The others are texts.
+/// Appends to or reads a list. As in SQL, a third use a row per element; the rest use one value.
 async fn access_list(
     txn: &mut Txn,
     key: u64,
@@ -350,7 +349,7 @@ async fn access_list(
     }
 }
 
-/// The values of all rows whose key begins as this one does, but for its last part, in their order.
+/// Returns, in key order, the values of rows that share all but the last part of `key`.
 async fn values_below(txn: &mut Txn, key: Key) -> Result<Vec<i64>, TxnError> {
     let mut start = key_bytes(key).to_vec();
     match key {
@@ -358,7 +357,7 @@ async fn values_below(txn: &mut Txn, key: Key) -> Result<Vec<i64>, TxnError> {
         _ => start.truncate(start.iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1)),
     }
     let mut end = start.clone();
-    // What follows on a slash.
+    // End the span at the byte after `/`.
     end.pop();
     end.push(b'/' + 1);
     let rows = txn.scan(start.into(), end.into(), usize::MAX).await?;
@@ -402,7 +401,7 @@ async fn attempts(
     }
 }
 
-/// What the body knows as times of its node's clock, told as how long ago that was.
+/// Converts node clock readings in an answer to durations before `now`.
 fn ago(answer: Answer, now: Duration) -> Answer {
     match answer {
         Answer::Held(locked, committing) => {
@@ -415,7 +414,7 @@ fn ago(answer: Answer, now: Duration) -> Answer {
 /// How serialization failures and deadlocks begin.
 const RETRY_PREFIXES: [&str; 2] = ["could not serialize", "deadlock detected"];
 
-/// Runs an operation as a task of a node: a crash ends it where it stands.
+/// Runs an operation as a node task, which a crash aborts.
 async fn execute(
     (node, scope): (Node, SimScope),
     commit_wait: bool,
@@ -446,7 +445,7 @@ pub(super) async fn load(node: &Node, rows: &[(Key, i64)]) -> Result<(), TxnErro
         }
         match txn.commit().await {
             Ok(_) => return Ok(()),
-            // The same values again do no harm before the first client begins.
+            // Retrying is safe because no client has started.
             Err(TxnError::Unavailable | TxnError::RangeUnavailable(_) | TxnError::Ambiguous) => {}
             Err(error) if error.is_retry() => {}
             Err(error) => return Err(error),

@@ -1,9 +1,9 @@
-//! A library: what the schema promises while many write at once, at every isolation level, from every node.
+//! A library schema that checks constraints under concurrent writes, at all levels and nodes.
 //!
-//! - K1. No two readers have one name, and no two tickets one seat; who has a name is found by it, and nothing is lent to a reader who is not there: at any time
-//!   that a transaction sees.
-//! - K2. A sequence gives each number out once.
-//! - K3. A task is done once, by whoever commits with it; and those that nobody has done are there.
+//! - K1. In every snapshot, reader names and ticket seats are unique, readers are found by name,
+//!   and every loan has a reader.
+//! - K2. A sequence returns each number once.
+//! - K3. Only one committed transaction takes each task, and untaken tasks remain.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -25,16 +25,16 @@ const THINK: Duration = Duration::from_millis(250);
 /// Readers, and fewer names for them.
 const READERS: u64 = 8;
 const NAMES: u64 = 6;
-/// After this the next seat is to be had: several want it at once.
+/// Interval at which the contended seat number advances.
 const SEAT: Duration = Duration::from_millis(250);
-/// With all healed, the last look must succeed by then.
+/// Time limit for the final check after healing.
 const LAST_LOOK: Duration = Duration::from_secs(60);
-/// A reader who is not there, or has something yet.
+/// Foreign key violation: the reader is missing or still referenced.
 const REFERRED: [&str; 1] = ["23503"];
-/// A reader, or a name, that is there already. What a sequence has numbered never is.
+/// Duplicate reader or name. Sequence-generated keys never conflict.
 const TAKEN: [&str; 1] = ["23505"];
 
-/// Creates the tables: what goes with its reader, and what keeps one from going.
+/// Creates the tables, with cascading and restricting foreign keys.
 pub(super) const CREATION: [&str; 6] = [
     "CREATE TABLE IF NOT EXISTS reader (id INT PRIMARY KEY, name INT NOT NULL UNIQUE)",
     "CREATE TABLE IF NOT EXISTS card \
@@ -46,7 +46,7 @@ pub(super) const CREATION: [&str; 6] = [
     "CREATE TABLE IF NOT EXISTS ticket (id INT PRIMARY KEY, seat INT NOT NULL UNIQUE)",
 ];
 
-/// Each gives rows only where K1 is broken.
+/// Queries that return rows only if a constraint is violated (K1).
 const BROKEN: [&str; 4] = [
     "SELECT name, count(*) FROM reader GROUP BY name HAVING count(*) > 1",
     "SELECT seat, count(*) FROM ticket GROUP BY seat HAVING count(*) > 1",
@@ -54,18 +54,18 @@ const BROKEN: [&str; 4] = [
     "SELECT loan.id FROM loan WHERE NOT EXISTS (SELECT FROM reader WHERE reader.id = loan.reader)",
 ];
 
-/// What was answered and committed.
+/// Committed results.
 #[derive(Debug, Default)]
 struct Seen {
     cards: BTreeSet<i64>,
     loans: BTreeSet<i64>,
     tasks: BTreeSet<i64>,
     done: BTreeSet<i64>,
-    /// Somebody may have done a task, and does not know.
+    /// An indeterminate transaction may have taken a task.
     is_any_unknown: bool,
 }
 
-/// The tables and what is known of them.
+/// The library workload.
 #[derive(Clone)]
 pub(crate) struct Library {
     cluster: Rc<Cluster>,
@@ -73,7 +73,7 @@ pub(crate) struct Library {
 }
 
 impl Library {
-    /// Empty.
+    /// Creates the workload.
     pub(crate) fn new(cluster: &Rc<Cluster>) -> Self {
         Library { cluster: cluster.clone(), seen: Rc::default() }
     }
@@ -92,7 +92,7 @@ impl Library {
         while Instant::now() < end {
             tokio::time::sleep(client.rng.duration_between(Duration::ZERO, THINK)).await;
             let Some(mut link) = client.link(*client.rng.pick(&NODES)).await else { continue };
-            // Any outcome will do: what counts is what can be seen of it.
+            // Ignore the outcome; only the visible state is checked.
             if tokio::time::timeout(OP_TIMEOUT, self.act(&mut link)).await.is_err()
                 && let Failure::Info(_) = link.give_up()
             {
@@ -148,7 +148,7 @@ impl Library {
         Ok(())
     }
 
-    /// Does the first task that nobody else is at.
+    /// Takes the first unlocked task.
     async fn take(&self, link: &mut Link) -> Result<(), Trouble> {
         link.begin_at(Enough::ReadCommitted).await?;
         let first = "SELECT id FROM task ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED";
@@ -166,7 +166,7 @@ impl Library {
         committed
     }
 
-    /// With all healed: looks once more, and says what was wrong.
+    /// Runs the final check after healing and returns the violations.
     pub(crate) async fn judge(&self, rng: SeedRng) -> Vec<String> {
         let client = SqlClient::new("library".into(), self.cluster.clone(), rng);
         let deadline = Instant::now() + LAST_LOOK;
@@ -202,7 +202,7 @@ impl Library {
     }
 }
 
-/// Sees whether all is as the schema promises (K1).
+/// Checks that the constraints hold (K1).
 async fn look(link: &mut Link) -> Result<(), Trouble> {
     link.begin_at(Enough::RepeatableRead).await?;
     for text in BROKEN {

@@ -1,9 +1,9 @@
-//! Clients whose blocks stay open for seconds, over tables whose indexes come and go meanwhile.
+//! Long transactions on tables whose indexes are created and dropped concurrently.
 //!
-//! Nothing that such a block has read is changed by others, so nothing but the end of its node's lease on the schema
-//! keeps it from committing by an old descriptor. If it does, the index misses its row for ever. So a block waits twice:
-//! before it writes, when it only knows the descriptor, and after, when it is bound to it. A change waits for all blocks that
-//! it can reach, so most tables have one client only: if that one's node is cut off, the change goes on.
+//! Their reads never conflict, so only schema lease expiry stops them from committing with an old
+//! descriptor and omitting an index entry. Each pauses before its write (having only read the
+//! descriptor) and after it (being bound to it). A schema change waits for all reachable
+//! transactions, so most tables have one client: the change proceeds if its node is cut off.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ const LEASE: Duration = Duration::from_secs(10);
 /// Longest of both together.
 const PAUSES: Duration = Duration::from_secs(18);
 
-/// Creates a table, with its first rows: so many that its index is built in steps, beside those who write.
+/// Returns SQL for a table with enough rows that a backfill takes several steps among the writers.
 pub(super) fn creation(table: i32) -> [String; 2] {
     [
         format!("CREATE TABLE IF NOT EXISTS item_{table} (id INT PRIMARY KEY, tag INT NOT NULL)"),
@@ -47,12 +47,12 @@ pub(super) fn index(table: i32) -> String {
     format!("CREATE INDEX IF NOT EXISTS item_{table}_tag ON item_{table} (tag)")
 }
 
-/// What is done to a table's schema.
+/// Returns a table's schema changes.
 pub(super) fn changes(table: i32) -> Vec<String> {
     vec![index(table), format!("DROP INDEX IF EXISTS item_{table}_tag")]
 }
 
-/// Inserts rows until `end`, each in a block of its own. No two clients of a seed have the same number.
+/// Inserts one row per transaction until `end`. `number` must be unique within the seed.
 pub(super) async fn linger(cluster: Rc<Cluster>, rng: SeedRng, number: i32, end: Instant) {
     let client = SqlClient::new(format!("linger {number}"), cluster, rng);
     let (table, mut id) = (number % TABLES, number * 100_000);
@@ -60,12 +60,12 @@ pub(super) async fn linger(cluster: Rc<Cluster>, rng: SeedRng, number: i32, end:
         tokio::time::sleep(client.rng.duration_between(Duration::ZERO, REST)).await;
         let Some(mut link) = client.link(*client.rng.pick(&NODES)).await else { continue };
         id += 1;
-        // Every other client outlasts its node's lease by itself: if the node is cut off meanwhile, what it knows is old.
+        // Odd clients outlast the schema lease, so a partition leaves their descriptor stale.
         let shortest = if number % 2 == 0 { Duration::ZERO } else { LEASE };
         let before = client.rng.duration_between(shortest, PAUSE);
         let after = client.rng.duration_between(Duration::ZERO, PAUSE.min(PAUSES - before));
         let work = async {
-            // Any outcome will do: what counts is that table and index agree.
+            // Ignore the outcomes; only table and index must agree.
             let _ = insert(&mut link, table, id, [before, after]).await;
             link.leave_block().await;
             let _ = check(&mut link, table).await;
@@ -94,7 +94,7 @@ async fn insert(
     link.commit().await
 }
 
-/// What the table holds and what its index holds, if there is one, is the same (Q3 of `sql_client`).
+/// Checks that the table and its index, if any, agree (Q3 of `sql_client`).
 pub(super) async fn check(link: &mut Link, number: i32) -> Result<(), Trouble> {
     link.begin().await?;
     let text = format!("SELECT id, tag FROM item_{number} ORDER BY id");

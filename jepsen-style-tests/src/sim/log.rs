@@ -1,4 +1,4 @@
-//! What the nodes of a simulated world log, with its time: why a move was given up is not in the messages.
+//! Node logs with simulated timestamps. They give reasons that the message trace lacks.
 
 use tokio::time::Instant;
 use tracing::Level;
@@ -15,7 +15,7 @@ impl FormatTime for Since {
     }
 }
 
-/// What is logged on this thread, which runs all nodes of a world, goes to standard error for as long as the guard is kept.
+/// Sends the logs of this thread, which runs all nodes, to stderr until the guard is dropped.
 pub(super) fn show(level: Level, start: Instant) -> DefaultGuard {
     let log = tracing_subscriber::fmt().with_max_level(level).with_timer(Since(start));
     tracing::subscriber::set_default(log.with_writer(std::io::stderr).with_ansi(false).finish())

@@ -1,24 +1,24 @@
-//! The simulated world: a whole cluster, its clients and its faults on one thread and one seed.
+//! The simulator: a cluster, its clients and its faults on one thread, driven by one seed.
 //!
 //! ```text
 //!  seed ─▶ fault plan ─▶ nemesis ─┐
-//!       ─▶ generators ─▶ clients ─┼─▶ cluster: five nodes, each with a disk, a clock, a scope ─▶ network
+//!       ─▶ generators ─▶ clients ─┼─▶ five nodes (disk, clock, task scope) ─▶ network
 //!                                 ▼
 //!                             histories ─▶ checkers ─▶ verdict
 //! ```
 //!
-//! A seed is at least 60 simulated seconds. Faults come and go for four fifths of it; then everything is healed,
-//! and the last fifth must show progress. At the end all replicas of a range must hold the same bytes at the
-//! same applied index, and the checkers read the histories. A long seed has two such minutes, and a [`night`] between them.
+//! A seed lasts at least 60 simulated seconds. Faults occur in the first four fifths, and the last
+//! fifth must show progress. Finally, a range's replicas must be identical at the same applied
+//! index, and the histories are checked. A long seed has two such minutes with a [`night`] between.
 //!
-//! Before that, a seed runs its [`drills`]. The observer watches both parts and ends the seed at
-//! its first violation.
+//! A seed first runs its [`drills`]. The observer watches both parts and stops at the first
+//! violation.
 //!
-//! - I1. The same seed gives the same run: nothing here asks the operating system for time, order or chance.
-//! - I2. A client reports `fail` only when the database said that nothing was committed; a crash, a timeout and
-//!   an unknown outcome are `info`.
-//! - I3. Every seed ends, whatever a bug does to the cluster: each wait has a bound in simulated time, and what comes to
-//!   none of its ends by then is a violation.
+//! - I1. Runs are deterministic: no time, ordering or randomness comes from the operating system.
+//! - I2. A client reports `fail` only if the database said that nothing was committed. Crashes,
+//!   timeouts and unknown outcomes are `info`.
+//! - I3. Every seed terminates: each wait is bounded in simulated time, and exceeding the bound is
+//!   a violation.
 
 #![expect(
     clippy::disallowed_methods,

@@ -14,12 +14,12 @@ use tokio::time::Instant;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::{self, ALL, NODES};
 
-/// Between two looks whether all replicas are where they were at the beginning.
+/// Poll interval while replicas return to their original nodes.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Bytes of the snapshots that a node which was away is owed, and that a replica may have to wait behind.
+/// Snapshot backlog of a returning node, in bytes, that a move may queue behind.
 const OWED_BYTES: usize = 2_000_000;
 
-/// A range that is being moved: one at a time.
+/// Guard that allows one move at a time.
 pub(super) struct Busy(Arc<AtomicBool>);
 
 impl Drop for Busy {
@@ -29,12 +29,12 @@ impl Drop for Busy {
 }
 
 impl Cluster {
-    /// What is being moved, or said, until this is dropped.
+    /// Returns a guard that clears `is_moving` on drop.
     pub(super) fn busy(&self) -> Busy {
         Busy(self.is_moving.clone())
     }
 
-    /// The replicas of one range are to be on others of the nodes, three of all; now and then a fourth one follows.
+    /// Moves a random range to three random nodes, sometimes with a fourth, non-voting replica.
     pub fn move_replicas(&self) {
         if self.growth.is_some() {
             return self.unsettle();
@@ -52,7 +52,7 @@ impl Cluster {
         self.ask_to_move(self.moves.pick(&ranges), places);
     }
 
-    /// One of the ranges that are elsewhere is to be where it was at the beginning. True: all are.
+    /// Starts moving one displaced range back. Returns true if all are on their original nodes.
     pub fn bring_home(&self) -> bool {
         let ranges = self.ranges();
         let away = ranges.iter().find(|range| !is_home(range));
@@ -64,10 +64,10 @@ impl Cluster {
         away.is_none() && self.strays().is_empty()
     }
 
-    /// Waits until every range is where it was at the beginning, and nothing of it anywhere else. The patience is for each that
-    /// comes, since they come one after the other: seed 752 had forty away, and one came every second.
+    /// Waits until all replicas are on their original nodes only. `patience` applies per range,
+    /// since dozens may return one at a time.
     pub async fn come_home(&self, patience: Duration) -> Option<String> {
-        // What the cluster does itself it plans once a second, and a few moves at a time.
+        // Automatic rebalancing plans only a few moves, once a second.
         let times = if self.growth.is_some() { 4 } else { 1 };
         let patience = patience * times + self.round_trips_of_snapshots();
         let (mut deadline, mut come) = (Instant::now() + patience, BTreeSet::new());
@@ -85,8 +85,8 @@ impl Cluster {
         None
     }
 
-    /// What distance adds to [`OWED_BYTES`], at a round trip for each part. Seed 27 had parts of a kilobyte and a node 30 ms away: a range of
-    /// half a megabyte took 33 s.
+    /// Returns the time that latency adds to [`OWED_BYTES`], at a round trip per part. With 1 kB
+    /// parts and 30 ms latency, half a megabyte takes about 33 s.
     fn round_trips_of_snapshots(&self) -> Duration {
         let parts = OWED_BYTES / settings::store_config(self.seed).snapshot_part_bytes;
         2 * self.distances.get().longest() * parts as u32
@@ -114,7 +114,7 @@ impl Cluster {
         let busy = self.busy();
         let (router, start) = (node.router().clone(), range.start.clone());
         let work = async move {
-            // What is in its way may be there for good reasons.
+            // The move may legitimately fail.
             let _ = router.move_replicas(start, places).await;
             drop(busy);
         };

@@ -8,34 +8,33 @@ use kv::mutant::{Mutant, Sought};
 use crate::client::Through;
 use crate::sim::seed::{SeedOptions, SeedOutcome};
 
-/// So many of those that took most seeds are named.
+/// Number of hardest-to-find mutants listed.
 const SLOWEST: usize = 5;
 
-/// What is known of one deliberate bug.
+/// The search state of one mutant.
 #[derive(Clone, Debug)]
 struct Hunt {
     mutant: Mutant,
     /// Seeds that were tried.
     tried: u64,
-    /// How often its code was come by in them.
+    /// How often those seeds reached the mutated code.
     reached: u64,
-    /// The seeds that found it, and what the first of them saw.
+    /// The seeds that found it, and the first violation.
     found: Vec<u64>,
     seen: String,
 }
 
-/// The search for several bugs. Whoever has time takes the next seed. Each bug has its first before any has its second: most need no more.
+/// A work queue of seeds for several mutants. It runs breadth-first, as most need only one seed.
 #[derive(Debug)]
 pub struct Hunts {
     hunts: Vec<Hunt>,
     left: VecDeque<(Mutant, u64)>,
-    /// So many seeds are to find each.
+    /// Number of seeds that must find each mutant.
     finds: usize,
 }
 
 impl Hunts {
-    /// Each of the bugs in the seeds in which its row says that it must be found; to be found `finds` times, in so many times the
-    /// seeds.
+    /// Queues each mutant's declared number of seeds, multiplied by `finds`.
     pub fn new(mutants: &[Mutant], finds: usize) -> Self {
         let last = |mutant: &Mutant| mutant.sought().1 * finds.max(1) as u64;
         let seeds =
@@ -64,8 +63,8 @@ impl Hunts {
         Some(SeedOptions { seed, mutant, through, strict, ..SeedOptions::default() })
     }
 
-    /// What came of a seed. Whichever finds a bug first will do: one schedule more or less must not matter. Returns the row of the
-    /// table, if nothing more is to be found of it.
+    /// Records a seed's outcome. Any seed may find a mutant, so that schedule changes do not
+    /// matter. Returns the mutant's table row once its search is complete.
     pub fn note(&mut self, mutant: Option<Mutant>, outcome: &SeedOutcome) -> Option<String> {
         let hunt = self.hunts.iter_mut().find(|hunt| Some(hunt.mutant) == mutant)?;
         hunt.tried += 1;
@@ -84,7 +83,7 @@ impl Hunts {
         Some(hunt.to_string())
     }
 
-    /// Those that no seed has found.
+    /// Returns the names of undetected mutants.
     pub fn unnoticed(&self) -> Vec<&'static str> {
         let open = self.hunts.iter().filter(|hunt| !hunt.is_over());
         open.map(|hunt| hunt.mutant.name()).collect()
@@ -103,7 +102,7 @@ impl Hunt {
         distances.get(distances.len() / 2).copied()
     }
 
-    /// It was found, or no seed can find it.
+    /// Returns true if the mutant was found or no seed can find it.
     fn is_over(&self) -> bool {
         !self.found.is_empty() || self.mutant.sought().0 == Sought::Nowhere
     }

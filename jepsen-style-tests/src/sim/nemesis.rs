@@ -16,10 +16,10 @@ use crate::sim::cluster::Cluster;
 use crate::sim::restore::Restore;
 use crate::sim::settings::ALL;
 
-/// How often somebody looks whether a node has stopped itself: as often as a real process does.
+/// Poll interval for store failures, as in a real process.
 const FAILURE_POLL: Duration = Duration::from_millis(100);
 
-/// What is free of a disk that is nearly full: half of its reserve.
+/// Free space on a nearly full disk: half the reserve.
 const SHORT_BYTES: u64 = 512 << 20;
 
 /// The steps at which a node is struck, if it reaches one soon after its fault is due.
@@ -161,12 +161,12 @@ async fn inflict(cluster: &Cluster, fault: &Fault) {
             cluster.disk(*node).set_stalled(Some(Stall::All));
         }
         Fault::Drain(node) => cluster.drain(*node),
-        // The rest is the network's.
+        // `shape_network` applies the link faults.
         _ => {}
     }
 }
 
-/// Starts a node anew that was made to stop itself, whether or not it has.
+/// Restarts a node after a fatal fault, whether or not it has stopped.
 async fn restart(cluster: &Cluster, node: NodeId) {
     cluster.crash(node).await;
     cluster.set_failing(node, false);
@@ -177,7 +177,7 @@ async fn heal(cluster: &Cluster, fault: &Fault) {
     match fault {
         Fault::Crash(node) => cluster.restart(*node),
         Fault::Drain(node) => {
-            // What it is not rid of by now, others have to wait for.
+            // Leases not yet transferred must expire.
             cluster.crash(*node).await;
             cluster.restart(*node);
         }
@@ -210,7 +210,7 @@ async fn heal(cluster: &Cluster, fault: &Fault) {
         }
         Fault::EngineStall(node) | Fault::DiskStall(node) => {
             cluster.disk(*node).set_stalled(None);
-            // What it ended for is over; what it did not end for is forgiven.
+            // The node may or may not have stopped during the fault.
             cluster.end_failed().await;
             cluster.set_failing(*node, false);
             cluster.restart(*node);

@@ -1,19 +1,19 @@
-//! The night of a long seed: hours between two minutes of load, with every bound and time as it is in production.
+//! The night of a long seed: hours of light load with production limits and timeouts.
 //!
-//! Other seeds shorten what would take longer than they last. Here nothing is: old versions go after four hours, ranges and connections
-//! lie idle for minutes, and what is done once in a while is done thousands of times.
+//! Other seeds shorten these. Here GC starts after four hours, ranges and connections idle for
+//! minutes, and periodic tasks run thousands of times.
 //!
 //! ```text
 //!  load, faults ─▶ calm ─▶ faults ─▶ calm ─▶ … ─▶ calm ─▶ load, faults ─▶ verdict
-//!                 └────── each client does something in two minutes ──────┘
+//!                 └────── each client pauses for up to two minutes ───────┘
 //! ```
 //!
-//! The histories go on through it, and are judged as one. Beside that, at the end of each calm:
+//! The histories span the whole seed. In addition, after each calm period:
 //!
-//! - N1. Most of what the clients tried in it has succeeded.
-//! - N2. No node has more tasks than [`TASKS_MAX`]: what leaves one behind now and then would.
-//! - N3. No range has given up a time at which anybody may still read, and one that is much of old versions has given up those that are
-//!   due (`txn::garbage`).
+//! - N1. Most of its operations have succeeded.
+//! - N2. No node has more than [`TASKS_MAX`] tasks, which detects leaks.
+//! - N3. No GC threshold is above a timestamp that must be readable, and ranges with much garbage
+//!   have collected the versions that are due (`txn::garbage`).
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,20 +26,20 @@ use crate::sim::cluster::{Cluster, MAX_OFFSET};
 use crate::sim::settings::ALL;
 use crate::worker::{Loads, drain};
 
-/// At least so long: old versions are due after four hours and a half, and then every half hour.
+/// Minimum length. GC is first due after 4.5 hours, then every half hour.
 const NIGHT: Duration = Duration::from_secs(8 * 3_600);
 /// From one round of faults to the next.
 const CALM: [Duration; 2] = [Duration::from_secs(10 * 60), Duration::from_secs(80 * 60)];
 /// Longest pause of a client.
 const THINK: Duration = Duration::from_secs(120);
-/// Clients are done so long after they were to end.
+/// Time limit for clients to finish after the load ends.
 const DRAIN_MAX: Duration = Duration::from_secs(120);
-/// Several times what a node has at rest, with a connection of every client.
+/// Several times an idle node's task count with all clients connected.
 const TASKS_MAX: usize = 500;
 /// Garbage that is due has gone within this: the collector looks once a minute.
 const COLLECTED_WITHIN: Duration = Duration::from_secs(5 * 60);
 
-/// Lets the night pass. `faults` inflicts a round of them, which takes `round`, and heals them. Says what was wrong.
+/// Runs the night and returns the violations. `faults` injects and heals faults for `round`.
 pub(super) async fn pass(
     cluster: &Rc<Cluster>,
     loads: &Loads,
@@ -70,7 +70,7 @@ pub(super) async fn pass(
     }
 }
 
-/// N2 and N3.
+/// Checks task counts (N2) and GC (N3).
 fn look(cluster: &Cluster) -> Vec<String> {
     let mut found = Vec::new();
     for id in ALL {
@@ -95,9 +95,9 @@ fn look(cluster: &Cluster) -> Vec<String> {
     found
 }
 
-/// N3, of a range that keeps the versions of the last `kept` and is to keep those of `promised`, in a world that is `age` old.
+/// Checks GC (N3) for a range that retains `kept` of history and must retain `promised`.
 fn judge_garbage([kept, promised]: [Duration; 2], size: Size, age: Duration) -> Option<String> {
-    // Twice the share from which the collector hurries: it may have come to that a moment ago.
+    // Use twice the share that triggers early GC, which may only just have been reached.
     let is_much = size.history > size.data / 4 + 1_000;
     if kept + MAX_OFFSET < promised {
         Some(format!("keeps only what was there {kept:?} ago"))

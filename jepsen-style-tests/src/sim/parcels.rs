@@ -1,14 +1,15 @@
-//! Parcels: rows that a client sends as a whole, and of which all or nothing may arrive. A parcel is a pipeline of statements that ends with
-//! a Sync, the data of a COPY, or a text with blocks of its own. Some are broken on purpose, and some clients leave in the middle of one.
-//! Of pipelines others are notified, and of words that come with nothing.
+//! Checks atomicity in the wire protocol. A *parcel* is a set of rows sent as a pipeline ending in
+//! Sync, as COPY data, or as a multi-transaction query. Some fail on purpose, and some clients
+//! disconnect midway. Pipelines send notifications; a *word* is a notification without rows.
 //!
-//! - P1. A parcel that was acknowledged is there, with all of its rows, for whoever looks afterwards, on any node. One that has failed is
-//!   not there, nor one whose client left before it had said that this was all. Of an unknown one there is all or nothing.
-//! - P2. After an error in a pipeline nothing more of it is done.
-//! - P3. The tally, a row that each pipeline adds to, counts those that are there: none was done twice.
-//! - P4. A table's rows are given once each, in the order that was asked for, also when there are so many that they leave in portions.
-//! - P5. Who listens is told of parcels that are there, of each once; of all that were acknowledged after it began to listen and before
-//!   another one began of which it was told; and everybody in the same order. Words are told of as parcels are.
+//! - P1. An acknowledged parcel is fully visible on every node. A failed or abandoned one is
+//!   absent. An indeterminate one is all or nothing.
+//! - P2. An error skips the rest of a pipeline.
+//! - P3. The tally row, which each pipeline increments, equals the number present: none ran twice.
+//! - P4. A query returns each row once and in the requested order, even when streamed in batches.
+//! - P5. Listeners are notified only of committed parcels and words, once each and in the same
+//!   order. They miss none acknowledged between their LISTEN and the start of one that they
+//!   received.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -35,7 +36,7 @@ const THINK: Duration = Duration::from_millis(400);
 const STAY: Duration = Duration::from_secs(20);
 const MOMENT: Duration = Duration::from_secs(2);
 const MOMENTS_PERCENT: u64 = 70;
-/// With all healed, the last look must succeed by then.
+/// Time limit for the final check after healing.
 const LAST_LOOK: Duration = Duration::from_secs(60);
 /// The first number of a COPY's rows: those of pipelines are below.
 const COPIED: u64 = 100;
@@ -48,14 +49,14 @@ pub(super) const CREATION: [&str; 3] = [
     "CREATE TABLE IF NOT EXISTS tally (id INT PRIMARY KEY, n BIGINT NOT NULL)",
     "INSERT INTO tally VALUES (1, 0) ON CONFLICT DO NOTHING",
 ];
-/// Of each parcel how many rows there are.
+/// Counts each parcel's rows.
 const ALL: &str = "SELECT id, count(*) FROM parcel GROUP BY id";
-/// Gives rows only where P3 is broken.
+/// Returns rows only if the tally is wrong (P3).
 const MISCOUNTED: &str = "SELECT n, (SELECT count(*) FROM parcel WHERE part = 1) FROM tally \
                           WHERE n <> (SELECT count(*) FROM parcel WHERE part = 1)";
-/// More than is held back until a statement is done.
+/// A query whose result exceeds the result buffer.
 const MUCH: &str = "SELECT id, part, repeat('-', 300) FROM parcel ORDER BY id, part LIMIT 200";
-/// Rows leave before the last table is read, which others have written by then, as they have the first.
+/// Streams rows before reading the last table. Other clients write both tables meanwhile.
 const MORE: &str = "SELECT 0, k, repeat('-', 3000) FROM register \
                     UNION ALL SELECT 1, 0, CASE WHEN pg_sleep(0.1) IS NULL THEN '' ELSE '-' END \
                     UNION ALL SELECT 2, k, '' FROM list";
@@ -64,43 +65,43 @@ const MORE: &str = "SELECT 0, k, repeat('-', 3000) FROM register \
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Pipeline,
-    /// One of its statements fails.
+    /// A pipeline with a failing statement.
     Broken,
-    /// Its client leaves before the Sync.
+    /// A pipeline whose client disconnects before Sync.
     Left,
     Copy,
-    /// Its client gives it up.
+    /// The client aborts the COPY.
     CopyFailed,
-    /// Its client leaves before it has said that this was all.
+    /// The client disconnects before CopyDone.
     CopyLeft,
     /// `BEGIN; …; COMMIT; BEGIN; …; COMMIT`.
     Text,
-    /// Nothing but a notification. Who sends it has asked nobody before, and may not know how late it is elsewhere.
+    /// Only a notification. Its gateway contacts no other node first, so its clock may lag.
     Word,
 }
 
-/// What is known of a parcel.
+/// A parcel's recorded outcome.
 #[derive(Clone, Debug)]
 struct Parcel {
     kind: Kind,
     start: Duration,
     /// When all of it was acknowledged.
     done: Option<Duration>,
-    /// So many rows may be there. Of a word there are none, and two numbers if it may have been said.
+    /// The possible row counts. For a word, two entries mark an indeterminate outcome.
     rows: Vec<u64>,
 }
 
 impl Parcel {
-    /// Others may have been told of it, although it has no rows.
+    /// Returns true for a word that may have been delivered.
     fn is_word(&self) -> bool {
         self.kind == Kind::Word && (self.done.is_some() || self.rows.len() > 1)
     }
 }
 
-/// What a listener was told.
+/// The notifications that a listener received.
 #[derive(Clone, Debug)]
 struct Told {
-    /// When it knew that it listens.
+    /// When its LISTEN was acknowledged.
     since: Duration,
     parcels: Vec<u64>,
 }
@@ -111,7 +112,7 @@ struct Book {
     told: Vec<Told>,
 }
 
-/// The tables, and what is known of them.
+/// The parcel workload.
 #[derive(Clone)]
 pub(crate) struct Parcels {
     cluster: Rc<Cluster>,
@@ -119,17 +120,17 @@ pub(crate) struct Parcels {
     book: Rc<RefCell<Book>>,
 }
 
-/// What a client may conclude: how many rows there may be.
+/// The outcome that a client observed, usually the possible row counts.
 enum End {
     Rows(Vec<u64>),
-    /// A word was said.
+    /// A bare notification was acknowledged.
     Said,
-    /// The error is none that a client should see.
+    /// An unexpected error.
     Odd(String),
 }
 
 impl Parcels {
-    /// None was sent yet.
+    /// Creates the workload.
     pub(crate) fn new(cluster: &Rc<Cluster>) -> Self {
         Parcels { cluster: cluster.clone(), start: Instant::now(), book: Rc::default() }
     }
@@ -189,7 +190,7 @@ impl Parcels {
         self.deliver(talk, rng, (id, kind)).await
     }
 
-    /// Sends a parcel, and writes down what is known of it. The connection, if it can be used further.
+    /// Sends a parcel and records the outcome. Returns the connection if it is still usable.
     async fn deliver(
         &self,
         mut talk: Talk,
@@ -197,7 +198,7 @@ impl Parcels {
         (id, kind): (u64, Kind),
     ) -> Option<Talk> {
         let start = self.start.elapsed();
-        // From when on it may have happened.
+        // The possible row counts, set once the parcel may have committed.
         let mut in_doubt = None;
         let sending = async {
             match kind {
@@ -225,7 +226,7 @@ impl Parcels {
             Ok(Err(_)) | Err(_) => in_doubt.unwrap_or(vec![0]),
         };
         self.cluster.note(&|| format!("parcel {id} {kind:?}: {rows:?} rows"));
-        // Of a text the second block.
+        // A `Text` parcel is complete only with its second transaction.
         let least = if kind == Kind::Text { 2 } else { 1 };
         let is_done = is_said || rows.len() == 1 && rows[0] >= least;
         let done = is_done.then(|| self.start.elapsed());
@@ -233,7 +234,7 @@ impl Parcels {
         is_usable.then_some(talk)
     }
 
-    /// Whoever looks afterwards sees what is known (P1).
+    /// Checks that a later read matches the recorded outcome (P1).
     async fn look(&self, id: u64, at: kv::ids::NodeId) {
         let Some(mut talk) = self.open(at).await else { return };
         let count = format!("SELECT count(*) FROM parcel WHERE id = {id}");
@@ -258,7 +259,7 @@ impl Parcels {
         let key = |row: &Vec<Option<String>>| (number(row, 0), number(row, 1));
         let mut keys: Vec<_> = heard.rows.iter().map(key).collect();
         if text == MORE {
-            // Nobody has asked for an order.
+            // This query has no ORDER BY.
             keys.sort_unstable();
         }
         if !keys.is_sorted_by(|one, other| one < other) {
@@ -271,7 +272,7 @@ impl Parcels {
         while Instant::now() < end {
             tokio::time::sleep(rng.duration_between(Duration::ZERO, THINK)).await;
             let Some(mut talk) = self.open(*rng.pick(&NODES)).await else { continue };
-            // Who says a word as soon as somebody listens.
+            // A second session notifies right after the LISTEN.
             let other = self.open(*rng.pick(&self.cluster.nodes())).await;
             let listens = tokio::time::timeout(OP_TIMEOUT, talk.query("LISTEN parcels")).await;
             let Ok(Ok(heard)) = listens else { continue };
@@ -298,7 +299,7 @@ impl Parcels {
         }
     }
 
-    /// With all healed: looks once more, and says what was wrong.
+    /// Runs the final check after healing and returns the violations.
     pub(crate) async fn judge(&self, rng: SeedRng) -> Vec<String> {
         let deadline = Instant::now() + LAST_LOOK;
         let there = loop {
@@ -334,7 +335,7 @@ impl Parcels {
 }
 
 impl Book {
-    /// What is wrong with what listeners were told (P5), if these are the rows of each parcel that is there.
+    /// Checks notifications (P5) against `there`, the row count of each stored parcel.
     fn judge_told(&self, there: &BTreeMap<u64, u64>) -> Vec<String> {
         let mut found = Vec::new();
         let mut places: Vec<BTreeMap<u64, usize>> = Vec::new();
@@ -364,13 +365,13 @@ impl Book {
         found
     }
 
-    /// What was acknowledged before something began that the listener was told of, and it was not told of, or later.
+    /// Finds a missing or late notification that was acknowledged before a received one began.
     fn missed(&self, told: &Told, place: &BTreeMap<u64, usize>) -> Option<String> {
         let notifies = |kind| [Kind::Pipeline, Kind::Text, Kind::Word].contains(&kind);
         for (at, id) in told.parcels.iter().enumerate() {
             let Some(later) = self.parcels.get(id) else { continue };
             for (other, parcel) in self.parcels.iter().filter(|(_, other)| notifies(other.kind)) {
-                // All others count in one row; of words only the clocks say which came first.
+                // The tally row orders other parcels, but only clocks order words.
                 let is_by_clock = [parcel.kind, later.kind].contains(&Kind::Word);
                 let apart = if is_by_clock { MAX_OFFSET } else { Duration::ZERO };
                 let was_before = parcel.start >= told.since
@@ -391,7 +392,7 @@ fn number(row: &[Option<String>], column: usize) -> Option<u64> {
     row.get(column)?.as_ref()?.parse().ok()
 }
 
-/// What an error says of a parcel of which there may be so many rows if it is unknown.
+/// Maps an error to an outcome. `unknown` holds the row counts if it is indeterminate.
 fn end_of(error: &(String, String), unknown: Vec<u64>) -> End {
     let (state, message) = error;
     match state.as_str() {
@@ -434,7 +435,7 @@ async fn pipeline(
                 talk.hear(|heard| heard.done.len() >= left || heard.error.is_some()).await?;
             done += heard.done.len();
             if let Some(error) = heard.error {
-                // The rest is left out by whoever has heard of it.
+                // After seeing the error, the client skips the remaining statements.
                 talk.say(b'S', b"");
                 talk.send().await?;
                 talk.hear(Heard::is_over).await?;
@@ -468,7 +469,7 @@ async fn word(talk: &mut Talk, id: u64, in_doubt: &mut Option<Vec<u64>>) -> io::
     Ok(heard.error.map_or(End::Said, |error| end_of(&error, vec![0, 1])))
 }
 
-/// Rows as data, cut into messages anywhere.
+/// Sends rows by COPY, split into messages at random offsets.
 async fn copy(
     talk: &mut Talk,
     rng: &SeedRng,
@@ -509,8 +510,8 @@ async fn copy(
     })
 }
 
-/// Two blocks in one text: each is a whole, and what the first has committed is not done again with the second, which has to begin anew
-/// when somebody counts between its read and its write.
+/// Sends two transactions in one query. When a conflict on the tally retries the second, the first
+/// must not run again.
 async fn blocks(talk: &mut Talk, id: u64, in_doubt: &mut Option<Vec<u64>>) -> io::Result<End> {
     let text = format!(
         "BEGIN; {}; COMMIT; BEGIN; SELECT n FROM tally; {COUNT}; {}; NOTIFY parcels, '{id}'; COMMIT",

@@ -1,12 +1,11 @@
-//! Reads in the past, beside what the history says.
+//! Checks historical reads against the committed writes.
 //!
-//! One client writes numbers, each to all of some keys on several ranges, and remembers when each was committed. Others read the keys as
-//! of some time, through any node, and as of the same time once more through another. From that follows
+//! One client writes each number to keys in several ranges and records the commit timestamp. Others
+//! read the keys at a past timestamp, twice, through random nodes.
 //!
-//! - R1. what a read shows is one number, and that which was the newest at its time; or one of which nobody knows whether, or when,
-//!   it was committed;
-//! - R2. whoever reads as of the same time is shown the same, whenever and wherever;
-//! - R3. a read in the past never has to begin anew.
+//! - R1. A read sees one number in all keys: the newest at its timestamp, or an indeterminate one.
+//! - R2. Reads at the same timestamp always agree.
+//! - R3. A historical read never needs a retry.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,25 +30,25 @@ const KEYS: [&[u8]; 3] = [b"1-past", b"7-past", b"d-past"];
 const READERS: u64 = 3;
 /// Longest pause between two operations.
 const THINK: Duration = Duration::from_millis(300);
-/// How far back is read at most: beyond what is closed, and sometimes below it.
+/// Maximum age of a read. Reads fall on both sides of the closed timestamp.
 const BACK: Duration = Duration::from_secs(7);
 /// Longest that an operation is waited for.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// What is said of a read.
+/// Maximum violations reported.
 const LINES_MAX: usize = 5;
 
-/// What is known of the numbers, and what was read.
+/// The recorded writes and reads.
 #[derive(Default)]
 struct History {
-    /// By the times of their commits.
+    /// Committed numbers by commit timestamp.
     committed: BTreeMap<Timestamp, i64>,
-    /// Nobody knows whether they were, or when.
+    /// Numbers of indeterminate writes.
     unknown: Vec<i64>,
     reads: Vec<(Timestamp, Option<i64>)>,
     wrong: Vec<String>,
 }
 
-/// The keys and what was done to them.
+/// The historical read workload.
 #[derive(Clone)]
 pub(super) struct Historian {
     cluster: Rc<Cluster>,
@@ -57,7 +56,7 @@ pub(super) struct Historian {
 }
 
 impl Historian {
-    /// Nothing has been done yet.
+    /// Creates the workload.
     pub(super) fn new(cluster: &Rc<Cluster>) -> Self {
         Historian { cluster: cluster.clone(), history: Rc::default() }
     }
@@ -114,7 +113,7 @@ impl Historian {
         }
     }
 
-    /// What there was at a time, told from the present of the node that is asked; none without an answer.
+    /// Reads at the timestamp that `when` derives from the gateway's clock. `None` if unanswered.
     async fn look(
         &self,
         rng: &SeedRng,
@@ -161,7 +160,7 @@ impl Historian {
         }
     }
 
-    /// What was wrong.
+    /// Returns the violations.
     pub(super) fn judge(&self) -> Vec<String> {
         let mut history = self.history.borrow_mut();
         let History { committed, unknown, reads, wrong } = &mut *history;

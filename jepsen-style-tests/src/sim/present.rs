@@ -1,13 +1,13 @@
-//! Reads of the present at every node, beside what is acknowledged.
+//! Checks current reads at every node against acknowledged writes.
 //!
-//! At each node a client counts a number up, fast for a while, and then it rests. These numbers have a range of their own, which sleeps
-//! whenever all of them rest. Another client of the node writes a number as an intent, and commits it long after: longer than some
-//! faults last. And at each node somebody reads all the time, whatever befalls it; others read how the numbers that are held were some
-//! seconds ago. From that follows
+//! At each node, one client increments a *fast* counter in bursts. These counters share a range,
+//! which quiesces between bursts. Another writes a *held* counter as an intent and commits late,
+//! outlasting some faults. Readers run at every node throughout, and some read the held counters at
+//! past timestamps.
 //!
-//! - S1. a read of the present shows of each number what was acknowledged before it began, or something later;
-//! - S2. a read shows what was the newest at its time, by the times of the commits: nothing is written beneath a read afterwards. But
-//!   for numbers of which nobody knows whether, or when, they were committed.
+//! - S1. A current read sees at least the value acknowledged before it began.
+//! - S2. A read sees the newest commit at its timestamp: no later write lands below it.
+//!   Indeterminate writes are exempt.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,33 +29,33 @@ use crate::rng::SeedRng;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
 
-/// Behind the keys of all workloads: where the range of the fast numbers begins.
+/// Start of the fast counters' range, after all other workloads' keys.
 const FAST: &str = "g-fast/";
 /// Among the keys of all workloads.
 const HELD: &str = "5-held/";
-/// Longest pause between two looks at the fast numbers, or two of them.
+/// Longest pause between reads or writes of fast counters.
 const THINK: Duration = Duration::from_millis(60);
-/// One number of so many is followed by a rest.
+/// Average number of increments per burst.
 const BURST: u64 = 20;
-/// Longest rest: a range that sleeps does so after a second at most.
+/// Longest pause between bursts. Ranges that quiesce do so within about a second.
 const REST: Duration = Duration::from_secs(4);
-/// One of so many fast numbers is written long after its transaction began, and of so many held ones one is held for very long.
+/// One in this many fast writes is delayed after its transaction begins.
 const SLOW: u64 = 4;
-/// How long after at most.
+/// Maximum delay of such a write.
 const LAG: Duration = Duration::from_secs(2);
-/// Half of the held numbers are held for a good second at most, the others for this: beyond most faults.
+/// Maximum hold time for half of the intents, longer than most faults. The rest use `LAG`.
 const HOLD: Duration = Duration::from_secs(16);
-/// How long a number is waited for, beyond what it takes by itself.
+/// Timeout for a held counter, in addition to its pause.
 const PATIENCE: Duration = Duration::from_secs(12);
-/// How long a look at the fast numbers is waited for, or the writing of one: a node that does not know who serves them must keep neither.
-/// Whoever gets their lease is to write them at once, for another one may believe that it still has it.
+/// Timeout for fast reads and writes. It is short so that a node with stale routing blocks neither,
+/// and a new leaseholder writes while the old one may still believe it holds the lease.
 const LOOK: Duration = Duration::from_millis(300);
-/// How far back is read at most: beyond what is closed.
+/// Maximum age of a read, older than the closed timestamp.
 const BACK: Duration = Duration::from_secs(7);
-/// What is said of all reads.
+/// Maximum violations reported.
 const LINES_MAX: usize = 5;
 
-/// What is known of a number that grows.
+/// The recorded writes of a counter.
 #[derive(Default)]
 struct Number {
     committed: BTreeMap<Timestamp, u64>,
@@ -64,12 +64,12 @@ struct Number {
     acknowledged: u64,
 }
 
-/// What a read showed of a number.
+/// One read of a counter.
 struct Look {
     key: Bytes,
     at: NodeId,
     ts: Timestamp,
-    /// What it has to show at least: what had been acknowledged before, if it is of the present.
+    /// The minimum valid result: for a current read, the last value acknowledged before it.
     before: u64,
     seen: u64,
 }
@@ -80,7 +80,7 @@ struct History {
     looks: Vec<Look>,
 }
 
-/// The numbers, and who writes and reads them.
+/// The current read workload.
 #[derive(Clone)]
 pub(super) struct Watch {
     cluster: Rc<Cluster>,
@@ -91,7 +91,7 @@ pub(super) struct Watch {
 struct How {
     /// First as an intent.
     is_held: bool,
-    /// Between the transaction's beginning, or the intent, and what follows.
+    /// The pause after beginning the transaction or writing the intent.
     pause: Duration,
 }
 
@@ -100,7 +100,7 @@ fn key(name: &str, of: NodeId) -> Bytes {
 }
 
 impl Watch {
-    /// Nothing has been written yet.
+    /// Creates the workload.
     pub(super) fn new(cluster: &Rc<Cluster>) -> Self {
         let keys = [FAST, HELD].into_iter().flat_map(|name| NODES.map(|node| key(name, node)));
         let numbers = keys.map(|key| (key, Number::default())).collect();
@@ -168,14 +168,14 @@ impl Watch {
         }
     }
 
-    /// Writes the next number, and keeps what is known of it.
+    /// Writes the next value and records the outcome.
     async fn write(&self, at: NodeId, key: Bytes, number: u64, how: How) {
         let value = Bytes::from(number.to_string());
         let patience = how.pause + if how.is_held { PATIENCE } else { LOOK };
         let place = key.clone();
         let work = move |db: Db, clock: Clock| -> BoxFuture<'static, _> {
             Box::pin(async move {
-                // It gives up by itself, too, before it is given up.
+                // Let the transaction time out just before its caller does.
                 let deadline = Some(clock.monotonic() + patience - LOOK / 10);
                 let mut txn = db.begin(TxnOptions { deadline, ..TxnOptions::default() });
                 if how.is_held {
@@ -208,7 +208,7 @@ impl Watch {
         }
     }
 
-    /// Waits for the held numbers, one at a time, at any node; or looks how one was.
+    /// Reads random held counters through random nodes, at current or past timestamps.
     async fn await_held(self, rng: SeedRng, end: Instant) {
         while Instant::now() < end {
             tokio::time::sleep(rng.duration_between(Duration::ZERO, REST / 8)).await;
@@ -218,7 +218,7 @@ impl Watch {
         }
     }
 
-    /// Reads neighbouring keys at once, as they are or as they were so long ago.
+    /// Scans adjacent keys, now or `back` in the past.
     async fn read(&self, at: NodeId, keys: Vec<Bytes>, patience: Duration, back: Option<Duration>) {
         let (Some(first), Some(last)) = (keys.first().cloned(), keys.last()) else { return };
         let end = kv::keys::successor(last);
@@ -248,7 +248,7 @@ impl Watch {
         }
     }
 
-    /// What was wrong.
+    /// Returns the violations.
     pub(super) fn judge(&self) -> Vec<String> {
         let History { numbers, looks } = &*self.history.borrow();
         let wrong = looks.iter().filter_map(|look| {

@@ -13,15 +13,15 @@ use kv::range::state::RangeState;
 use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
 
-/// What has been compared so far.
+/// Progress of the replica consistency check.
 #[derive(Default)]
 pub(super) struct ReplicaCheck {
     compared: BTreeMap<RangeId, bool>,
 }
 
 impl ReplicaCheck {
-    /// Compares the ranges whose replicas stand at one index now, and were not compared yet. Returns the
-    /// differences found; a range that never stands still shows in [`ReplicaCheck::missing`].
+    /// Compares unchecked ranges whose replicas are at the same index, and returns the differences.
+    /// Ranges that never converge appear in [`ReplicaCheck::missing`].
     pub(super) fn compare(&mut self, cluster: &Cluster) -> Vec<String> {
         let mut found = Vec::new();
         let replicas: Vec<_> = NODES
@@ -31,7 +31,7 @@ impl ReplicaCheck {
                 Some((node, machines(&*snapshot), snapshot))
             })
             .collect();
-        // What was merged away since is compared as a part of what has it now.
+        // A merged range is checked as part of the range that absorbed it.
         self.compared
             .retain(|range, _| replicas.iter().any(|(_, here, _)| here.contains_key(range)));
         let Some(((first, ranges, snapshot), rest)) = replicas.split_first() else { return found };
@@ -46,7 +46,7 @@ impl ReplicaCheck {
                 continue;
             }
             *done = true;
-            // Only now: everything that a range holds is too much to read at every look.
+            // Read the contents only now, as that is too costly for every poll.
             let expected = contents(&**snapshot, machine);
             let (known, size) = (machine.applied.size, size(snapshot.clone(), machine));
             if machine.applied.is_counted && known != size {
@@ -74,7 +74,7 @@ fn machines(snapshot: &dyn EngineSnapshot) -> BTreeMap<RangeId, RangeState> {
     machines.into_iter().map(|machine| (machine.descriptor.id(), machine)).collect()
 }
 
-/// What its versions take.
+/// Measures the size of a range's versions.
 fn size(snapshot: Arc<dyn EngineSnapshot>, machine: &RangeState) -> Size {
     let mut measure = Measure::new(snapshot, &machine.descriptor, u64::MAX);
     while measure.slice(usize::MAX).expect("a running node's engine is readable") {}

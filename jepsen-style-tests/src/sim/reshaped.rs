@@ -1,13 +1,14 @@
-//! A table of a thousand rows that is written to while jobs go through it, and its columns and its key change.
+//! Writes to a 1,000-row table while schema change jobs alter its columns and primary key.
 //!
-//! Its rows refer to those of another, with a foreign key or without, and clients delete those whether anything refers to them or not. The
-//! nodes that run the jobs crash like any other.
+//! Its rows reference a parent table, with or without a foreign key, and clients delete parents
+//! regardless. Nodes that run jobs crash like any other.
 //!
-//! - H1. An index that queries use has what the table has.
-//! - H2. While the foreign key is said to be valid, no row refers to nothing.
-//! - H3. With all healed, the jobs that are left come to their ends: both can be had.
-//! - H4. Each row has a value of its own in a serial column that was added, and a weight whatever its type has become.
-//! - H5. It has the rows of a twin that the same statements write to, and whose schema nobody touches.
+//! - H1. Any index that queries use matches the table.
+//! - H2. While the foreign key is marked valid, no row is orphaned.
+//! - H3. After healing, remaining jobs finish, and the index and foreign key can be created.
+//! - H4. Each row has a unique value in an added serial column, and keeps a weight across type
+//!   changes.
+//! - H5. The table matches a twin that gets the same writes but no schema changes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -26,13 +27,13 @@ const ROWS: u64 = 1_000;
 const RACKS: u64 = 50;
 /// Longest pause between two statements of a client.
 const REST: Duration = Duration::from_millis(1_200);
-/// One in so many turns of a client looks at the whole table.
+/// One in this many operations checks the whole table.
 const CHECK_EVERY: u64 = 50;
 
-/// What a change may be told whatever the faults: a row refers to nothing; a job is in the way; the key is there already.
+/// Expected errors: an orphaned row, a conflicting job or a duplicate constraint.
 pub(super) const REFUSALS: &[&str] = &["23503", "55006", "42710"];
 
-/// The tables of a seed. Where a batch has a few keys, each key of a change takes a round trip: a thousand rows would take minutes there.
+/// Returns the setup SQL. Tiny batches cost a round trip per key, so those seeds get fewer rows.
 pub(super) fn creation(seed: u64) -> [String; 7] {
     let rows = if settings::has_tiny_batches(seed) { ROWS / 5 } else { ROWS };
     [
@@ -55,18 +56,18 @@ const KEY: &str = "ALTER TABLE crate ADD CONSTRAINT crate_rack FOREIGN KEY (rack
 const NO_KEY: &str = "ALTER TABLE crate DROP CONSTRAINT IF EXISTS crate_rack";
 const BY_INDEX: &str =
     "SELECT id::bigint, weight::bigint FROM crate WHERE weight % 7 BETWEEN 0 AND 6";
-/// By an index that is built anew when its column gets another type.
+/// Reads through an index that is rebuilt when its column's type changes.
 const BY_WEIGHT: &str =
     "SELECT id::bigint, weight::bigint FROM crate WHERE weight BETWEEN 0 AND 100000";
 
-/// What is done to the schema, in this order.
+/// The schema changes, in order.
 pub(super) const CHANGES: [&str; 12] = [
     "ALTER TABLE crate ALTER COLUMN weight TYPE BIGINT",
     "ALTER TABLE crate ALTER COLUMN weight TYPE INT",
     INDEX,
     KEY,
     "ALTER TABLE crate ADD COLUMN IF NOT EXISTS label SERIAL",
-    // With what that index computes.
+    // Also affects the expression index.
     "ALTER TABLE crate ALTER COLUMN weight TYPE SMALLINT",
     // A crate's rack follows from its id, so both are keys.
     "ALTER TABLE crate DROP CONSTRAINT crate_pkey, ADD PRIMARY KEY (id, rack)",
@@ -107,7 +108,7 @@ async fn turn(link: &mut Link) -> Result<(), Trouble> {
     let text = match link.roll(6) {
         0 => both("UPDATE {} SET weight = weight + 1 WHERE id = $1"),
         1 => both("DELETE FROM {} WHERE id = $1"),
-        // To where a job has been.
+        // Move the row behind a job's scan position.
         2 => both("UPDATE {} SET id = -id WHERE id = $1"),
         3 => "WITH other AS (INSERT INTO twin VALUES ($1::int + 1000, $1::int)) \
               INSERT INTO crate (id, rack, weight) VALUES ($1::int + 1000, $1::int % 50, $1::int)"
@@ -122,14 +123,14 @@ async fn turn(link: &mut Link) -> Result<(), Trouble> {
     link.run(&text, &[Param::Int(id)]).await.map(drop)
 }
 
-/// H1, H2, H4 and H5.
+/// Checks the indexes (H1), foreign key (H2), columns (H4) and twin (H5).
 async fn check(link: &mut Link) -> Result<(), Trouble> {
     link.begin().await?;
     let table =
         link.run("SELECT id::bigint, weight::bigint FROM crate ORDER BY 1", &[]).await?.rows;
     let indexes = [link.run(BY_INDEX, &[]).await?.rows, link.run(BY_WEIGHT, &[]).await?.rows];
     let twin = link.run("SELECT id::bigint, weight::bigint FROM twin", &[]).await?.rows;
-    // Of a column that may not be there.
+    // Use `to_jsonb` because the column may not exist.
     let labels = "SELECT l FROM (SELECT to_jsonb(c) -> 'label' AS l FROM crate c) labels WHERE l IS NOT NULL \
                   GROUP BY l HAVING count(*) > 1 OR l = 'null'";
     let labels = link
@@ -151,7 +152,7 @@ async fn check(link: &mut Link) -> Result<(), Trouble> {
     Ok(())
 }
 
-/// H3, once: it may take several attempts.
+/// Checks that the jobs finish (H3). The caller may need to retry.
 pub(super) async fn final_check(link: &mut Link) -> Result<(), Trouble> {
     link.expect(REFUSALS);
     for text in [INDEX, RESTOCK, NO_KEY, KEY] {

@@ -43,7 +43,7 @@ pub(super) async fn load(
     let mut statements: Vec<_> = creation.into_iter().map(|text| (text, Vec::new())).collect();
     statements.extend(rows.iter().map(|(key, value)| sql_client::first_row(*key, *value)));
     let mut link = sql_client::load(cluster.clone(), rng, statements).await?;
-    // A request to cancel one of those statements may come late, and hit these (seed 365).
+    // A late cancel request for an earlier statement may hit these.
     let plan = loop {
         match link.explain(&sql_client::BY_INDEX.replace("$1", "1")).await {
             Err(_) if link.is_usable() => {}
@@ -70,7 +70,7 @@ pub(super) async fn load(
     ids.map(|(split, others)| split_keys(*split, others)).ok_or_else(|| "a table has no id".into())
 }
 
-/// Where the ranges may be cut: between tables, between a table and its index, between rows of each.
+/// Returns split keys between tables, between a table and its index, and within each.
 fn split_keys(
     [register, account, pair, swept, list, item]: [TableId; SPLIT.len()],
     others: &[TableId],

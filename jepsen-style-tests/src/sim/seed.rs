@@ -1,4 +1,4 @@
-//! One seed: a world from its beginning to its verdict.
+//! Runs one seed, from cluster start to verdict.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -41,33 +41,33 @@ use crate::worker::{Loads, Pace, Way, drain};
 
 /// Simulated time of a seed's faults and load, unless it is asked to be shorter.
 const DURATION: Duration = Duration::from_secs(60);
-/// So often that is repeated for a seed that has too few operations.
+/// Maximum extra rounds for a seed with too few operations.
 const MORE_MINUTES_MAX: u32 = 9;
 /// After the load, replicas that moved get this long to be back.
 const SETTLE_MAX: Duration = Duration::from_secs(30);
-/// And all of them so long to agree: in some seeds a node sends a megabyte of snapshots a second, and a range has a hundred.
+/// Time for replicas to converge. Some seeds send snapshots of 100 MB at 1 MB/s.
 const AGREE_MAX: Duration = Duration::from_secs(180);
-/// A fresh cluster, still without faults, must have taken its first rows after this: in some seeds nodes are far apart, and a batch has
-/// one key.
+/// Time limit for the initial load. Some seeds have high latency and one-key batches.
 const LOAD_MAX: Duration = Duration::from_secs(600);
-/// After the load every client must have come to its end within this: longer than each of them is patient.
+/// Time limit for clients to finish after the load. Exceeds every client timeout.
 const DRAIN_MAX: Duration = Duration::from_secs(120);
 /// Longest time between two splits.
 const SPLIT_PAUSE: Duration = Duration::from_secs(8);
-/// Longest time between two merges, or splits of what was merged.
+/// Longest time between two merges or re-splits.
 const MERGE_PAUSE: Duration = Duration::from_secs(5);
 /// Merges and such splits of a seed.
 const MERGES_MAX: usize = 20;
 /// Splits of a seed.
 const SPLITS_MAX: usize = 10;
-/// Locks of locking reads live where the lease is: from so long after the last fault on, nothing takes them away.
+/// Time after the last fault until leases, and so the locks held by leaseholders, are stable.
 const LEASES_SETTLE: Duration = Duration::from_secs(5);
-/// So many times more clients there are where they wait for each commit: for the maximum offset, and for what their node's clock is ahead.
+/// Client multiplier under commit wait, where each commit waits for the maximum offset plus clock
+/// skew.
 const STRICT_CROWD: usize = 6;
 /// Operations that must succeed in the calm at the end.
 const PROGRESS_MIN: u64 = 50;
-/// So much longer that calm is if they have not, where the clients' own tables are changed: all stand behind a change that waits for a
-/// dead node's lease (10 s) and then for blocks that pause (6 s each). In seed 792 at READ COMMITTED that was all of it.
+/// Extra time for progress when the clients' tables are altered. They may all queue behind a change
+/// that waits for a dead node's lease (10 s) and for paused transactions (6 s each).
 const LONGER_CALM: Duration = Duration::from_secs(20);
 
 /// Which parts of a seed run.
@@ -78,35 +78,35 @@ pub enum Parts {
     All,
     /// Only the drills.
     Drills,
-    /// Only the workloads, without the observer: shows what a broken rule does to clients.
+    /// Only the workloads, without the observer, to show a violation's effect on clients.
     Unobserved,
 }
 
 /// How to run a seed.
 #[derive(Clone)]
 pub struct SeedOptions {
-    /// The root of everything.
+    /// The root seed.
     pub seed: u64,
     /// A deliberate bug.
     pub mutant: Option<Mutant>,
-    /// How the clients speak to the database; if not told, the seed's number says.
+    /// The client interface. By default it follows from the seed.
     pub through: Option<Through>,
     /// Collect a trace of every message and operation.
     pub trace: bool,
-    /// Show what the nodes log up to this level, on standard error.
+    /// Print node logs up to this level to standard error.
     pub log: Option<tracing::Level>,
     /// Simulated time of faults and load. A shorter seed than the default's does not count as one.
     pub duration: Duration,
-    /// What the clients do; if not told, three workloads that every seed has, and one at random.
+    /// The workloads. By default, three fixed ones and a random one.
     pub workloads: Option<Vec<Workload>>,
-    /// What may break; if not told, everything.
+    /// The fault kinds. By default, all.
     pub faults: Option<Vec<FaultKind>>,
     /// The cluster places its replicas itself: see [`growth`].
     pub grows: bool,
-    /// All clients ask for commit wait, and what they see must be strictly serializable.
+    /// Enable commit wait and check strict serializability.
     pub strict: bool,
-    /// All clients speak SQL at this level, and are judged against its model. A feed is followed beside them; clients that choose their own
-    /// levels stay away.
+    /// Use SQL at this level and check its model. The change feed workload also runs; clients that
+    /// choose their own levels do not.
     pub level: Option<Level>,
     /// Which parts run.
     pub parts: Parts,
@@ -163,7 +163,7 @@ impl Default for SeedOptions {
     }
 }
 
-/// What a seed gave.
+/// The result of a seed.
 pub struct SeedOutcome {
     /// The verdict and the counts.
     pub report: SeedReport,
@@ -171,13 +171,13 @@ pub struct SeedOutcome {
     pub trace: Vec<u8>,
     /// One history a workload.
     pub histories: Vec<(Workload, History)>,
-    /// What is wrong and in no history; the report's verdict has it too.
+    /// Violations found outside the histories, also included in the verdict.
     pub complaints: Vec<String>,
-    /// From when on nothing takes a lock away, since the start of the histories.
+    /// The history time from which locks cannot be lost.
     pub locks_from: Duration,
-    /// Who has served during which faults.
+    /// Availability by fault kind.
     pub availability: Vec<String>,
-    /// How often the code of the deliberate bug was come by.
+    /// How often the mutated code was reached.
     pub reached: u64,
     /// How often each recovery and hand-over path ran.
     pub paths: PathCounts,
@@ -215,13 +215,12 @@ impl SeedOutcome {
     }
 }
 
-/// Who sees writes in another order than they happened in, if anybody: what strict serializability is about.
+/// Workloads that can detect violations of real-time order.
 const OBSERVERS: [Workload; 2] = [Workload::LongFork, Workload::ListAppend];
 
-/// Runs a seed on a runtime of its own, on this thread. Takes no processor time from the report: the caller
-/// measures.
+/// Runs a seed on a new runtime on this thread. The caller fills in the report's CPU time.
 pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
-    // Once for the whole world: otherwise each poll and each tree of a statement gets, and gives back, a piece of stack.
+    // Grow the stack once, or every poll and statement tree would allocate a segment.
     sql::stack::grow_stack(|| {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
@@ -231,7 +230,7 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
         let clients = LocalSet::new();
         let (mut outcome, disks) = runtime.block_on(clients.run_until(run(options)));
         drop((clients, runtime));
-        // Whatever still knows a disk has kept a node's store.
+        // A remaining reference to a disk means that a store leaked.
         let kept = disks.iter().filter(|disk| disk.strong_count() > 0).count();
         if kept > 0 {
             let text = format!("{kept} nodes are still in memory when nobody knows them any more");
@@ -241,7 +240,7 @@ pub fn run_seed(options: &SeedOptions) -> SeedOutcome {
     })
 }
 
-/// Also the nodes' disks, which nothing holds when the world is gone.
+/// Runs a seed. Also returns weak references to the disks, for leak detection.
 async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     let trace: Arc<Mutex<Vec<u8>>> = Arc::default();
     let sink: Option<TraceSink> = options.trace.then(|| {
@@ -251,7 +250,7 @@ async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
             writeln!(trace, "{line}").expect("memory takes all");
         }) as TraceSink
     });
-    // What an earlier world of this thread has left, if it came to no end.
+    // Clear any count left by an unfinished run on this thread.
     kv::mutant::take_reached();
     let mut disks = Vec::new();
     let mut outcome = run_part(options, options.has_drills(), &sink, &mut disks).await;
@@ -314,7 +313,7 @@ async fn run_workloads(
     let (seed, through) = (options.seed, options.through());
     let mut violations = Vec::new();
 
-    // What is asked for by name, or sought, takes no longer than it has to.
+    // Explicit workloads and mutant searches skip the night.
     let is_long = settings::is_long(seed) && options.is_plain() && options.duration == DURATION;
     let (workloads, model) = (options.chosen_workloads(), options.model());
     let loads = {
@@ -402,7 +401,7 @@ async fn run_workloads(
     if is_long && violations.is_empty() {
         violations.extend(night::pass(&cluster, &loads, options.duration, &mut inflict).await);
     }
-    // Where nodes are far apart and faults long, a minute is too little to count as a seed: there are more, with other faults.
+    // With high latency and long faults, one minute may give too few operations. Add rounds.
     for minute in 0..MORE_MINUTES_MAX {
         let is_thin = options.duration >= DURATION && loads.counts().known() < OPERATIONS_MIN;
         let is_morning = is_long && minute == 0;
@@ -457,7 +456,7 @@ async fn run_workloads(
     }
     violations.extend(compare_replicas(&cluster).await);
     cluster.stop().await;
-    // Most of the rest follows from what nodes say of themselves.
+    // List node failures first, since they cause most other violations.
     violations.splice(0..0, cluster.faults.take());
     let report = SeedReport {
         seed,
@@ -504,7 +503,7 @@ async fn load_rows(
     }
 }
 
-/// Splits ranges here and there during the load, whatever the faults are.
+/// Splits ranges at random during the load, regardless of faults.
 async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
     let rng = SeedRng::stream(seed, "splits", 0);
     rng.shuffle(&mut keys);
@@ -522,7 +521,7 @@ async fn split(cluster: Rc<Cluster>, seed: u64, mut keys: Vec<Bytes>) {
     }
 }
 
-/// In two thirds of the seeds ranges take their neighbours here and there, whatever the faults are, and are split again.
+/// In two thirds of the seeds, randomly merges and re-splits ranges during faults.
 async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration) {
     let rng = SeedRng::stream(seed, "merges", 0);
     if rng.below(3) == 0 || keys.is_empty() {
@@ -538,7 +537,7 @@ async fn merge(cluster: Rc<Cluster>, seed: u64, keys: Vec<Bytes>, end: Duration)
         let Some((node, scope)) = node else { continue };
         let router = node.router().clone();
         let work = async move {
-            // What is in the way may be there for good reasons.
+            // The change may legitimately fail.
             match is_split {
                 true => drop(router.split(key).await),
                 false => drop(router.merge(key).await),

@@ -1,4 +1,4 @@
-//! What a seed's world is like, as drawn from its number: bounds that are reached, times that are short, and how far apart the nodes are.
+//! Settings derived from a seed: low limits, short timeouts and network latencies.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use txn::garbage::GarbageConfig;
 use crate::generator::GeneratorConfig;
 use crate::rng::SeedRng;
 
-/// The nodes to which faults happen, and to which most clients speak. At the beginning every range has a replica on each.
+/// The nodes that suffer faults and serve most clients. Each starts with a replica of every range.
 pub const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 /// With the spare ones: replicas go there, and come back.
 pub(super) const ALL: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 
-/// Rows of a deletion that is made as one of a span in every seed, if it can be ([`txn_config`]).
+/// Row count from which an eligible delete uses a range tombstone in every seed ([`txn_config`]).
 pub(super) const MUCH: u64 = 5;
 
-/// The last two of so many seeds are long: one through keys, one through SQL.
+/// The last two in each group of this many seeds are long: one KV, one SQL.
 const LONG_AMONG: u64 = 32;
 
 /// True iff a seed has a [night](super::night), and the bounds and times of production.
@@ -29,13 +29,13 @@ pub(super) fn is_long(seed: u64) -> bool {
     seed % LONG_AMONG >= LONG_AMONG - 2
 }
 
-/// How far each node is from a place in their middle.
+/// Each node's latency to a central point.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Distances([Duration; ALL.len()]);
 
 impl Distances {
-    /// In half of the seeds all nodes are in one building; in a quarter one of them is far away, and in a quarter each is elsewhere. What
-    /// is under way for long meets what befalls nodes, clocks and leases meanwhile.
+    /// Draws latencies: all nodes are local in half of the seeds, one is remote in a quarter, and
+    /// all in a quarter. Slow messages are more likely to overlap faults.
     pub(super) fn of_seed(seed: u64) -> Self {
         let rng = SeedRng::stream(seed, "distances", 0);
         let mut from_middle = [Duration::ZERO; ALL.len()];
@@ -50,7 +50,7 @@ impl Distances {
         Distances(from_middle)
     }
 
-    /// Each node is elsewhere.
+    /// Makes every node remote.
     pub(super) fn apart(seed: u64) -> Self {
         let rng = SeedRng::stream(seed, "distances", 1);
         Distances([(); ALL.len()].map(|()| Duration::from_millis(rng.between(5, 20))))
@@ -63,15 +63,15 @@ impl Distances {
         of(one) + of(other)
     }
 
-    /// The same of the two that are furthest apart.
+    /// Returns the largest added latency between two nodes.
     pub(super) fn longest(mut self) -> Duration {
         self.0.sort();
         self.0.iter().rev().take(2).sum()
     }
 }
 
-/// The nodes that workloads speak to. In a third of the seeds, and always where real time counts, also those that have no replicas: they
-/// hear of the others' clocks when they ask them for something.
+/// Returns the gateways. A third of the seeds, and all strict ones, include nodes without replicas,
+/// which only see other clocks through their own requests.
 pub(super) fn gateways(seed: u64, strict: bool) -> &'static [NodeId] {
     let all = strict || SeedRng::stream(seed, "gateways", 0).below(3) == 0;
     if all { &ALL } else { &NODES }
@@ -82,7 +82,7 @@ pub(super) fn keeps_clocks_apart(seed: u64) -> bool {
     !is_long(seed) && SeedRng::stream(seed, "clocks apart", 0).below(3) == 0
 }
 
-/// In half of the seeds threads are preempted: at so many of a thousand places where that may matter.
+/// Returns the per-mille chance of yielding at a preemption point; zero in half of the seeds.
 pub(super) fn preemptions_per_mille(seed: u64) -> u16 {
     *SeedRng::stream(seed, "preemptions", 0).pick(&[0, 0, 0, 5, 30, 100])
 }
@@ -93,15 +93,15 @@ pub(super) fn sync_latency(seed: u64, node: NodeId) -> Range<Duration> {
     Duration::from_micros(200)..Duration::from_millis(if is_slow { 40 } else { 3 })
 }
 
-/// How much of what a seed's clients do. In a quarter of them some locks are kept beyond a lease, which may end meanwhile.
+/// Returns the operation mix. In a quarter of the seeds, some locks outlast a lease.
 pub(super) fn generator_config(seed: u64) -> GeneratorConfig {
     let has_long_locks = SeedRng::stream(seed, "long locks", 0).below(4) == 0;
     let long_locks_permille = if has_long_locks { 3 } else { 0 };
     GeneratorConfig { long_locks_permille, ..GeneratorConfig::default() }
 }
 
-/// Bounds of a seed's transactions. In half of the seeds nearly all outgrow their buffers, so that writes are sent
-/// before the commit; in some, batches are small, and records have no room for names.
+/// Returns the transaction limits. In half of the seeds, most transactions flush writes before
+/// commit. Some have small batches, or records too small to list their keys.
 pub(super) fn txn_config(seed: u64) -> Config {
     let rng = SeedRng::stream(seed, "settings", 0);
     let mut config = Config::default();
@@ -121,7 +121,7 @@ pub(super) fn txn_config(seed: u64) -> Config {
         config.max_read_spans = 3;
     }
     if rng.below(2) == 0 {
-        // What is forgotten must not be missed.
+        // Force evictions from the timestamp cache.
         config.memory.read_spans = 10 + rng.below(60) as usize;
     }
     if rng.below(2) == 0 {
@@ -129,11 +129,11 @@ pub(super) fn txn_config(seed: u64) -> Config {
     }
     let looks = SeedRng::stream(seed, "looks for intents", 0);
     if looks.below(2) == 0 {
-        // Ranges are found to have none again and again.
+        // Check often whether a range is free of intents.
         config.memory.reads_unlooked = 1 + looks.below(20);
     }
     if rng.below(3) == 0 {
-        // Shorter than most faults: much is left to others, who find it.
+        // Shorter than most faults, so other transactions must clean up.
         config.cleanup_timeout = Duration::from_millis(100 + rng.below(2_000));
     }
     if rng.below(4) == 0 {
@@ -142,18 +142,18 @@ pub(super) fn txn_config(seed: u64) -> Config {
     }
     let times = SeedRng::stream(seed, "times", 0);
     if times.below(3) == 0 {
-        // Requests are given up while they are under way, and those who wait ask again and again.
+        // Make in-flight requests time out and lock waiters poll often.
         config.op_timeout = Duration::from_millis(times.between(2_000, 10_000));
         config.lock_poll = Duration::from_millis(times.between(10, 300));
         config.heartbeat_interval = Duration::from_millis(times.between(100, 2_000));
     }
-    // Few rows are much, and mostly a table's are.
+    // Use range tombstones even for a few rows.
     config.erase_from = 1 + rng.below(MUCH) as usize;
     config
 }
 
-/// In some seeds timestamps are closed while their transactions still run. In half of them logs are short, so that a node that was
-/// away needs snapshots, which are slow and in many parts.
+/// Returns the store settings. Some seeds close timestamps of running transactions. Half have short
+/// logs, so a returning node needs slow, multi-part snapshots.
 pub(super) fn store_config(seed: u64) -> StoreConfig {
     let rng = SeedRng::stream(seed, "store settings", 0);
     let mut config = StoreConfig::recommended();
@@ -185,20 +185,20 @@ pub(super) fn store_config(seed: u64) -> StoreConfig {
         config.tick = Duration::from_millis(times.between(30, 120));
         config.sync_interval = Duration::from_millis(times.between(20, 2_000));
     }
-    // In half of them less load than in production has appends gathered for spare replicas.
+    // In half of the seeds, append batching starts at a lower load than in production.
     let thrift = SeedRng::stream(seed, "thrift", 0);
     if thrift.below(2) == 0 {
         config.thrift_period = Duration::from_millis(thrift.between(10, 80));
     }
-    // In most of them ranges sleep between two writes.
+    // In most seeds, ranges quiesce between writes.
     if rng.below(4) > 0 {
         config.sleep_after = Duration::from_millis(100 + rng.below(1_000));
     }
-    // In half of them the replicas of each range are compared while all this goes on.
+    // In half of the seeds, consistency checks run during the load.
     if rng.below(2) == 0 {
         config.check_interval = Duration::from_millis(2_000 + rng.below(10_000));
     }
-    // In half of them small neighbours merge by themselves, however much is asked of them.
+    // In half of the seeds, small ranges merge regardless of load.
     if rng.below(2) == 0 {
         config.merge_interval = Duration::from_millis(200 + rng.below(5_000));
         config.merge_requests_max = u64::MAX;
@@ -206,7 +206,7 @@ pub(super) fn store_config(seed: u64) -> StoreConfig {
     config
 }
 
-/// In half of the seeds old versions go after seconds, while transactions run that may still need them.
+/// Returns the GC settings. Half of the seeds collect within seconds, under running transactions.
 pub(super) fn garbage_config(seed: u64) -> GarbageConfig {
     let rng = SeedRng::stream(seed, "garbage settings", 0);
     if is_long(seed) || rng.below(2) == 0 {
@@ -259,7 +259,7 @@ pub(super) fn growth_of(seed: u64) -> Growth {
 }
 
 impl Growth {
-    /// Where a node says that it is.
+    /// Returns the node's locality.
     pub(super) fn locality(&self, node: NodeId) -> String {
         if self.has_zones { format!("region=r,zone=z{}", node.0 % 3) } else { String::new() }
     }

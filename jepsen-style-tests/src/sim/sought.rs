@@ -1,5 +1,4 @@
-//! Where deliberate bugs are looked for: what only some situations bring out, where these are frequent. A seed without one has all of them,
-//! at random.
+//! Biases seeds towards the conditions that expose each mutant. Other seeds choose at random.
 
 use kv::mutant::Mutant;
 
@@ -9,7 +8,7 @@ use crate::nemesis::FaultKind;
 use crate::rng::SeedRng;
 use crate::sim::settings::{self, Distances};
 
-/// What a seed's clients do. The deliberate bugs that only one workload can see have that one.
+/// Returns a seed's workloads, including any that is needed to detect the mutant.
 pub(super) fn workloads_of(seed: u64, mutant: Option<Mutant>) -> Vec<Workload> {
     let others = [
         Workload::Bank,
@@ -31,7 +30,7 @@ pub(super) fn workloads_of(seed: u64, mutant: Option<Mutant>) -> Vec<Workload> {
     vec![Workload::Register, Workload::Pairs, Workload::ListAppend, other]
 }
 
-/// What a seed's clients do if all are at one level: list-append, and by turns each other workload that the level is enough for.
+/// Returns list-append and, rotating by seed, one other workload that is valid at `level`.
 pub(super) fn workloads_at(seed: u64, level: Level) -> Vec<Workload> {
     let all = Workload::ALL.into_iter().map(|(_, workload)| workload);
     let fits =
@@ -40,11 +39,11 @@ pub(super) fn workloads_at(seed: u64, level: Level) -> Vec<Workload> {
     vec![Workload::ListAppend, others[(seed % others.len() as u64) as usize]]
 }
 
-/// What may break, if not everything.
+/// Returns the fault kinds for a mutant, or `None` for all.
 pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
     use FaultKind::*;
     Some(match mutant? {
-        // Whoever is cut off, and behind, serves while another one does.
+        // An isolated leaseholder with a slow clock serves alongside its successor.
         Mutant::LeaseToItsEnd => vec![ClockOffset, Isolate, MoveLeases],
         Mutant::TrustWrongClock => vec![ClockBeyond, MoveLeases],
         Mutant::HandOverWhileServing | Mutant::HandOverWithoutWaiting | Mutant::ReadSummaryLost => {
@@ -55,11 +54,11 @@ pub(super) fn faults_of(mutant: Option<Mutant>) -> Option<Vec<FaultKind>> {
         }
         Mutant::LeaseOfFormerLife => vec![Crash, CrashAll, ClockOffset],
         Mutant::TimestampCacheLostOnLeaseChange => vec![Crash, Isolate, Pause, BlackHole],
-        // A store that fails, under a commit that others have in their logs.
+        // A store fails during a commit that other replicas have logged.
         Mutant::UnknownTakenForRefused | Mutant::UnknownSentElsewhere => {
             vec![DiskFull, DiskRot, SlowLinks]
         }
-        // A gateway that is cut off while its commit is on its way, until others have finished it.
+        // A gateway is cut off during its commit, until other nodes recover it.
         Mutant::StagedTakenForFailed => vec![Isolate, BlackHole, SlowLinks],
         // A gateway that is cut off for longer than its leases on the schema last.
         Mutant::CommitPastSchemaLease => vec![Isolate, Partition],

@@ -1,13 +1,12 @@
-//! Tables that are emptied again and again while others write rows and read: what a DELETE of everything deletes, and
-//! that it stays deleted.
+//! Checks bulk DELETEs under concurrent reads and writes.
 //!
-//! Every write has a number of its own. What is known of an operation is when it began and ended; an unknown one may have
-//! happened at any time since it began. From that alone follows
+//! Each write has a unique number. The checker uses only start and end times; an indeterminate
+//! operation may apply at any time after its start.
 //!
-//! - W1. which rows a read must not show: those of writes that had not begun, that failed, or over which another write
-//!   or a deletion began and ended between the write and the read;
-//! - W2. which rows it must show: those with a write before it that no deletion can have come upon since;
-//! - W3. how many rows a DELETE may say that it has deleted, by the same two rules.
+//! - W1. A read must not see a write that had not begun, failed, or was definitely overwritten or
+//!   deleted before the read.
+//! - W2. A read must see an earlier write's row unless a delete may have followed it.
+//! - W3. A DELETE's row count obeys the same two rules.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -36,10 +35,10 @@ pub(super) const MIDDLE: u64 = 6;
 const CLIENTS: u64 = 5;
 /// Longest pause between two operations.
 const THINK: Duration = Duration::from_millis(150);
-/// With all healed, the last look must succeed by then.
+/// Time limit for the final check after healing.
 const LAST_LOOK: Duration = Duration::from_secs(60);
 
-/// Of so many of them one could be.
+/// Number of large deletes after which at least one must have used a range tombstone.
 const ENOUGH: usize = 20;
 
 /// Creates the tables.
@@ -49,7 +48,7 @@ pub(super) const CREATION: [&str; 3] = [
     "CREATE INDEX IF NOT EXISTS sweep_1_v ON sweep_1 (v)",
 ];
 
-/// What an operation did; spans of keys are half-open.
+/// An operation and its result. Key spans are half-open.
 #[derive(Clone, Debug)]
 enum What {
     Write { key: u64, number: i64 },
@@ -61,19 +60,19 @@ enum What {
 #[derive(Clone, Debug)]
 struct Op {
     start: Duration,
-    /// None: nobody knows whether it happened, nor what it said.
+    /// `None` if the outcome is indeterminate.
     end: Option<Duration>,
     what: What,
 }
 
 impl Op {
-    /// It certainly had happened when something began.
+    /// Returns true if the operation definitely completed before `start`.
     fn is_before(&self, start: Duration) -> bool {
         self.end.is_some_and(|end| end < start)
     }
 }
 
-/// What was done to a table.
+/// A table's recorded operations.
 #[derive(Debug, Default)]
 struct Table {
     writes: BTreeMap<u64, Vec<Op>>,
@@ -102,14 +101,14 @@ impl Table {
         self.deletes.iter().filter(covers)
     }
 
-    /// Another operation came between the write and what began at a time (W1).
+    /// Returns true if the write was definitely superseded before `start` (W1).
     fn is_gone(&self, key: u64, write: &Op, start: Duration) -> bool {
         let Some(end) = write.end else { return false };
         let came_between = |op: &Op| end < op.start && op.is_before(start);
         self.writes(key).iter().any(came_between) || self.deletes(key).any(came_between)
     }
 
-    /// Something other than `by` that takes place from `start` to `end` certainly finds the key (W2).
+    /// Returns true if the key must exist from `start` to `end`, ignoring `by` (W2).
     fn is_there(&self, key: u64, by: &Op, start: Duration, end: Duration) -> bool {
         let before = self.writes(key).iter().filter(|write| write.is_before(start));
         let Some(last) = before.max_by_key(|write| write.start) else { return false };
@@ -158,7 +157,7 @@ impl Table {
     }
 }
 
-/// The tables and what is done to them.
+/// The bulk delete workload.
 #[derive(Clone)]
 pub(crate) struct Sweeps {
     cluster: Rc<Cluster>,
@@ -167,7 +166,7 @@ pub(crate) struct Sweeps {
 }
 
 impl Sweeps {
-    /// Nothing has been done yet.
+    /// Creates the workload.
     pub(crate) fn new(cluster: &Rc<Cluster>) -> Self {
         Sweeps { cluster: cluster.clone(), start: Instant::now(), tables: Rc::default() }
     }
@@ -203,7 +202,7 @@ impl Sweeps {
         }
     }
 
-    /// Runs an operation, and keeps what is known of it.
+    /// Runs an operation and records the outcome.
     async fn run(&self, client: &SqlClient, mut link: Link, table: u64, what: What) -> bool {
         let start = self.start.elapsed();
         let done = tokio::time::timeout(OP_TIMEOUT, run(&mut link, table, &what)).await;
@@ -229,7 +228,7 @@ impl Sweeps {
         is_done
     }
 
-    /// With all healed: looks once more, and says what was wrong.
+    /// Runs the final check after healing and returns the violations.
     pub(crate) async fn judge(&self, rng: SeedRng) -> Vec<String> {
         let client = SqlClient::new("sweep".into(), self.cluster.clone(), rng);
         let deadline = Instant::now() + LAST_LOOK;
@@ -264,7 +263,7 @@ impl Sweeps {
     }
 }
 
-/// Runs an operation; what was done, as it was answered.
+/// Runs an operation and returns it with its result.
 async fn run(link: &mut Link, table: u64, what: &What) -> Result<What, Trouble> {
     let bounds = |from: u64, to: u64| [Param::key(from), Param::key(to)];
     match what {

@@ -1,5 +1,5 @@
-//! A client that writes the messages of PostgreSQL's protocol itself: it can send what drivers like tokio-postgres never do, and leave
-//! wherever it likes.
+//! A raw PostgreSQL protocol client. Unlike a driver, it can send any message and disconnect
+//! anywhere.
 
 use std::io;
 
@@ -13,7 +13,7 @@ use crate::sql_client::{Pipe, Servers};
 /// Protocol 3.0.
 const PROTOCOL: u32 = 196_608;
 
-/// What a node has answered since the client has listened last.
+/// The responses since the client's last read.
 #[derive(Debug, Default)]
 pub(super) struct Heard {
     /// The tags of the commands that were done.
@@ -22,7 +22,7 @@ pub(super) struct Heard {
     pub(super) error: Option<(String, String)>,
     /// Rows, as texts.
     pub(super) rows: Vec<Vec<Option<String>>>,
-    /// What was said on channels.
+    /// Notification payloads.
     pub(super) notifications: Vec<String>,
     /// A COPY waits for its data.
     pub(super) awaits_data: bool,
@@ -31,7 +31,7 @@ pub(super) struct Heard {
 }
 
 impl Heard {
-    /// The node says nothing more by itself.
+    /// Returns true if the server is waiting for the client.
     pub(super) fn is_over(&self) -> bool {
         self.is_ready || self.awaits_data
     }
@@ -99,7 +99,7 @@ impl Talk {
         heard.error.is_none().then_some(talk)
     }
 
-    /// Adds a message to what is sent next.
+    /// Buffers a message.
     pub(super) fn say(&mut self, tag: u8, body: &[u8]) {
         self.out.push(tag);
         self.out.extend((body.len() as u32 + 4).to_be_bytes());
@@ -113,13 +113,13 @@ impl Talk {
         self.say(b'E', &[0; 5]);
     }
 
-    /// Sends what was said.
+    /// Sends the buffered messages.
     pub(super) async fn send(&mut self) -> io::Result<()> {
         let out = std::mem::take(&mut self.out);
         self.pipe.write_all(&out).await
     }
 
-    /// Listens until what was heard is enough.
+    /// Reads responses until `is_enough` holds.
     pub(super) async fn hear(&mut self, is_enough: impl Fn(&Heard) -> bool) -> io::Result<Heard> {
         let mut heard = Heard::default();
         while !is_enough(&heard) {

@@ -1,4 +1,4 @@
-//! Whatever a bug does to the cluster, a seed ends (I3).
+//! Simulator scenarios, including that every seed terminates (I3).
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap is a failed test")]
 
@@ -42,8 +42,7 @@ fn in_the_world<'t, T: 't>(test: impl Future<Output = T> + 't) -> LocalBoxFuture
     Box::pin(async move { LocalSet::new().run_until(test).await })
 }
 
-/// Caught: seed 2 of the mutant ack-before-fsync damaged three logs, no node came back, and its clients looked for one
-/// for ever.
+/// Clients must stop even if no node restarts, as when a mutant damages every log.
 #[tokio::test(start_paused = true)]
 async fn a_client_of_nodes_that_never_come_back_ends() {
     let start = Instant::now();
@@ -71,7 +70,7 @@ async fn a_client_of_nodes_that_never_come_back_ends() {
     assert!(history.ops().is_empty(), "a refused connection is no operation");
 }
 
-/// What no bound of its own ends is a violation.
+/// A client that never times out is a violation.
 #[tokio::test(start_paused = true)]
 async fn clients_that_wait_for_ever_are_a_violation() {
     in_the_world(async {
@@ -125,7 +124,7 @@ async fn longest_stall(cluster: Rc<Cluster>, id: NodeId, writes: bool, end: Inst
     longest
 }
 
-/// Its leases are others' before it ends: clients of the other two wait for half a second at most.
+/// A drain transfers the leases first, so other nodes' clients stall for at most 500 ms.
 #[tokio::test(start_paused = true)]
 async fn a_lease_holder_that_is_told_to_end_is_hardly_missed() {
     in_the_world(async {
@@ -157,8 +156,8 @@ async fn a_lease_holder_that_is_told_to_end_is_hardly_missed() {
     .await;
 }
 
-/// With the real timeouts: whatever befalls the lease holder, and whether or not anything says so, reads and writes
-/// through the other two go on within five seconds.
+/// With production timeouts, the other two nodes serve within five seconds of any leaseholder
+/// failure, even a silent one.
 #[tokio::test(start_paused = true)]
 async fn a_lease_holder_that_is_gone_stalls_the_majority_for_five_seconds_at_most() {
     let faults: [fn(NodeId) -> Fault; 7] = [
@@ -201,8 +200,7 @@ async fn a_lease_holder_that_is_gone_stalls_the_majority_for_five_seconds_at_mos
     .await;
 }
 
-/// The longest stall of reads and writes through each node, while the link between the lease holder and one other node is broken: both
-/// ways or one, by the seed.
+/// Returns the longest stall while one of the leaseholder's links is cut, one way or both by seed.
 async fn stall_beside_a_broken_link(seed: u64, mutant: Option<Mutant>) -> Duration {
     let cluster = Rc::new(Cluster::start(seed, mutant, None).await);
     let held = holder(&cluster).await;
@@ -226,8 +224,8 @@ async fn stall_beside_a_broken_link(seed: u64, mutant: Option<Mutant>) -> Durati
     longest
 }
 
-/// D5 of `router::detour`. Caught, by real processes in a ring: a gateway that could not reach a lease holder served nobody until the link
-/// was mended, and others waited for what its transactions held.
+/// A gateway reaches the leaseholder through a third node (D5 of `router::detour`). Otherwise it
+/// would stall, and its locks would block other clients.
 #[tokio::test(start_paused = true)]
 async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
     in_the_world(async {
@@ -240,7 +238,8 @@ async fn a_lease_holder_behind_a_broken_link_is_reached_by_way_of_the_third() {
     .await;
 }
 
-/// So many times eight clients of SQL that append to lists, cancel and hang up, and never pause within a transaction. Their time begins now.
+/// Creates `8 * crowd` list-append SQL clients that cancel and disconnect but never pause in a
+/// transaction. Their history starts now.
 async fn lists_without_pauses(cluster: &Rc<Cluster>, crowd: usize) -> Loads {
     schema::load(cluster, SeedRng::stream(cluster.seed, "load", 0), &[], &[]).await.unwrap();
     let servers = cluster.clone();
@@ -251,7 +250,7 @@ async fn lists_without_pauses(cluster: &Rc<Cluster>, crowd: usize) -> Loads {
     Loads::new(cluster.seed, Instant::now(), &[Workload::ListAppend], pace, Box::new(way))
 }
 
-/// Their longest transaction in a cluster without faults.
+/// Returns the longest list-append transaction in a cluster without faults.
 async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
     let cluster = Rc::new(Cluster::start(1, mutant, None).await);
     let loads = Box::pin(lists_without_pauses(&cluster, 1)).await;
@@ -263,7 +262,8 @@ async fn longest_without_faults(mutant: Option<Mutant>) -> Duration {
     Duration::from_nanos(histories[0].1.calls().iter().map(took).max().unwrap())
 }
 
-/// C3 of `coordinator::cleanup`. Seeds did not see what real processes did: none of them is without faults.
+/// Interrupted commits are cleaned up (C3 of `coordinator::cleanup`). Faults hide this in regular
+/// seeds.
 #[tokio::test(start_paused = true)]
 async fn without_faults_nobody_waits_for_a_transaction_to_be_taken_for_dead() {
     in_the_world(async {
@@ -275,11 +275,11 @@ async fn without_faults_nobody_waits_for_a_transaction_to_be_taken_for_dead() {
     .await;
 }
 
-/// O1 and O2 of `kv::store::room`.
+/// Tests the disk reserve (O1 and O2 of `kv::store::room`).
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
     in_the_world(async {
-        // Nodes say how they are where the cluster places replicas itself; none is to move.
+        // Nodes report their status only with automatic placement. Enable it without moves.
         let mut growth = settings::growth_of(1);
         (growth.founders, growth.policy.moves_max) = (&NODES, 0);
         let cluster = Cluster::start_with(1, None, None, Some(growth)).await;
@@ -320,9 +320,9 @@ async fn a_disk_that_is_nearly_full_takes_no_rows_until_there_is_room() {
     .await;
 }
 
-/// Whether a range of twenty thousand bytes gets a voter on a node that has joined, at a thousand bytes a second.
+/// Returns whether a 20 kB range gets a voter on a new node, with snapshots at 1 kB/s.
 async fn slow_move_ends(mutant: Option<Mutant>) -> bool {
-    // One whose ranges do not split.
+    // Pick a seed whose ranges do not split.
     let seed = (1..).find(|seed| settings::keeps_erasures(*seed)).unwrap();
     let mut growth = settings::growth_of(seed);
     (growth.founders, growth.has_slow_snapshots) = (&NODES, true);
@@ -349,17 +349,16 @@ async fn slow_move_ends(mutant: Option<Mutant>) -> bool {
     has_ended
 }
 
-/// Caught by `growth.sh`: snapshots that waited for each other took longer than a request lasts, and their replicas were let go
-/// and made again, over and over. P5 of `kv::service::placement`.
+/// A move must survive snapshots that outlast its request, or the replica is recreated forever
+/// (P5 of `kv::service::placement`).
 #[tokio::test(start_paused = true)]
 async fn a_move_outlasts_the_request_that_asks_for_it() {
     assert!(in_the_world(slow_move_ends(None)).await);
     assert!(!in_the_world(slow_move_ends(Some(Mutant::MovesForgotten))).await);
 }
 
-/// Caught: seed 3105 through SQL. A node came back that had been given up by one whose clock left the offset meanwhile. It
-/// refused that one's dials without a word, and had nothing to say to it by itself: the wrong clock was contradicted by
-/// one node of three for ever.
+/// A node with a bad clock must be detected even if a restarted peer rejects its connections and
+/// has nothing to send it. Otherwise only one node of three contradicts the clock.
 #[tokio::test(start_paused = true)]
 async fn a_clock_beyond_the_offset_is_found_out_although_its_node_has_given_another_up() {
     in_the_world(async {
@@ -368,7 +367,7 @@ async fn a_clock_beyond_the_offset_is_found_out_although_its_node_has_given_anot
             let back = holder(&cluster).await;
             let wrong = NODES.into_iter().find(|id| *id != back).expect("there are three");
             cluster.crash(back).await;
-            // It asks who is gone, until it has noticed.
+            // Make it contact the dead node until it notices the failure.
             time_of_a_write(&cluster, wrong, KEY).await;
             let at = |ms, action| Step { at: Duration::from_millis(ms), action };
             let beyond = Fault::ClockBeyond { node: wrong, drift_ppm: 365_000 };
@@ -403,7 +402,7 @@ fn leader(cluster: &Cluster, asked: NodeId) -> Option<NodeId> {
     cluster.node(asked).and_then(|(node, _)| node.store().leader_of(FIRST_DATA_RANGE))
 }
 
-/// An election in the middle of a lease: the leadership comes back to who may serve, and nobody waits for the lease's end.
+/// After a mid-lease election, leadership returns to the leaseholder before the lease expires.
 #[tokio::test(start_paused = true)]
 async fn a_leadership_returns_to_the_lease() {
     in_the_world(async {
@@ -424,13 +423,13 @@ async fn a_leadership_returns_to_the_lease() {
             cluster.stop().await;
             assert_eq!(*cluster.faults.borrow(), Vec::<String>::new());
         }
-        // No leadership is handed over in a lease's last second. Then that is waited for, and for the next lease.
+        // Leadership is not transferred in a lease's last second; writes then await the next lease.
         assert!(longest < Duration::from_millis(2_000), "{longest:?}");
     })
     .await;
 }
 
-/// The right side of a split is led by who holds its lease, as soon as the others know of it.
+/// The leaseholder leads a split's right side as soon as the other replicas know of it.
 #[tokio::test(start_paused = true)]
 async fn a_split_stalls_nobody() {
     in_the_world(async {
@@ -450,8 +449,7 @@ async fn a_split_stalls_nobody() {
     .await;
 }
 
-/// An engine that takes no writes for ten seconds costs no leadership; one that takes none for longer ends its node, and
-/// the others go on.
+/// A ten-second engine stall keeps the leader. A longer one stops the node, and the rest continue.
 #[tokio::test(start_paused = true)]
 async fn an_engine_that_blocks_is_waited_for_and_then_given_up() {
     in_the_world(async {
@@ -488,7 +486,7 @@ async fn an_engine_that_blocks_is_waited_for_and_then_given_up() {
     .await;
 }
 
-/// Writes a quarter of a mebibyte twice a second until one is acknowledged after `end`. False if none is for long.
+/// Writes 256 KiB twice a second until a write succeeds after `end`. Returns false on timeout.
 async fn write_much(cluster: Rc<Cluster>, id: NodeId, key: u8, end: Instant) -> bool {
     let value = bytes::Bytes::from(vec![key; 256 << 10]);
     while Instant::now() < end + Duration::from_secs(15) {
@@ -503,8 +501,7 @@ async fn write_much(cluster: Rc<Cluster>, id: NodeId, key: u8, end: Instant) -> 
     false
 }
 
-/// An engine that takes nothing for ten seconds while clients write what they can: no range loses its leader, and what waits
-/// in the store's queues stays within its bounds.
+/// A ten-second engine stall under load keeps all leaders, and the store's queues stay bounded.
 #[tokio::test(start_paused = true)]
 async fn an_engine_that_blocks_under_load_keeps_its_leaderships_and_its_bounds() {
     in_the_world(async {

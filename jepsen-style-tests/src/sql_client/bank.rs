@@ -1,5 +1,5 @@
-//! The bank: accounts with an index over branch and balance, so that a transfer moves entries of it too. An account
-//! without money may have no row.
+//! The bank workload. Transfers also update an index on branch and balance. An empty account may
+//! have no row.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(super) async fn read(link: &mut Link, scan: bool) -> Result<Answer, Trouble>
     }
 }
 
-/// By way of the table, of the index, backwards, and added up: one transaction sees one state (Q3).
+/// Reads by table, by index, in reverse and as a sum. All must agree in one transaction (Q3).
 pub async fn read_every_way(link: &mut Link) -> Result<Answer, Trouble> {
     link.begin_at(Enough::RepeatableRead).await?;
     let table = link.run(&format!("{BY_TABLE} ORDER BY id"), &[]).await?.rows;
@@ -94,7 +94,7 @@ async fn by_index(link: &mut Link) -> Result<Vec<Vec<Option<i64>>>, Trouble> {
     Ok(rows)
 }
 
-/// The rows as they came: the checker looks for what is there twice. What has no row has no money.
+/// Converts rows, keeping duplicates for the checker. A missing account has a zero balance.
 fn answer(rows: Vec<Vec<Option<i64>>>) -> Answer {
     let account = |row: Vec<Option<i64>>| {
         let id = row.first().copied().flatten().and_then(|id| u64::try_from(id).ok());
@@ -114,8 +114,7 @@ pub(super) async fn total(link: &mut Link) -> Result<Answer, Trouble> {
     Ok(Answer::Total(link.run(TOTAL, &[]).await?.value().unwrap_or(0)))
 }
 
-/// Moves money, in one of three ways: a statement for both accounts, statements that add and subtract, or what was read
-/// is written back. Who waits for seconds between reads and writes has read first.
+/// Transfers by one statement, by relative updates, or by read-modify-write. Only the last pauses.
 pub(super) async fn transfer(
     link: &mut Link,
     accounts: (u64, u64),

@@ -1,12 +1,12 @@
-//! The registers of transactions, in two tables: those with even keys and those with odd ones. Each is found by its key, by an index, or by a
-//! condition that no index helps with.
+//! Transactional registers in two tables, for even and odd keys. Lookups use the key, an index or a
+//! scan.
 
 use super::link::Link;
 use super::outcome::Trouble;
 use super::statement::Param;
 use crate::client::Answer;
 
-/// Reads one: its value, if it has one.
+/// Reads a register's value, if any.
 pub(super) async fn get(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> {
     let condition = match link.roll(16) {
         0 => "k + twin = 2 * $1",
@@ -22,7 +22,7 @@ pub(super) async fn get(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> 
     Ok(rows.into_iter().flatten().flatten().collect())
 }
 
-/// Sets one.
+/// Sets a register.
 pub(super) async fn put(link: &mut Link, key: u64, value: i64) -> Result<(), Trouble> {
     let (table, params) = (key % 2, [Param::key(key), Param::Big(value)]);
     let update = format!("UPDATE cell_{table} SET v = $2 WHERE twin = $1");
@@ -36,7 +36,7 @@ pub(super) async fn put(link: &mut Link, key: u64, value: i64) -> Result<(), Tro
     Ok(())
 }
 
-/// Makes some with even keys, alone or in a block.
+/// Creates even-keyed registers by COPY, in an implicit or explicit transaction.
 pub(super) async fn copy(link: &mut Link, keys: &[u64]) -> Result<Answer, Trouble> {
     let in_block = link.roll(2) == 0;
     if in_block {

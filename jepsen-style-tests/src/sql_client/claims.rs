@@ -1,11 +1,11 @@
-//! Keys that only one may take: by what each has searched, or because a constraint says so.
+//! Exclusive claims on keys, guarded by a search or a constraint.
 
 use super::link::{Enough, Link};
 use super::outcome::Trouble;
 use super::statement::Param;
 use crate::client::{Answer, Guard, Side};
 
-/// What constraints say of a key that is taken.
+/// SQLSTATEs for an already claimed key.
 const TAKEN: [&str; 2] = ["23503", "23505"];
 
 /// Takes a key, or fails. Each attempt's row has a number of its own.
@@ -30,7 +30,7 @@ pub(super) async fn claim(
     };
     link.expect(&TAKEN);
     if guard == Guard::ForeignKey {
-        // Its row stays when its key goes, so that nobody brings that back.
+        // The parent row outlives its key, so this insert cannot restore the key.
         link.run("INSERT INTO parent (id, k) VALUES ($1, $1) ON CONFLICT DO NOTHING", &[key])
             .await?;
     }

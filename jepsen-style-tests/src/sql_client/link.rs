@@ -1,4 +1,4 @@
-//! A connection: blocks and statements, farewells and hang-ups, and whether something that may commit is on its way.
+//! A connection that runs transactions, injects disconnects and tracks in-flight commits.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,24 +16,24 @@ use crate::level::Level;
 use crate::rng::SeedRng;
 use crate::worker::Failure;
 
-/// A client that hears nothing from a node for so long does not wait for a session.
+/// Time limit for opening a session.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Share of blocks, in a thousand, whose client hangs up before it says COMMIT: what they hold must go.
+/// Per-mille share of transactions that disconnect before COMMIT. Their locks must be released.
 const HANG_UP_BEFORE: u64 = 12;
-/// Share of blocks, in a thousand, whose client hangs up after it has said COMMIT.
+/// Per-mille share of transactions that disconnect after sending COMMIT.
 const HANG_UP_AFTER: u64 = 4;
-/// Share of statements for which a cancel request is sent, which may come too late and hit a later one.
+/// Percentage of statements that get a cancel request, which may hit a later statement.
 const CANCEL_PERCENT: u64 = 1;
 
-/// What the detail of 40001 says when others have changed something; not when a transaction was taken for dead.
+/// Text in the detail of a 40001 caused by a conflicting write, as opposed to expiry.
 const CHANGED_SINCE: &str = "what was read";
 
 /// The weakest level that is enough for a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Enough {
-    /// Statements that are each right by themselves, or by what was locked before.
+    /// Each statement is correct on its own or because of earlier locks.
     ReadCommitted,
-    /// Reads of one time.
+    /// Reads need a single snapshot.
     RepeatableRead,
 }
 
@@ -44,15 +44,15 @@ pub struct Link {
     servers: Rc<dyn Servers>,
     rng: Rc<SeedRng>,
     statements: Statements,
-    /// Moves the bytes. None: it ends by itself.
+    /// The connection's I/O task. `None` once detached or aborted.
     task: Option<JoinHandle<()>>,
     in_block: bool,
     /// The block is at READ COMMITTED.
     read_committed: bool,
-    /// Something that may commit is on its way.
+    /// A statement that may commit is in flight.
     in_doubt: bool,
     broken: bool,
-    /// Errors that whoever works with it expects (Q2).
+    /// SQLSTATEs that the caller expects, and that are not violations (Q2).
     expected: &'static [&'static str],
 }
 
@@ -82,7 +82,7 @@ impl Link {
             }
         };
         let task = tokio::task::spawn_local(async move {
-            // How it ended shows at the statement that was under way.
+            // The running statement reports connection errors.
             let _ = connection.await;
         });
         let mut link = Link {
@@ -115,23 +115,23 @@ impl Link {
         !self.broken && !self.statements.is_closed()
     }
 
-    /// From here on errors of these SQLSTATEs are nothing wrong.
+    /// Sets the SQLSTATEs to tolerate from now on.
     pub fn expect(&mut self, codes: &'static [&'static str]) {
         self.expected = codes;
     }
 
-    /// A number below `sides`, to choose among ways to say the same.
+    /// Returns a random number below `sides`, to choose among equivalent statements.
     pub fn roll(&self, sides: u64) -> u64 {
         self.rng.below(sides)
     }
 
-    /// Says goodbye.
+    /// Closes the connection gracefully.
     pub fn close(mut self) {
-        // The task ends after the farewell.
+        // Detach the task, which ends after sending Terminate.
         self.task = None;
     }
 
-    /// Hangs up, without a farewell.
+    /// Drops the connection abruptly.
     pub(super) fn cut(&mut self) {
         self.broken = true;
         if let Some(task) = self.task.take() {
@@ -139,7 +139,7 @@ impl Link {
         }
     }
 
-    /// Asks the node, at some time from now, to cancel what this connection does then, if anything.
+    /// Sends a cancel request after a random delay of up to `longest`.
     pub fn cancel_within(&self, longest: Duration) {
         let after = self.rng.duration_between(Duration::ZERO, longest);
         let token = self.statements.cancel_token();
@@ -147,13 +147,13 @@ impl Link {
         tokio::task::spawn_local(async move {
             tokio::time::sleep(after).await;
             if let Some(pipe) = servers.dial(node).await {
-                // Nothing is ever answered to it; a node that crashes right now does not mind.
+                // Cancel requests get no response, and the node may be crashing.
                 let _ = token.cancel_query_raw(pipe, NoTls).await;
             }
         });
     }
 
-    /// The client's patience is over.
+    /// Drops the connection after a timeout and classifies the outcome.
     pub fn give_up(&mut self) -> Failure {
         self.cut();
         match self.in_doubt {
@@ -162,12 +162,12 @@ impl Link {
         }
     }
 
-    /// Something is wrong that no history shows (Q2, Q3).
+    /// Reports an unexpected error (Q2) or an inconsistent read (Q3).
     pub fn complain(&self, what: impl std::fmt::Display) {
         self.servers.complain(format!("{} at {}: {what}", self.name, self.node));
     }
 
-    /// Complains unless an index of a table has given the rows that the table has, which are in their order.
+    /// Reports a violation unless `index` has the same rows as `table`, which must be sorted.
     pub fn compare_index(
         &self,
         of: &str,
@@ -213,8 +213,8 @@ impl Link {
     pub(super) async fn copy(&mut self, text: &str, rows: String) -> Result<Reply, Trouble> {
         self.doubt(text);
         let result = self.statements.copy(text, rows).await;
-        // The driver sends a second Sync behind a COPY that did not begin, and takes the answer to it for that of the next statement.
-        // PostgreSQL answers it too.
+        // If COPY fails to start, the driver sends a second Sync and mistakes its response for the
+        // next statement's. The same happens with PostgreSQL.
         self.broken |= result.is_err();
         self.settle(text, &[], result.flatten())
     }
@@ -224,7 +224,7 @@ impl Link {
         self.statements.explain(query).await.map_err(|error| describe(&error))
     }
 
-    /// Runs a whole block as one text, by the only protocol that takes it.
+    /// Runs a whole transaction as one simple query.
     pub async fn run_block(&mut self, text: &str) -> Result<(), Trouble> {
         // An error within leaves the block open.
         self.in_block = true;
@@ -235,7 +235,7 @@ impl Link {
         Ok(())
     }
 
-    /// From here on the outcome is unknown unless an answer comes, if the statement can commit anything.
+    /// Marks the outcome as unknown until the response arrives, if the statement can commit.
     fn doubt(&mut self, text: &str) {
         let reads = ["SELECT", "ROLLBACK", "SET"].iter().any(|read| text.starts_with(read));
         self.in_doubt = text.contains("COMMIT") || (!self.in_block && !reads);
@@ -258,7 +258,7 @@ impl Link {
             let said = describe(&error);
             let read_committed = self.read_committed
                 || self.servers.isolation() == Some(Level::ReadCommitted.name());
-            // Nobody expects to have to run a transaction again at that level.
+            // READ COMMITTED must not require a retry for a read conflict.
             let is_odd =
                 read_committed && said.starts_with("40001") && said.contains(CHANGED_SINCE);
             let is_expected = error.code().is_some_and(|code| self.expected.contains(&code.code()));
@@ -270,7 +270,7 @@ impl Link {
         })
     }
 
-    /// Opens a block that may be at a weaker level than SERIALIZABLE, and is now and then, unless all blocks are at one.
+    /// Begins a transaction. If levels are mixed, it sometimes uses one as weak as `enough`.
     pub async fn begin_at(&mut self, enough: Enough) -> Result<(), Trouble> {
         if !self.servers.mixes_levels() {
             return self.begin().await;
@@ -286,18 +286,18 @@ impl Link {
         Ok(())
     }
 
-    /// Opens a block.
+    /// Begins a transaction.
     pub async fn begin(&mut self) -> Result<(), Trouble> {
         let level = self.servers.isolation().unwrap_or("serializable");
         let with_level = format!("BEGIN ISOLATION LEVEL {level}");
         let text = *self.rng.pick(&["BEGIN", "START TRANSACTION", &with_level]);
-        // Whatever comes of it, a ROLLBACK does no harm.
+        // Set this first: ROLLBACK is harmless even if BEGIN fails.
         self.in_block = true;
         self.read_committed = false;
         self.run(text, &[]).await.map(|_| ())
     }
 
-    /// Commits the block; or its client hangs up before it could, or before it heard.
+    /// Commits, or occasionally disconnects before sending COMMIT or receiving its response.
     pub async fn commit(&mut self) -> Result<(), Trouble> {
         let roll = self.roll(1_000);
         if roll < HANG_UP_BEFORE {
@@ -320,7 +320,7 @@ impl Link {
     }
 
     fn committed(&mut self, result: Result<Reply, Trouble>) -> Result<(), Trouble> {
-        // A COMMIT that is cancelled before it begins has failed its block, and not ended it.
+        // A COMMIT cancelled before it starts leaves the transaction open and failed.
         (self.in_block, self.read_committed) = (result.is_err(), false);
         result.map(|_| ())
     }
@@ -336,7 +336,7 @@ impl Link {
         }
     }
 
-    /// Now and then: something that is taken back at once, within a block.
+    /// Occasionally runs a statement and rolls it back to a savepoint.
     pub async fn detour(&mut self, text: &str, params: &[Param]) -> Result<(), Trouble> {
         if !self.rng.percent(8) {
             return Ok(());

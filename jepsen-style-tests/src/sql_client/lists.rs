@@ -1,5 +1,5 @@
-//! Lists, kept in two ways. A third of them has a row for each element, so that whoever reads one scans, and whoever appends inserts
-//! where others have scanned. The others are a text in one row, which is found by its key, by an index, or among all.
+//! Lists in two layouts. A third have a row per element, so appends insert into scanned spans. The
+//! rest are text in one row, found by key, index or scan.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ pub(super) async fn run(
     Ok(Answer::Lists(lists))
 }
 
-/// Changes a table in a way that its lists must not notice.
+/// Runs a schema change that must not affect the lists.
 pub(super) async fn alter(link: &mut Link) -> Result<Answer, Trouble> {
     const CHANGES: [&str; 8] = [
         "CREATE INDEX IF NOT EXISTS list_twin ON list (twin)",
@@ -60,7 +60,7 @@ pub(super) async fn alter(link: &mut Link) -> Result<Answer, Trouble> {
         "ALTER TABLE item ADD COLUMN IF NOT EXISTS twice BIGINT GENERATED ALWAYS AS (2 * v) STORED",
         "ALTER TABLE item DROP COLUMN IF EXISTS twice",
     ];
-    // Another client is at the same.
+    // Concurrent schema changes may conflict.
     link.expect(&["23505", "42P07", "55000", "55006"]);
     let change = CHANGES[link.roll(CHANGES.len() as u64) as usize];
     link.run(change, &[]).await.map(|_| Answer::Done)
@@ -90,7 +90,7 @@ async fn read(link: &mut Link, key: u64) -> Result<Vec<i64>, Trouble> {
     Ok(list)
 }
 
-/// Appends an element: by one statement, or by what the transaction reads first.
+/// Appends an element in one statement or by read-modify-write.
 async fn append(link: &mut Link, key: u64, element: i64, alone: bool) -> Result<(), Trouble> {
     let params = [Param::key(key), Param::Big(element)];
     if has_rows(key) {

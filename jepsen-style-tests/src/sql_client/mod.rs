@@ -1,19 +1,19 @@
-//! Operations as SQL: tokio-postgres over whatever carries bytes to a server of PostgreSQL's protocol. In the simulated world that is a
-//! pipe in memory to a simulated node's SQL port.
+//! Runs operations as SQL, using tokio-postgres over any byte stream. The simulator uses an
+//! in-memory pipe.
 //!
 //! ```text
-//!  ClientOp ─▶ register, bank, pairs, lists, … (statements) ─▶ Link (a connection) ─▶ Servers::dial
+//!  ClientOp ─▶ register, bank, pairs, lists, … (SQL) ─▶ Link (a connection) ─▶ Servers::dial
 //! ```
 //!
-//! What clients do here is what clients do: connections live for many operations, and end with the node, by a farewell
-//! or without one; a statement goes by the simple protocol, as an unnamed statement or as a prepared one; alone or in a
-//! block, with savepoints, locks and conflicts; a transaction is run again on 40001, and on nothing else.
+//! Clients behave like applications. Connections are reused, and end gracefully, abruptly or with
+//! the node. Statements are simple, unnamed or prepared, and run alone or in transactions with
+//! savepoints, locks and conflicts. Only 40001 and 40P01 are retried.
 //!
-//! - Q1. An operation is `fail` only if the database said so, or if nothing that may commit was on its way: a COMMIT, or
-//!   a writing statement outside of a block. 40003 and a connection that is lost or ended leave such a one unknown.
-//! - Q2. An error that no client should ever see is a violation: an internal error, a syntax error, a broken protocol.
-//! - Q3. What a transaction reads twice, by way of the table, an index or an aggregate, is the same. If not, that is a
-//!   violation, without any checker.
+//! - Q1. An operation is `fail` only if the database said so, or if no COMMIT or autocommit write
+//!   was in flight. Otherwise 40003 or a closed connection makes it indeterminate.
+//! - Q2. Unexpected errors, such as internal, syntax or protocol errors, are violations.
+//! - Q3. Within a transaction, reads by table, index and aggregate must agree. The client checks
+//!   this itself.
 
 #![expect(
     clippy::disallowed_methods,
@@ -53,14 +53,14 @@ pub use servers::{Pipe, Servers};
 pub use statement::{Param, Reply};
 pub use tables::{creation, first_row, load, tables};
 
-/// Share of operations after which a client says goodbye to its connection.
+/// Percentage of operations after which the client closes its connection.
 const CLOSE_PERCENT: u64 = 2;
 
-/// What a client of SQL keeps: a connection to each node, while it lives.
+/// A SQL client with a cached connection to each node.
 pub struct SqlClient {
     name: String,
     servers: Rc<dyn Servers>,
-    /// What it does at random.
+    /// The client's random stream.
     pub rng: Rc<SeedRng>,
     links: RefCell<BTreeMap<NodeId, Link>>,
 }
@@ -91,7 +91,7 @@ impl SqlClient {
         result
     }
 
-    /// Keeps a connection that is still good; now and then it is closed with a farewell.
+    /// Caches a usable connection, or occasionally closes it.
     pub fn keep(&self, link: Link) {
         if !link.is_usable() {
             return;
@@ -152,7 +152,7 @@ impl Way for SqlClient {
     }
 }
 
-/// One attempt.
+/// Runs one attempt of an operation.
 async fn body(link: &mut Link, op: &ClientOp) -> Result<Answer, Trouble> {
     match *op {
         ClientOp::Txn { ref accesses, pause } => lists::run(link, accesses, pause).await,

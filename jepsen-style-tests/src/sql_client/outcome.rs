@@ -1,4 +1,4 @@
-//! What an error says about the effect of a statement.
+//! Classifies errors by their effect.
 
 use std::error::Error as _;
 
@@ -6,27 +6,27 @@ use tokio_postgres::error::{DbError, Error, SqlState};
 
 use super::servers::Servers;
 
-/// Errors that a client has to live with: a transaction that cannot be serialized or was in a deadlock, an unknown
-/// outcome, a check that is false, a lock or data that is not to be had in time, a statement that was cancelled, a disk that is nearly full; and, where old
-/// versions go after seconds, a transaction whose node could not tell the others that it needs them.
+/// Tolerated errors: serialization failure, deadlock, unknown outcome, check violation, lock or
+/// data unavailable, cancellation and full disk. Also snapshot too old, when GC is fast and the
+/// gateway could not publish its protection.
 const BEARABLE: [&str; 9] =
     ["40001", "40P01", "40003", "23514", "55P03", "58000", "57014", "53100", "72000"];
 
-/// Why an attempt came to nothing.
+/// Why an attempt did not succeed.
 #[derive(Debug)]
 pub enum Trouble {
     /// 40001 or 40P01: nothing happened, and another attempt may succeed.
     Retry(String),
-    /// Certainly nothing happened.
+    /// The attempt definitely had no effect.
     Fail(String),
-    /// Nobody knows.
+    /// The outcome is indeterminate.
     Unknown(String),
 }
 
-/// What an error says about the effect of a statement (Q1). `doubt`: the statement may commit something.
+/// Classifies an error as failed or indeterminate (Q1). `doubt` means the statement may commit.
 pub(crate) fn judge(error: &Error, doubt: bool) -> Trouble {
     let said = describe(error);
-    // It ends the connection, and may come behind a commit: in PostgreSQL, too.
+    // A FATAL error closes the connection and may follow a commit, as in PostgreSQL.
     let is_fatal = error.as_db_error().is_some_and(|error| error.severity() == "FATAL");
     match error.code().filter(|_| !is_fatal) {
         Some(code)
@@ -42,7 +42,7 @@ pub(crate) fn judge(error: &Error, doubt: bool) -> Trouble {
     }
 }
 
-/// True iff clients of these servers have to live with the error (Q2).
+/// Returns true if the error is tolerated from these servers (Q2).
 pub(super) fn is_bearable(error: &Error, servers: &dyn Servers) -> bool {
     let message = error.as_db_error().map(DbError::message).unwrap_or_default();
     match error.code() {
@@ -51,13 +51,13 @@ pub(super) fn is_bearable(error: &Error, servers: &dyn Servers) -> bool {
     }
 }
 
-/// True iff every client has to live with an error that says this (Q2).
+/// Returns true if the error is tolerated from any server (Q2).
 pub fn bears(state: &str, message: &str) -> bool {
-    // A node that stops itself says so in several codes.
+    // A stopping node uses several SQLSTATEs, so match the message.
     BEARABLE.contains(&state) || message.starts_with("this node has stopped")
 }
 
-/// The connection has ended, and nothing is wrong with what came over it.
+/// Returns true if the connection closed without a protocol error.
 pub(super) fn is_lost(error: &Error) -> bool {
     let is_io = || error.source().is_some_and(|source| source.is::<std::io::Error>());
     error.is_closed() || (is_io() && error.to_string().starts_with("error communicating"))

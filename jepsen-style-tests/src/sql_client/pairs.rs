@@ -1,4 +1,4 @@
-//! Pairs: two rows of one table, far apart in it, so that a pair has two ranges. A value of zero may have no row.
+//! Pairs: two rows far enough apart to be in different ranges. A zero may have no row.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::outcome::Trouble;
 use super::statement::Param;
 use crate::client::{Answer, ClientOp, ReadMode, Side};
 
-/// What both rows hold, if they are there.
+/// The two values, or `None` for a missing row.
 type Values = (Option<i64>, Option<i64>);
 
 /// Reads both values.
@@ -24,7 +24,7 @@ pub(super) async fn read(link: &mut Link, pair: u64) -> Result<Answer, Trouble> 
     Ok(Answer::Pair { a: a.unwrap_or(0), b: b.unwrap_or(0), wrote: None })
 }
 
-/// Runs a deposit or a withdrawal, and returns what it has read.
+/// Runs a deposit or withdrawal and returns the values read.
 pub(super) async fn change(
     link: &mut Link,
     op: &ClientOp,
@@ -65,8 +65,8 @@ async fn both(link: &mut Link, pair: u64, mode: ReadMode) -> Result<Values, Trou
     Ok((a, b))
 }
 
-/// The value of the last row of a side up to the pair's, if that is the pair's: a scan backwards that ends at its first
-/// row. Whoever writes the pair's row, or one before it that was not there, writes what was read.
+/// Reads one side by a one-row reverse scan. A write to that row, or an insert into the scanned gap
+/// before it, conflicts with the read.
 async fn last_up_to(link: &mut Link, side: Param, pair: u64) -> Result<Option<i64>, Trouble> {
     let last =
         "SELECT id::bigint, v FROM pair WHERE side = $1 AND id <= $2 ORDER BY id DESC LIMIT 1";

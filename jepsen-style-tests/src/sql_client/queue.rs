@@ -1,4 +1,4 @@
-//! A queue as applications make one: a table of tasks, of which each worker takes the first that nobody else is at.
+//! A task table from which each worker takes the first unlocked row.
 
 use super::link::{Enough, Link};
 use super::outcome::Trouble;
@@ -13,7 +13,7 @@ pub(super) async fn enqueue(link: &mut Link, element: i64) -> Result<Answer, Tro
     Ok(Answer::Done)
 }
 
-/// Takes one away: by one statement, or by a block that locks it first.
+/// Removes a task, in one statement or in a transaction that locks it first.
 pub(super) async fn dequeue(link: &mut Link) -> Result<Answer, Trouble> {
     if link.roll(2) == 0 {
         let text = format!("DELETE FROM job WHERE v = ({FIRST}) RETURNING v");
@@ -28,7 +28,7 @@ pub(super) async fn dequeue(link: &mut Link) -> Result<Answer, Trouble> {
     Ok(Answer::Register(task))
 }
 
-/// Reads those that are left.
+/// Reads the remaining tasks.
 pub(super) async fn read(link: &mut Link) -> Result<Answer, Trouble> {
     let rows = link.run("SELECT v FROM job", &[]).await?.rows;
     Ok(Answer::Elements(rows.into_iter().flatten().flatten().collect()))

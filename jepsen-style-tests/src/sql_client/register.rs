@@ -1,4 +1,4 @@
-//! Registers: one row each, most of the time without an index, so that most commits take one phase.
+//! Registers: one row each, usually without an index, so that most commits are one-phase.
 
 use super::link::{Enough, Link};
 use super::outcome::Trouble;

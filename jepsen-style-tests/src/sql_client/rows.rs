@@ -28,14 +28,14 @@ pub(super) async fn hold(link: &mut Link, lock: u64, pause: Duration) -> Result<
     Ok(Answer::Held(locked.elapsed(), committing.elapsed()))
 }
 
-/// Takes an advisory lock, waits, and gives it back: by a commit, or by a call that says whether the session still had it.
+/// Holds an advisory lock, then releases it by commit or by an unlock call that confirms ownership.
 pub(super) async fn hold_advisory(
     link: &mut Link,
     lock: u64,
     pause: Duration,
 ) -> Result<Answer, Trouble> {
     let (param, is_of_session) = ([Param::key(lock)], link.roll(2) == 0);
-    // So ends a session whose locks others have taken, since its node was not heard of.
+    // A session is terminated if it lost its locks while its node was unreachable.
     link.expect(&["57P01"]);
     let work = async {
         if is_of_session {
@@ -56,7 +56,7 @@ pub(super) async fn hold_advisory(
     };
     let held = work.await;
     if held.is_err() && is_of_session {
-        // It may have the lock, and would keep it.
+        // Disconnect, since the session may still hold the lock.
         link.cut();
     }
     held

@@ -1,16 +1,16 @@
-//! What a client of SQL needs of the world that it is in.
+//! The SQL client's interface to its environment.
 
 use futures::future::LocalBoxFuture;
 use kv::ids::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_postgres::Config;
 
-/// A connection's bytes, whatever carries them.
+/// A connection's byte stream.
 pub trait Pipe: AsyncRead + AsyncWrite + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Pipe for T {}
 
-/// Servers that speak PostgreSQL's protocol, and whoever watches over the test.
+/// The servers under test, with violation reporting and tracing.
 pub trait Servers {
     /// The servers' numbers.
     fn nodes(&self) -> Vec<NodeId>;
@@ -18,25 +18,25 @@ pub trait Servers {
     /// A connection to a server; `None` if it is down.
     fn dial(&self, at: NodeId) -> LocalBoxFuture<'_, Option<Box<dyn Pipe>>>;
 
-    /// Who the client is, and which database it wants.
+    /// Returns the connection settings, including user and database.
     fn config(&self) -> Config;
 
-    /// The isolation level that is asked for, unless it is the server's own.
+    /// Returns the isolation level to request, or `None` for the server's default.
     fn isolation(&self) -> Option<&str> {
         None
     }
 
-    /// True iff blocks for which a weaker level is enough are at that one now and then.
+    /// Returns true if transactions sometimes use a weaker level where it suffices.
     fn mixes_levels(&self) -> bool {
         true
     }
 
-    /// True for the SQLSTATEs with which clients have to live here, beyond those with which they always have to.
+    /// Returns true for additional SQLSTATEs tolerated from these servers.
     fn bears(&self, _code: &str) -> bool {
         false
     }
 
-    /// Something is wrong that no history shows.
+    /// Reports a violation found outside the histories.
     fn complain(&self, what: String);
 
     /// Writes a line into the trace, if there is one.

@@ -1,4 +1,4 @@
-//! Statements by each of the protocol's three ways, and the numbers that they give.
+//! Runs simple, unnamed and prepared statements, and parses their numeric results.
 
 use std::collections::BTreeMap;
 
@@ -57,10 +57,10 @@ impl ToSql for Param {
     to_sql_checked!();
 }
 
-/// What a statement gave.
+/// A statement's result.
 #[derive(Debug, Default)]
 pub struct Reply {
-    /// Rows of numbers. A text is a list of them, with commas, and stands for as many.
+    /// Rows of numbers. A comma-separated text column expands to several numbers.
     pub rows: Vec<Vec<Option<i64>>>,
     /// The number in the command tag.
     pub count: u64,
@@ -76,8 +76,8 @@ impl Reply {
 /// A session that takes statements. Every column of every result is a number, or a list of them.
 pub(super) struct Statements {
     client: Client,
-    /// By their text. Their names are counted by the process, and so never the same in two runs: nothing may depend on
-    /// them.
+    /// Prepared statements by text. Their names come from a process-wide counter and differ between
+    /// runs, so nothing may depend on them.
     prepared: BTreeMap<String, Statement>,
 }
 
@@ -92,12 +92,12 @@ impl Statements {
         self.client.is_closed()
     }
 
-    /// What a cancel request needs.
+    /// Returns the token for cancel requests.
     pub(super) fn cancel_token(&self) -> CancelToken {
         self.client.cancel_token()
     }
 
-    /// By the simple protocol: the values stand in the text.
+    /// Runs a simple query with the parameters inlined.
     pub(super) async fn simple(&self, text: &str, params: &[Param]) -> Result<Reply, Error> {
         let mut whole = text.to_owned();
         for (index, param) in params.iter().enumerate() {
@@ -141,7 +141,7 @@ impl Statements {
         Ok(statement)
     }
 
-    /// Runs what was prepared.
+    /// Runs a prepared statement.
     pub(super) async fn prepared(
         &self,
         statement: &Statement,
@@ -150,7 +150,7 @@ impl Statements {
         collect(self.client.query_raw(statement, params.iter().copied()).await?).await
     }
 
-    /// A COPY FROM STDIN, with its rows as text. The outer error: the server has not asked for them.
+    /// Runs COPY FROM STDIN with text rows. The outer error means that the COPY did not start.
     pub(super) async fn copy(
         &self,
         text: &str,
@@ -175,7 +175,8 @@ impl Statements {
     }
 }
 
-/// A text's numbers, or nothing. What is no number nobody has written, and no checker will take it for written.
+/// Appends a text's numbers, or `None` for NULL. An invalid number becomes `i64::MIN`, which no
+/// client writes.
 fn push_text(values: &mut Vec<Option<i64>>, text: Option<&str>) {
     let Some(text) = text else { return values.push(None) };
     let numbers = text.split(',').filter(|number| !number.is_empty());

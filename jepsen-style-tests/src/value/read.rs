@@ -1,15 +1,15 @@
-//! The reader of both spellings. They are so near to each other that one reader takes both: commas are blanks in EDN, and may
-//! be in JSON; a colon after a map's key is JSON's, one before a name is EDN's.
+//! One parser for EDN and JSON. Commas count as whitespace. A colon follows a key in JSON and
+//! starts a keyword in EDN.
 //!
-//! Read, and kept as what is nearest: tagged elements as the element, sets and lists in parentheses as lists, and numbers that
-//! are not whole, truths, symbols and characters as their text.
+//! Other syntax is approximated: tags are dropped, sets and parenthesised lists become lists, and
+//! floats, booleans, symbols and characters become text.
 
 use super::Value;
 
-/// How deep values may lie in one another.
+/// Maximum nesting depth.
 const DEPTH_MAX: usize = 64;
 
-/// Every value of a text, one after another. The elements of a list on the outermost level count as such.
+/// Parses all values in `text`, flattening top-level lists.
 pub fn read_all(text: &str) -> Result<Vec<Value>, String> {
     // In JSON, and nowhere else, the first thing within an op map is a string.
     let start = text.trim_start().trim_start_matches(['[', '{', ' ', '\n', '\r', '\t']);
@@ -29,7 +29,7 @@ struct Reader<'a> {
     text: &'a str,
     at: usize,
     json: bool,
-    /// Within what `#_` takes out.
+    /// Inside a value discarded by `#_`.
     discarding: bool,
 }
 
@@ -62,8 +62,8 @@ impl Reader<'_> {
         Ok(false)
     }
 
-    /// Reads the value that `#_` takes out. One such mark within another's value is refused: nobody writes that, and it would need
-    /// a bound.
+    /// Skips the value after `#_`. Rejects nested discards, which are unusual and would need a
+    /// depth limit.
     fn skip_discarded(&mut self) -> Result<(), String> {
         if std::mem::replace(&mut self.discarding, true) {
             return self.fail("one mark that discards is within another's value");
@@ -118,7 +118,7 @@ impl Reader<'_> {
         &rest[..length]
     }
 
-    /// What lies between the bracket here and `close`.
+    /// Parses the items from the current bracket to `close`.
     fn items(&mut self, close: u8, depth: usize) -> Result<Vec<Value>, String> {
         self.at += 1;
         let mut items = Vec::new();
@@ -192,7 +192,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Four hexadecimal digits. Half of a pair of surrogates is no character; nobody compares such texts.
+    /// Parses four hex digits. Surrogates become U+FFFD, since checkers do not compare such text.
     fn code_unit(&mut self) -> Result<char, String> {
         let digits = self.text.get(self.at..self.at + 4);
         let Some(code) = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()) else {

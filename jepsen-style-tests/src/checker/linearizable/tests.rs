@@ -8,7 +8,7 @@ use crate::history::{Kind, Op, Process};
 use crate::rng::SeedRng;
 use crate::value::Value;
 
-/// One row per operation: begin, end (None: unknown), action. Times are any numbers, each used once.
+/// Checks rows of start, end (`None` if indeterminate) and action. Times must be distinct.
 fn verdict(rows: &[(u64, Option<u64>, Action)]) -> Outcome {
     search(&events(rows), DEFAULT_BUDGET)
 }
@@ -188,8 +188,8 @@ fn agrees_with_exhaustive_search_on_random_tiny_histories() {
     assert!((2_000..18_000).contains(&legal), "both verdicts must be common: {legal} legal");
 }
 
-/// A history which a correct register produced: each operation takes effect at a moment between its ends.
-/// Unknown ones take effect late, or never.
+/// Generates a valid history: each operation takes effect between its call and return.
+/// Indeterminate ones may take effect late or never.
 fn sound_history(rng: &SeedRng, count: usize, workers: u64, unknown_percent: u64) -> Vec<Event> {
     let mut free_at: Vec<u64> = (0..workers).collect();
     let mut moments = Vec::new();
@@ -240,7 +240,7 @@ fn sound_history(rng: &SeedRng, count: usize, workers: u64, unknown_percent: u64
 
 #[test]
 fn sound_histories_of_the_usual_size_take_few_steps() {
-    // Steps, not time, so that the test means the same everywhere. A step is well under a microsecond when optimised.
+    // Count steps to be machine-independent. An optimised step takes well under a microsecond.
     let rng = SeedRng::stream(2, "sound histories", 0);
     for case in 0..40 {
         let unknown = [0, 2, 10, 30][case % 4];
@@ -299,7 +299,7 @@ fn whole_histories_are_judged_key_by_key() {
     assert_eq!(check(&sound, DEFAULT_BUDGET), Verdict::Valid);
     assert!(matches!(check(&sound, 1), Verdict::Unknown(why) if why.contains("key 3: no verdict")));
 
-    // The same, but somebody saw the write that failed.
+    // Add a read that observes the failed write.
     let mut ops = sound.ops().to_vec();
     for (f, kind, value) in [("read", Kind::Invoke, Value::Nil), ("read", Kind::Ok, Value::Int(20))]
     {

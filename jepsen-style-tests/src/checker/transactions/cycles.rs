@@ -1,7 +1,7 @@
-//! The search for short cycles, one kind after another.
+//! Finds short dependency cycles of each kind.
 //!
-//! Whether there is a cycle of a kind is known in linear time, from the sets of transactions that reach one another; so no budget
-//! ever hides one. The budget is spent on finding a short one in each set, and on finding out whether it is of a worse kind.
+//! Strongly connected components show in linear time whether a cycle exists, so the budget never
+//! hides one. It only limits the search for a shorter or more severe cycle in each component.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::graph::{
 };
 use super::model::{Order, Shape};
 
-/// Edges looked at for one set of transactions and one kind, before the best cycle so far must do.
+/// Maximum edges visited per component and cycle kind.
 const SET_BUDGET: u64 = 2_000_000;
 
 /// A cycle.
@@ -18,12 +18,12 @@ const SET_BUDGET: u64 = 2_000_000;
 pub(super) struct Cycle {
     /// Each must come before the next, and the last before the first.
     pub(super) txns: Vec<usize>,
-    /// Why: a kind of dependency of each upon the next.
+    /// The kind of dependency from each transaction to the next.
     pub(super) steps: Vec<Kinds>,
 }
 
 impl Order {
-    /// What may follow one another, and what counts as an anti-dependency.
+    /// Returns this order's additional dependency kinds, and its anti-dependency kinds.
     fn kinds(self) -> (Kinds, Kinds) {
         match self {
             Order::Data => (0, RW),
@@ -33,10 +33,10 @@ impl Order {
     }
 }
 
-/// A cycle that was found, and what it is called.
+/// A cycle and its classification.
 type Found = (Shape, Order, Cycle);
 
-/// The shortest cycles that were found: one for each kind and each set of transactions that reach one another by such.
+/// Returns the shortest cycle found for each kind and strongly connected component.
 pub(super) fn find(graph: &Graph) -> Vec<Found> {
     let mut found = Vec::new();
     let mut scratch = graph.scratch();
@@ -58,7 +58,7 @@ pub(super) fn find(graph: &Graph) -> Vec<Found> {
         let every = Hunt { graph, rule: every, sets, first: rw };
         keep(&mut found, order, every.cycles(&mut scratch, Hunt::through_two_rw));
         if !found.iter().any(|(_, other, _)| *other == order) {
-            // The budget was too small for one with two in a row. Any will do.
+            // The budget ran out before finding adjacent anti-dependencies. Accept any cycle.
             keep(&mut found, order, every.cycles(&mut scratch, Hunt::through));
         }
     }
@@ -70,7 +70,7 @@ pub(super) fn find(graph: &Graph) -> Vec<Found> {
     found
 }
 
-/// Keeps those that need `order`, and are not of a shape that there is already without it.
+/// Keeps the cycles that need `order` and whose shape was not found under a weaker order.
 fn keep(found: &mut Vec<Found>, order: Order, cycles: Vec<Cycle>) {
     for mut cycle in cycles {
         let (shape, needs) = classify(&cycle);
@@ -84,7 +84,7 @@ fn keep(found: &mut Vec<Found>, order: Order, cycles: Vec<Cycle>) {
     }
 }
 
-/// What a cycle is called.
+/// Classifies a cycle.
 fn classify(cycle: &Cycle) -> (Shape, Order) {
     let is_rw = |kind: &Kinds| kind & (RW | RW_REALTIME) != 0;
     let rw = cycle.steps.iter().filter(|kind| is_rw(kind)).count();
@@ -122,14 +122,14 @@ impl<'a> Hunt<'a> {
         Hunt { graph, rule, sets: graph.components(rule), first }
     }
 
-    /// The kind as which a dependency is taken: the first that the rule has for it.
+    /// Returns the highest-priority kind in `kinds` that the rule allows.
     fn kind(&self, kinds: Kinds) -> Kinds {
         let then = [WW, WR, PROCESS, REALTIME, WW_REALTIME].map(|kind| kind & self.rule.then);
         let rw = [RW, RW_REALTIME].map(|kind| kind & self.rule.rw);
         then.into_iter().chain(rw).find(|kind| kinds & kind != 0).unwrap_or(0)
     }
 
-    /// For each set: the shortest cycle that `through` finds, beginning with one step or another.
+    /// Returns each component's shortest cycle that `through` finds from any starting edge.
     fn cycles(
         &self,
         scratch: &mut Scratch,
@@ -174,13 +174,13 @@ impl<'a> Hunt<'a> {
         Some(if self.rule.adjacent { walk } else { self.trim(walk) })
     }
 
-    /// The shortest that begins with this anti-dependency, and has no other.
+    /// Finds the shortest cycle whose only anti-dependency is this edge.
     fn through_one_rw(&self, from: usize, to: usize, scratch: &mut Scratch) -> Option<Vec<usize>> {
         let rule = Rule { rw: 0, ..self.rule };
         self.graph.walk((rule, &self.sets), (to, false), (from, true), None, scratch)
     }
 
-    /// The shortest that begins with this anti-dependency and another.
+    /// Finds the shortest cycle that starts with this anti-dependency followed by another.
     fn through_two_rw(&self, from: usize, to: usize, scratch: &mut Scratch) -> Option<Vec<usize>> {
         let mut best: Option<Vec<usize>> = None;
         for (next, kinds) in self.graph.from(to) {
@@ -200,8 +200,8 @@ impl<'a> Hunt<'a> {
         best
     }
 
-    /// A walk in which no two anti-dependencies follow one another may come through a transaction twice. Of the two cycles that it is
-    /// made of then, one is of that kind too.
+    /// Reduces a walk without adjacent anti-dependencies to a simple cycle. If it visits a
+    /// transaction twice, one of its two subcycles has the same property.
     fn trim(&self, mut walk: Vec<usize>) -> Vec<usize> {
         loop {
             let again = (0..walk.len()).find_map(|at| {

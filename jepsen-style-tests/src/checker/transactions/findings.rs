@@ -1,4 +1,4 @@
-//! What was found, in words.
+//! Collects and describes anomalies.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +8,19 @@ use super::model::Phenomenon;
 use super::txn::{Act, Objects, Txns};
 use crate::history::Kind;
 
-/// So many examples of each phenomenon are told; the others are counted.
+/// Maximum examples reported per phenomenon. Further ones are only counted.
 const EXAMPLES_MAX: usize = 8;
 
 /// Something that some isolation level forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anomaly {
-    /// What it is.
+    /// The kind of anomaly.
     pub phenomenon: Phenomenon,
-    /// What happened.
+    /// The description.
     pub text: String,
-    /// The transactions that take part, as `T1`, `T2` and so on: what each did.
+    /// The operations of the transactions involved, called `T1`, `T2` and so on.
     pub txns: Vec<String>,
-    /// For a cycle: why each of them comes before the next, and the last before the first. The kind of dependency, and the reason.
+    /// For a cycle, the dependency kind and explanation of each edge.
     pub steps: Vec<(&'static str, String)>,
 }
 
@@ -41,7 +41,7 @@ impl std::fmt::Display for Anomaly {
 pub(super) struct Findings<'a> {
     txns: &'a Txns,
     pub(super) anomalies: Vec<Anomaly>,
-    /// How many there are of each, told or not.
+    /// Occurrences of each phenomenon, including unreported ones.
     pub(super) counts: BTreeMap<Phenomenon, usize>,
 }
 
@@ -50,14 +50,14 @@ impl<'a> Findings<'a> {
         Findings { txns, anomalies: Vec::new(), counts: BTreeMap::new() }
     }
 
-    /// True iff one more of its kind is told.
+    /// Counts an occurrence and returns true if it should be reported.
     fn is_told(&mut self, phenomenon: Phenomenon) -> bool {
         let count = self.counts.entry(phenomenon).or_default();
         *count += 1;
         *count <= EXAMPLES_MAX
     }
 
-    /// One more, about these transactions, which the text calls `T1`, `T2` and so on.
+    /// Records an anomaly of `txns`, which `text` calls `T1`, `T2` and so on.
     pub(super) fn add(
         &mut self,
         phenomenon: Phenomenon,
@@ -70,7 +70,7 @@ impl<'a> Findings<'a> {
         }
     }
 
-    /// A cycle. `why` says why one transaction comes before another by the data, as what the second did to the first.
+    /// Records a cycle. `why` explains a data dependency, with the second transaction as subject.
     pub(super) fn add_cycle(
         &mut self,
         phenomenon: Phenomenon,
@@ -108,7 +108,7 @@ impl<'a> Findings<'a> {
         self.anomalies.push(Anomaly { phenomenon, text, txns, steps });
     }
 
-    /// What a transaction did, in a line.
+    /// Describes a transaction in one line.
     fn describe(&self, txn: usize) -> String {
         let txn = &self.txns.txns[txn];
         let lists = self.txns.objects == Objects::Lists;

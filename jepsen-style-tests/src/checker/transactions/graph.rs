@@ -1,42 +1,42 @@
-//! Who must come before whom: transactions, and the dependencies between them.
+//! The transaction dependency graph.
 
 /// A set of kinds of dependencies, a bit each.
 pub(super) type Kinds = u8;
 
-/// The second wrote what follows on what the first wrote.
+/// The second transaction overwrote the first's write.
 pub(super) const WW: Kinds = 1;
-/// The second read what the first wrote.
+/// The second transaction read the first's write.
 pub(super) const WR: Kinds = 2;
-/// The second overwrote what the first read.
+/// The second transaction overwrote a version that the first read.
 pub(super) const RW: Kinds = 4;
-/// The same client did one after the other.
+/// One client ran the two transactions in this order.
 pub(super) const PROCESS: Kinds = 8;
 /// The first had ended before the second began.
 pub(super) const REALTIME: Kinds = 16;
-/// As [`WW`], but only because registers are taken to follow one another in real time.
+/// Like [`WW`], but with the register's version order inferred from real time.
 pub(super) const WW_REALTIME: Kinds = 32;
-/// As [`RW`], for the same reason.
+/// Like [`RW`], but with the register's version order inferred from real time.
 pub(super) const RW_REALTIME: Kinds = 64;
 
-/// Which walks count. `rw` may be taken where `then` cannot: a dependency that is both is one of `then`.
+/// The edges that a walk may use. An edge in both `then` and `rw` counts as `then`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rule {
     /// Dependencies that may follow one another.
     pub(super) then: Kinds,
     /// Anti-dependencies.
     pub(super) rw: Kinds,
-    /// Two anti-dependencies may follow one another. Where not, the walks are those that snapshot isolation forbids.
+    /// Whether anti-dependencies may be adjacent. If not, the cycles violate snapshot isolation.
     pub(super) adjacent: bool,
 }
 
-/// A place of a walk: a transaction, and whether an anti-dependency may follow.
+/// A search state: a transaction, and whether an anti-dependency may follow.
 type Place = usize;
 
 fn place(txn: usize, free: bool) -> Place {
     2 * txn + usize::from(free)
 }
 
-/// The dependencies of a history, from each transaction on.
+/// A history's dependencies, as adjacency lists.
 #[derive(Debug)]
 pub(super) struct Graph {
     /// Where in `edges` those of each transaction begin.
@@ -44,7 +44,7 @@ pub(super) struct Graph {
     edges: Vec<(u32, Kinds)>,
 }
 
-/// What a search needs again and again.
+/// Buffers reused across searches.
 pub(super) struct Scratch {
     /// For each place: the search that was there last, and where it came from.
     seen: Vec<(u32, u32)>,
@@ -54,12 +54,11 @@ pub(super) struct Scratch {
     pub(super) steps: u64,
 }
 
-/// The sets of places from each of which all others of the set can be reached, where there is more than one: each has a cycle, and
-/// each cycle is in one. The number of each place's set; zero for no set.
+/// Maps each `Place` to its strongly connected component, or to zero if it is on no cycle.
 pub(super) struct Sets(Vec<u32>);
 
 impl Sets {
-    /// The set in which a transaction is, where an anti-dependency may follow, or may not; zero for none.
+    /// Returns a transaction's component, or zero. `free` means an anti-dependency may follow.
     pub(super) fn of(&self, txn: usize, free: bool) -> u32 {
         self.0[place(txn, free)]
     }
@@ -71,7 +70,7 @@ impl Sets {
 }
 
 impl Graph {
-    /// A graph of so many transactions. Those of one another's that are there several times are one; none is its own.
+    /// Builds a graph of `txns` transactions, merging parallel edges and dropping self-loops.
     pub(super) fn new(txns: usize, mut edges: Vec<(usize, usize, Kinds)>) -> Graph {
         edges.retain(|(from, to, _)| from != to);
         edges.sort_unstable_by_key(|(from, to, _)| (*from, *to));
@@ -118,12 +117,12 @@ impl Graph {
         }
     }
 
-    /// Where there are cycles of such a rule. After Tarjan, without recursion.
+    /// Computes the strongly connected components under `rule` (iterative Tarjan).
     pub(super) fn components(&self, rule: Rule) -> Sets {
         const NEW: u32 = 0;
         const DONE: u32 = u32::MAX;
         let places = 2 * self.len();
-        // The order in which places were found; then the earliest that can be reached from there.
+        // Each place's discovery index, later its low link.
         let mut low = vec![NEW; places];
         let mut sets = vec![0; places];
         let (mut found, mut set) = (0, 0);
@@ -160,7 +159,7 @@ impl Graph {
                 if low[at] != number {
                     continue;
                 }
-                // Nothing earlier can be reached: what was found since is a set.
+                // This is the root of a component. Pop its members.
                 let first = open.iter().rposition(|other| *other == at).expect("it is open");
                 let members = open.split_off(first);
                 set += u32::from(members.len() > 1);
@@ -173,8 +172,8 @@ impl Graph {
         Sets(sets)
     }
 
-    /// The shortest walk from one transaction to another, both included, that stays within the set of its start and avoids a third
-    /// transaction. `free`: an anti-dependency may come first. `last`: the place at the end must allow one to follow.
+    /// Finds the shortest path, including both ends, that stays in the start's component and skips
+    /// `avoided`. `free` allows an anti-dependency first; `last` requires that one may follow.
     pub(super) fn walk(
         &self,
         (rule, sets): (Rule, &Sets),
@@ -217,7 +216,7 @@ impl Graph {
         None
     }
 
-    /// Room for searches in this graph.
+    /// Allocates search buffers for this graph.
     pub(super) fn scratch(&self) -> Scratch {
         Scratch { seen: vec![(0, 0); 2 * self.len()], search: 0, queue: Vec::new(), steps: 0 }
     }

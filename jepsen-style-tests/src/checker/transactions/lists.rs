@@ -1,6 +1,7 @@
-//! What reads of lists prove: the order of a key's versions is that of the elements in its longest read.
+//! Infers dependencies from lists. A key's longest read gives its version order.
 //!
-//! After Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental Observations", VLDB 2020).
+//! Based on Elle (Kingsbury and Alvaro, "Elle: Inferring Isolation Anomalies from Experimental
+//! Observations", VLDB 2020).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,7 @@ use super::model::Phenomenon;
 use super::txn::{Act, Txns};
 use crate::history::Kind;
 
-/// An append that no read shows came after all that were read; so many of them are told to whoever read the last version.
+/// Maximum unobserved appends per key that get edges. They follow all observed versions.
 const UNREAD_MAX: usize = 16;
 
 /// One read of a key.
@@ -26,7 +27,7 @@ pub(super) struct Lists {
 }
 
 impl Lists {
-    /// Finds what needs no graph, and the dependencies for one.
+    /// Reports non-cycle anomalies and collects dependency edges.
     pub(super) fn look(
         txns: &Txns,
         findings: &mut Findings,
@@ -67,7 +68,7 @@ impl Lists {
             let name = &txns.keys[key];
             let order = &self.orders[key];
             let place = |value: i64| order.iter().position(|other| *other == value);
-            // What follows on a version, as far as the second wrote it.
+            // The element after a version, if the second transaction appended it.
             let next = |version: usize| {
                 let later =
                     order[version..].iter().find(|value| txns.writer(key, **value).is_some());
@@ -103,7 +104,7 @@ impl Lists {
         None
     }
 
-    /// Single keys are linearizable: whoever reads one sees all that was acknowledged, or seen, before it began.
+    /// Checks that each read of a key sees all writes acknowledged or observed before it began.
     fn stale(&self, txns: &Txns, findings: &mut Findings) {
         // In the order of real time: begins, and ends.
         let mut events: Vec<(u64, usize, bool)> = Vec::new();
@@ -120,7 +121,7 @@ impl Lists {
                 order.iter().enumerate().map(|(place, value)| (*value, place + 1)).collect()
             })
             .collect();
-        // For each key: how many elements are known to be there, and who knew.
+        // Per key: the known minimum length, and the transaction that proves it.
         let mut known: Vec<(usize, usize)> = vec![(0, 0); txns.keys.len()];
         let mut at_begin: BTreeMap<(usize, usize), (usize, usize)> = BTreeMap::new();
         for (_, number, begins) in events {
@@ -132,7 +133,7 @@ impl Lists {
                 }
                 let (least, witness) = at_begin.remove(&(number, key)).unwrap_or_default();
                 let mine = txn.writes_of(key).next();
-                // Its own writes are in what it reads after them.
+                // Skip reads that include the transaction's own writes.
                 let shown =
                     txn.reads_of(key).find(|list| mine.is_none_or(|mine| !list.contains(&mine)));
                 if let Some(list) = shown.filter(|list| list.len() < least) {
@@ -141,7 +142,7 @@ impl Lists {
                         format!("T1 read {list} of key {name}, which had held {least} elements for T2 before T1 began")
                     });
                 }
-                // Without a place it was lost, or nobody has looked since: the last place is behind all that were read.
+                // An unobserved element was lost or not read yet. Order it after all observed ones.
                 let (places, behind) = (&places[key], self.orders[key].len() + 1);
                 let place = |value: i64| places.get(&value).copied().unwrap_or(behind);
                 if let Some(early) =
@@ -160,7 +161,7 @@ impl Lists {
     }
 }
 
-/// One transaction by itself: it sees its own appends, and nothing else changes between two of its reads.
+/// Checks that a transaction sees its own appends and no other change between its reads.
 fn within(txns: &Txns, number: usize, findings: &mut Findings) {
     let txn = &txns.txns[number];
     for key in txn.keys() {
@@ -168,7 +169,7 @@ fn within(txns: &Txns, number: usize, findings: &mut Findings) {
             continue;
         }
         let name = &txns.keys[key];
-        // What it must see: all, or, as long as it has read nothing, the end.
+        // The expected list, or only its suffix before the first read.
         let (mut whole, mut seen): (bool, Vec<i64>) = (false, Vec::new());
         let mut later: BTreeSet<i64> = txn.writes_of(key).collect();
         for access in txn.accesses.iter().filter(|access| access.key == key) {
@@ -199,7 +200,7 @@ fn within(txns: &Txns, number: usize, findings: &mut Findings) {
     }
 }
 
-/// What the reads of a key show of the transactions that wrote it.
+/// Checks the reads of a key against its version order and its writers' outcomes.
 fn versions(txns: &Txns, key: usize, reads: &[Read<'_>], order: &[i64], findings: &mut Findings) {
     let name = &txns.keys[key];
     let mut twice = BTreeSet::new();
@@ -261,7 +262,7 @@ fn versions(txns: &Txns, key: usize, reads: &[Read<'_>], order: &[i64], findings
     }
 }
 
-/// The dependencies between those who wrote and read a key.
+/// Adds the dependencies between a key's writers and readers.
 fn dependencies(
     txns: &Txns,
     key: usize,
@@ -270,7 +271,7 @@ fn dependencies(
     edges: &mut Vec<(usize, usize, Kinds)>,
 ) {
     let writers: Vec<Option<usize>> = order.iter().map(|value| txns.writer(key, *value)).collect();
-    // Who wrote next, from each version on. Those of failed transactions were never there.
+    // The next writer after each version, ignoring failed transactions.
     let mut following = vec![None; order.len() + 1];
     for place in (0..order.len()).rev() {
         following[place] = writers[place].or(following[place + 1]);
@@ -302,7 +303,7 @@ fn dependencies(
     }
 }
 
-/// Several that read one version first, and then wrote upon it.
+/// Reports transactions that read the same version and then both appended.
 fn lost_updates(txns: &Txns, key: usize, reads: &[Read<'_>], findings: &mut Findings) {
     // A length and the last element say which version it is.
     let mut upon: BTreeMap<(usize, Option<i64>), usize> = BTreeMap::new();

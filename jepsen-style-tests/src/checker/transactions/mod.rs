@@ -1,22 +1,23 @@
-//! Transactions, judged by the dependencies between them.
+//! Checks transactions by their dependencies.
 //!
-//! A history of transactions over lists or registers ([`txn`] has its form) shows who read whose writes, and who wrote upon whose.
-//! Each of these says that one transaction comes before another. If they cannot all be true, they form a cycle; what the cycle is
-//! made of is the name of what went wrong, and says which isolation levels forbid it. This is Elle's method, by Kingsbury and
-//! Alvaro, and the names are Adya's.
+//! A history over lists or registers (see [`txn`]) shows which transactions read or overwrote which
+//! writes. Each dependency orders two transactions, and contradictions form a cycle. Its edge kinds
+//! determine the anomaly and the isolation levels that forbid it. The method is Elle's (Kingsbury
+//! and Alvaro); the names are Adya's.
 //!
 //! ```text
 //!  history ─▶ txn ─▶ lists, registers, order ─▶ graph ─▶ cycles ─┬▶ findings ─▶ model: verdict
-//!                       └─ what needs no graph ──────────────────┘
+//!                       └─ non-cycle anomalies ──────────────────┘
 //! ```
 //!
-//! - D1. Whatever is reported happened: every dependency follows from what clients were told, and from nothing else.
-//! - D2. A failed transaction has no place in the order; one of unknown outcome has one, but no end in real time.
-//! - D3. Whether a history is valid does not depend on a budget: that is spent on finding short cycles, and on their names.
-//! - D4. Real time counts where the model says so, and for single keys ([`Phenomenon::StaleKey`]).
+//! - D1. No false positives: every dependency follows from client responses alone.
+//! - D2. Failed transactions are not ordered. Indeterminate ones are, but have no end time.
+//! - D3. Validity does not depend on the budget, which only limits shortening and classifying
+//!   cycles.
+//! - D4. Real time applies if the model requires it, and to single keys ([`Phenomenon::StaleKey`]).
 //!
-//! What it cannot see: predicates (phantoms have a workload of their own), the order of writes that nobody read, and anything that no
-//! client read. So "valid" says that nothing is wrong in what is there.
+//! A valid verdict covers observed data only. It excludes predicates (phantoms have their own
+//! workload), unread writes and their order.
 
 mod cycles;
 mod findings;
@@ -44,7 +45,7 @@ use txn::{Objects, Txns};
 /// Everything that a history shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Analysis {
-    /// Examples of what is wrong, by whichever model.
+    /// Example anomalies under any model.
     pub anomalies: Vec<Anomaly>,
     /// How often each was found.
     pub counts: BTreeMap<Phenomenon, usize>,
@@ -53,12 +54,12 @@ pub struct Analysis {
 }
 
 impl Analysis {
-    /// True iff a database that makes this promise may have given the history.
+    /// Returns true if `model` allows the history.
     pub fn allows(&self, model: Model) -> bool {
         !self.counts.keys().any(|phenomenon| model.forbids(*phenomenon))
     }
 
-    /// Whether the promise was kept. A history without a committed transaction says nothing.
+    /// Returns the verdict under `model`. Validity requires at least one committed transaction.
     pub fn verdict(&self, model: Model) -> Verdict {
         let forbidden = self.anomalies.iter().filter(|anomaly| model.forbids(anomaly.phenomenon));
         match Verdict::of(forbidden.map(Anomaly::to_string).collect()) {
@@ -70,7 +71,7 @@ impl Analysis {
     }
 }
 
-/// Judges a history of transactions over lists or registers, by every model at once. An error says why it is none.
+/// Analyses a list or register history for all models at once. Fails on any other history.
 pub fn analyse(history: &History) -> Result<Analysis, String> {
     let txns = Txns::of(history)?;
     let mut findings = Findings::new(&txns);

@@ -1,28 +1,28 @@
-//! What can be wrong with a history, and which isolation levels forbid it.
+//! Anomalies, and the isolation levels that forbid them.
 
 use std::fmt;
 
-/// What a cycle of dependencies is made of, from the worst on.
+/// Classes of dependency cycles, most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Shape {
-    /// Writes of two transactions lie in both orders.
+    /// Write cycle: only write-write dependencies.
     G0,
     /// Transactions have seen one another's writes.
     G1c,
-    /// One anti-dependency: somebody saw a state that never was.
+    /// One anti-dependency: a transaction saw a state that never existed.
     GSingle,
-    /// Several, but no two in a row.
+    /// Several anti-dependencies, none adjacent.
     GNonadjacent,
-    /// Some follow one another, as in a write skew.
+    /// Adjacent anti-dependencies, as in write skew.
     G2Item,
 }
 
 /// The weakest order that a cycle needs beside the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Order {
-    /// None.
+    /// Data dependencies only.
     Data,
-    /// What one client did in turn.
+    /// The order of each client's transactions.
     Process,
     /// Real time.
     Realtime,
@@ -31,25 +31,25 @@ pub enum Order {
 /// Something that some isolation level forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phenomenon {
-    /// A read shows what nobody has ever written.
+    /// A read returns a value that was never written.
     Garbage,
-    /// A read shows what a transaction wrote that certainly had no effect.
+    /// Aborted read: a read returns a failed transaction's write.
     G1a,
-    /// A read shows what another transaction overwrote itself later.
+    /// Intermediate read: a read returns another transaction's non-final write.
     G1b,
     /// A read shows an element twice.
     DuplicateElements,
     /// Two reads show the same list in two orders.
     IncompatibleOrder,
-    /// What was committed is built upon what was not.
+    /// A committed write builds on an aborted one.
     DirtyUpdate,
-    /// A transaction reads what it writes only later.
+    /// A transaction reads its own later write.
     FutureRead,
     /// A transaction does not see its own writes, or sees a key change without having written it.
     Internal,
     /// Several transactions read the same version of a key, and all of them overwrote it.
     LostUpdate,
-    /// A read lacks what was acknowledged, or already seen by others, before its transaction began.
+    /// A read misses a write acknowledged or observed before its transaction began.
     StaleKey,
     /// A cycle of dependencies.
     Cycle(Shape, Order),
@@ -83,25 +83,26 @@ impl fmt::Display for Phenomenon {
     }
 }
 
-/// What a database may promise of its transactions.
+/// A consistency model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Model {
-    /// Nobody sees what is not committed (Adya's PL-2).
+    /// Only committed data is visible (Adya's PL-2).
     ReadCommitted,
-    /// What was read stays as it was (PL-2.99). Stronger than what PostgreSQL calls so, which is snapshot isolation.
+    /// Items read stay unchanged (PL-2.99). Stronger than PostgreSQL's REPEATABLE READ, which is
+    /// snapshot isolation.
     RepeatableRead,
-    /// All reads are of one moment, and two transactions that overlap do not write the same (PL-SI).
+    /// Reads use one snapshot, and concurrent transactions write disjoint keys (PL-SI).
     SnapshotIsolation,
     /// As if transactions had run one after another (PL-3).
     Serializable,
-    /// And whoever reads a key sees what was acknowledged before: what Meridian promises.
+    /// Serializable, and each key is linearizable. This is Meridian's guarantee.
     LinearizableKeys,
-    /// As if they had run one after another, in an order that agrees with real time.
+    /// Serializable in an order consistent with real time.
     StrictSerializable,
 }
 
 impl Model {
-    /// Each with its name.
+    /// All models with their names.
     pub const ALL: [(&'static str, Model); 6] = [
         ("read-committed", Model::ReadCommitted),
         ("repeatable-read", Model::RepeatableRead),
@@ -116,7 +117,7 @@ impl Model {
         Self::ALL[self as usize].0
     }
 
-    /// True iff no history of a database that keeps this promise shows such a thing.
+    /// Returns true if this model forbids the phenomenon.
     pub fn forbids(self, phenomenon: Phenomenon) -> bool {
         let (shape, order) = match phenomenon {
             Phenomenon::Internal | Phenomenon::LostUpdate => return self > Model::ReadCommitted,

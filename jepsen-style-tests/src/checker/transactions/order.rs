@@ -1,4 +1,4 @@
-//! Dependencies that need no data: what one client did in turn, and what had ended before something else began.
+//! Process-order and real-time dependencies.
 
 use std::collections::BTreeMap;
 
@@ -6,8 +6,8 @@ use super::graph::{Kinds, PROCESS, REALTIME};
 use super::txn::Txns;
 use crate::history::Kind;
 
-/// Both, without what follows from them: a transaction depends on the last that had ended before it began, and on those of the ones
-/// before that overlapped with these. One without an outcome has no end, so that nothing depends on it.
+/// Adds process and real-time edges, omitting transitive ones. An indeterminate transaction has no
+/// end time, so it gets no outgoing edge.
 pub(super) fn look(txns: &Txns, edges: &mut Vec<(usize, usize, Kinds)>) {
     let mut last = BTreeMap::new();
     let mut events: Vec<(u64, usize, bool)> = Vec::new();

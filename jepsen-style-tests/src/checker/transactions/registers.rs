@@ -1,6 +1,6 @@
-//! What reads of registers prove, which is less than those of lists: a version is known to follow on another only if a transaction
-//! read the one before it wrote the other, or if it is the first; and, where real time counts, if somebody had it after somebody else
-//! was through with the other.
+//! Infers dependencies from registers, which reveal less than lists. One version precedes another
+//! only if it is the initial version, if a transaction read it before writing the other, or (under
+//! real-time order) if its transaction ended before the other's began.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ use super::model::Phenomenon;
 use super::txn::{Act, Txn, Txns};
 use crate::history::Kind;
 
-/// The first version, which nobody wrote, is told to so many who wrote the key, in the order of their begins.
+/// Maximum writers per key, in invocation order, that are ordered after the initial version.
 const FIRST_MAX: usize = 256;
 
-/// What a register held: nothing at first.
+/// A register's value, initially `None`.
 type Version = Option<i64>;
 
-/// What a transaction did to a key, as others may take it.
+/// A transaction's externally visible access to a key.
 #[derive(Clone, Copy)]
 struct Touch {
     txn: usize,
-    /// What it found, or else what it wrote.
+    /// The version read, or else the version written.
     first: Version,
-    /// What it left.
+    /// The final version.
     last: Version,
 }
 
-/// Finds what needs no graph, and the dependencies for one.
+/// Reports non-cycle anomalies and collects dependency edges.
 pub(super) fn look(txns: &Txns, findings: &mut Findings, edges: &mut Vec<(usize, usize, Kinds)>) {
     let mut readers: BTreeMap<(usize, Version), Vec<usize>> = BTreeMap::new();
     // Versions that follow on others.
@@ -78,7 +78,8 @@ pub(super) fn look(txns: &Txns, findings: &mut Findings, edges: &mut Vec<(usize,
     }
 }
 
-/// One key in one transaction. Returns what it read first, and whether others had written that.
+/// Checks a transaction's accesses to a key. Returns its first read, and whether that preceded its
+/// own writes.
 fn accesses(
     txns: &Txns,
     number: usize,
@@ -87,7 +88,7 @@ fn accesses(
 ) -> Option<(Version, bool)> {
     let txn = &txns.txns[number];
     let name = &txns.keys[key];
-    // What it must see; nothing is known before its first access.
+    // The expected value, unknown before the first access.
     let mut holds: Option<Version> = None;
     let mut first = None;
     for access in txn.accesses.iter().filter(|access| access.key == key) {
@@ -131,7 +132,7 @@ fn accesses(
     first
 }
 
-/// What was found after others were through follows on what they left, unless it is the same.
+/// Orders a transaction's first version after different ones left by completed transactions.
 fn in_real_time(
     txns: &Txns,
     key: usize,
@@ -145,7 +146,7 @@ fn in_real_time(
         events.extend(completed.map(|completed| (completed, false, *touch)));
     }
     events.sort_unstable_by_key(|(at, ..)| *at);
-    // The latest that have ended, none of which began after another of them had.
+    // The latest completed transactions, all mutually concurrent.
     let mut latest: Vec<Touch> = Vec::new();
     let mut at_begin: BTreeMap<usize, Vec<Touch>> = BTreeMap::new();
     for (_, begins, touch) in events {

@@ -1,4 +1,4 @@
-//! One history for each name, and thousands beside another judge.
+//! One history per anomaly, and a comparison with an independent checker.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use super::*;
 use crate::history::Recorder;
 use crate::value::read_all;
 
-/// Transactions by the texts of their values, all of them open at once. One that begins with `fail` or `info` ends so.
+/// Builds a history of concurrent transactions. A `fail` or `info` prefix sets the outcome.
 fn overlapping(txns: &[&str]) -> History {
     recorded(txns, true)
 }
 
-/// The same, one after another.
+/// Builds a history of sequential transactions.
 fn in_turn(txns: &[&str]) -> History {
     recorded(txns, false)
 }
@@ -45,7 +45,7 @@ fn recorded(txns: &[&str], overlap: bool) -> History {
     recorder.finish(now)
 }
 
-/// What was found, and which of the models allow it.
+/// Returns the anomalies found and the models that allow them.
 fn judged(history: &History) -> (String, String) {
     let analysis = analyse(history).expect("it can be judged");
     let found: Vec<String> = analysis.counts.keys().map(Phenomenon::to_string).collect();
@@ -156,7 +156,7 @@ fn what_says_nothing_is_unknown() {
     assert!(unknown(&overlapping(&["[[:cas 1 1]]"])));
 }
 
-/// The crate `adya` judges the same histories: those of a serializable database, and of four that are less.
+/// Compares verdicts with the `adya` crate, on serializable histories and four weaker kinds.
 #[test]
 fn another_judge_says_the_same_of_a_thousand_histories() {
     use adya::r#gen::{GenOpts, Kind as Objects};
@@ -196,7 +196,7 @@ fn another_judge_says_the_same_of_a_thousand_histories() {
             let report = adya::check(&history, workload, &options);
             let expected = report.valid != adya::Valid::False;
             invalid += u64::from(!expected);
-            // What a transaction by itself shows, adya does not hold against repeatable reads.
+            // `adya` allows internal anomalies under repeatable read.
             let counts = |phenomenon: &&Phenomenon| {
                 model != Model::RepeatableRead || **phenomenon != Phenomenon::Internal
             };

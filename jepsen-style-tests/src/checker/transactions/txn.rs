@@ -1,40 +1,40 @@
-//! Transactions of single accesses, out of a history's op maps.
+//! Parses transactions from a history's op maps.
 //!
 //! ```text
-//! [[:append 5 1] [:r 7 nil]]   invoked: append 1 to the list 5, read the list 7
+//! [[:append 5 1] [:r 7 nil]]   invoked: append 1 to list 5, read list 7
 //! [[:append 5 1] [:r 7 [2 3]]] ok: it held 2 and 3
-//! [[:w 5 1] [:r 7 2]]          the same of registers
+//! [[:w 5 1] [:r 7 2]]          a register write and read
 //! ```
 //!
-//! A register is taken for a list of at most one element, so that both kinds of reads are the same.
+//! A register is treated as a list of at most one element, so both kinds of reads share a type.
 
 use std::collections::BTreeMap;
 
 use crate::history::{History, Kind, Process};
 use crate::value::Value;
 
-/// What the keys of a history hold.
+/// The data type of a history's keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Objects {
-    /// Lists that grow at their ends. Each read shows in which order all before it was written.
+    /// Append-only lists. Each read reveals the order of all earlier writes.
     Lists,
-    /// Single values, overwritten without a look.
+    /// Single values with blind writes.
     Registers,
 }
 
-/// What a transaction does to a key.
+/// An operation on a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Act {
     /// Appends an element, or sets a register.
     Write(i64),
-    /// Reads. `None`: nobody was told what.
+    /// A read. `None` if the result is unknown.
     Read(Option<Vec<i64>>),
 }
 
 /// One access.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Access {
-    /// Its number in [`Txns::keys`].
+    /// Index into [`Txns::keys`].
     pub(super) key: usize,
     pub(super) act: Act,
 }
@@ -52,7 +52,7 @@ pub(super) struct Txn {
 }
 
 impl Txn {
-    /// Everything that the transaction read of a key and was told, in its order.
+    /// Returns the known results of the transaction's reads of `key`, in order.
     pub(super) fn reads_of(&self, key: usize) -> impl Iterator<Item = &[i64]> {
         self.accesses.iter().filter_map(move |access| match &access.act {
             Act::Read(Some(list)) if access.key == key => Some(list.as_slice()),
@@ -60,7 +60,7 @@ impl Txn {
         })
     }
 
-    /// What it wrote to a key, in its order.
+    /// Returns the values written to `key`, in order.
     pub(super) fn writes_of(&self, key: usize) -> impl DoubleEndedIterator<Item = i64> {
         self.accesses.iter().filter_map(move |access| match access.act {
             Act::Write(value) if access.key == key => Some(value),
@@ -77,11 +77,11 @@ impl Txn {
     }
 }
 
-/// Who wrote a value.
+/// The writer of a value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Write {
     pub(super) txn: usize,
-    /// It wrote nothing to this key afterwards.
+    /// Whether this is the transaction's final write to the key.
     pub(super) last: bool,
 }
 
@@ -91,14 +91,14 @@ pub(super) struct Txns {
     pub(super) objects: Objects,
     /// In the order of their invocations.
     pub(super) txns: Vec<Txn>,
-    /// As they are spelled.
+    /// The keys in EDN.
     pub(super) keys: Vec<String>,
-    /// Who wrote what, by key.
+    /// The writer of each value, by key.
     pub(super) writes: Vec<BTreeMap<i64, Write>>,
 }
 
 impl Txns {
-    /// The transactions of a history, or why it is none that can be judged.
+    /// Parses a history. Fails if it cannot be checked.
     pub(super) fn of(history: &History) -> Result<Txns, String> {
         let mut objects = None;
         let mut keys: BTreeMap<String, usize> = BTreeMap::new();
@@ -136,19 +136,19 @@ impl Txns {
         let mut names = vec![String::new(); keys.len()];
         keys.into_iter().for_each(|(name, number)| names[number] = name);
         let writes = writes(&txns, &names)?;
-        // Nobody wrote anything: nothing was read either, be it lists or registers.
+        // Without writes, lists and registers are equivalent.
         let objects = objects.unwrap_or(Objects::Lists);
         Ok(Txns { objects, txns, keys: names, writes })
     }
 
-    /// Who wrote a value to a key, and may have committed.
+    /// Returns the transaction that wrote `value` to `key`, unless it failed.
     pub(super) fn writer(&self, key: usize, value: i64) -> Option<usize> {
         let write = self.writes[key].get(&value)?;
         (self.txns[write.txn].outcome != Kind::Fail).then_some(write.txn)
     }
 }
 
-/// `None`: it is no result of a read. What a transaction read that did not say `ok`, nobody was told.
+/// Parses a read result: `None` if malformed, `Some(None)` if the transaction was not `ok`.
 fn read(value: &Value, told: bool) -> Option<Option<Vec<i64>>> {
     match value {
         _ if !told => Some(None),

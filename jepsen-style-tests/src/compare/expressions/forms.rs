@@ -1,11 +1,11 @@
-//! How a call of any kind becomes one value for each row of the table `v`, and one that every server must agree on.
+//! Wraps any call so that it yields one server-independent value per row of table `v`.
 
 use super::Expression;
 use super::registry::{How, Kind};
 
-/// What is looked at of functions whose values are not to be compared as they are, by how their names begin. `{}` is the call.
+/// Wrappers for results that cannot be compared directly, by name prefix. `{}` is the call.
 const FORMS: &[(&[&str], &str)] = &[
-    // Of the machine, the session, the moment or chance: there is one, or there is none.
+    // Depend on the machine, session, time or chance: compare only nullness.
     (
         &[
             "clock_timestamp",
@@ -36,7 +36,7 @@ const FORMS: &[(&[&str], &str)] = &[
         ],
         "({} IS NULL)",
     ),
-    // Of how one is connected, which may be by no network.
+    // Depend on the connection, which may be a Unix socket.
     (&["current_query", "inet_client_", "inet_server_"], "pg_typeof({})"),
     // The first role's name and number are the server's own.
     (
@@ -45,9 +45,9 @@ const FORMS: &[(&[&str], &str)] = &[
          FROM aclexplode(replace(c0__aclitem::text, 'root', current_user)::aclitem[]))",
     ),
     (&["pg_get_object_address", "pg_identify_object"], "(SELECT r FROM {} r)"),
-    // PostgreSQL asks the machine's mathematics, which is wrong in the last digit.
+    // PostgreSQL uses the platform's math library, which is off in the last digit.
     (&["cbrt", "dcbrt", "||/"], "to_char({}, '9.99999999999EEEE')"),
-    // Nobody is waited for, and nobody is hit: no session has such a number.
+    // Avoid sleeping or signalling a real session.
     (&["pg_sleep_for"], "CASE WHEN (c0_interval > '0') IS NOT TRUE THEN {}::text END"),
     (&["pg_sleep_until"], "CASE WHEN (c0_timestamptz > now()) IS NOT TRUE THEN {}::text END"),
     (&["pg_sleep"], "CASE WHEN (c0_float8 > 0) IS NOT TRUE THEN {}::text END"),
@@ -55,24 +55,24 @@ const FORMS: &[(&[&str], &str)] = &[
         &["pg_cancel_backend", "pg_terminate_backend", "pg_blocking_pids"],
         "CASE WHEN (c0_int4 BETWEEN 1 AND 2147483646) IS NOT TRUE THEN {} END",
     ),
-    // What they give is said by the caller.
+    // The caller must declare the result columns.
     (&["json_to_record", "jsonb_to_record"], "(SELECT json_agg(r) FROM {} r (a integer, k text))"),
 ];
 
-/// Functions that differ for some of the values, as `docs/sql.md` says. The rows for which they do have no record.
+/// Functions with differences documented in `docs/sql.md`. Differing rows are not recorded.
 const DIFFERENT: &[&str] = &[
     // PostgreSQL sums the squares too, which may overflow.
     "avg",
     // From infinity on PostgreSQL never ends.
     "generate_series",
-    // What is built in has no comments, and the catalog's tables cannot be written.
+    // Built-in objects have no comments, and catalog tables are read-only.
     "obj_description",
     "pg_column_is_updatable",
     "pg_relation_is_updatable",
     // Every transaction has a number.
     "pg_current_xact_id_if_assigned",
     "txid_current_if_assigned",
-    // Not NULL for an oid that is nobody's.
+    // Not NULL for an unknown oid.
     "pg_opclass_is_visible",
     "pg_opfamily_is_visible",
     // PostgreSQL takes 32 bits of the time to wait.
@@ -85,7 +85,7 @@ pub(super) fn is_different(call: &Expression) -> bool {
     match &callable.how {
         How::Function(name) => DIFFERENT.contains(&name.as_str()),
         How::Operator(_) => false,
-        // PostgreSQL's machinery has no names here; and it takes `1-2` for two oids.
+        // PostgreSQL's internal functions have no names here, and it parses `1-2` as two oids.
         How::Cast => matches!(
             (arguments[0].gives(), gives.as_str()),
             ("int4", "regproc" | "regprocedure") | ("text", "oidvector")
@@ -93,7 +93,7 @@ pub(super) fn is_different(call: &Expression) -> bool {
     }
 }
 
-/// Rows for an aggregate or a window: none for the first row of `v`, only NULL for the second, then three at most.
+/// Aggregate or window input: empty for row one of `v`, NULL for row two, then up to three rows.
 const BEFORE: &str = "FROM v w WHERE w.id BETWEEN v.id - 3 AND v.id - 1";
 
 /// The text of an expression over `v` that has the call in it.
@@ -110,7 +110,7 @@ pub(super) fn text(call: &Expression) -> String {
     }
     let open = text.strip_suffix(')').unwrap_or(&text);
     match (callable.kind, &arguments[..]) {
-        // Of two that are not equal it says which is less, and by how much is nobody's business.
+        // Only the sign of a comparison result is specified.
         _ if name.ends_with("cmp") => format!("sign({text})"),
         // Since today, or since the present transaction.
         (_, [_]) if name == "age" => format!("({text} IS NULL)"),

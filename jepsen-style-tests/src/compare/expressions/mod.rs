@@ -1,21 +1,20 @@
-//! Random expressions of every function, operator and cast that both servers have, over values of all types.
+//! Compares random calls of every shared function, operator and cast, over values of all types.
 //!
 //! ```text
 //!  registry ∩ PostgreSQL's ─▶ expression ─┬▶ PostgreSQL, for each row of a table
-//!                                         ├▶ Meridian, with constants in the place of columns
-//!                                         ├▶ Meridian, for one row by its key: row by row
-//!                                         └▶ Meridian, for all rows that have a value: in batches
+//!                                         ├▶ Meridian, with constants instead of columns
+//!                                         ├▶ Meridian, one row by key (row execution)
+//!                                         └▶ Meridian, all rows with a result (batches)
 //! ```
 //!
-//! - E1. All four say the same, errors of a call included. Of calls in each other it is a server's own affair which are computed when an
-//!   argument is NULL, or wrong: where only one of the two has an error, they are set aside. Some of PostgreSQL's
-//!   functions are such calls in disguise, written in SQL, and it has two answers itself: NULL for constants, an error for columns. Its
-//!   NULL is taken then, and the error set aside.
-//! - E2. An interval that is too large is an error here, where PostgreSQL 15 lets its parts overflow; and time zones have names of three
-//!   letters at least. Such errors are set aside, too.
-//!   So is the bucket behind the last where PostgreSQL 15 rounds up what is within (16 does not); and the sign of a NaN that is
-//!   made of two, which the compiler chooses.
-//! - E3. What is told is the smallest call that differs, with constants; calls of the same function count as one difference.
+//! - E1. All four results match, including errors. For nested calls, an error on only one side is
+//!   skipped, since servers may short-circuit differently on NULL or invalid arguments. Some
+//!   PostgreSQL functions are nested calls written in SQL, and return NULL for constants but an
+//!   error for columns. The NULL is then expected and the error skipped.
+//! - E2. Known differences are skipped. Meridian rejects intervals that overflow in PostgreSQL 15,
+//!   and time zone names under three letters. PostgreSQL 15 (not 16) can round an in-range value
+//!   past the last bucket. The compiler chooses the sign of a NaN computed from two NaNs.
+//! - E3. The smallest differing call is reported, with constants, once per function.
 
 mod forms;
 mod record;
@@ -34,15 +33,15 @@ use super::Run;
 use super::session::{Said, Session};
 use crate::rng::SeedRng;
 
-/// Rows of the table. In the first all is NULL, and in each of the last one column of each type.
+/// Row count. The first row is all NULL; each of the last rows has one NULL column per type.
 const ROWS: usize = 14 + COLUMNS;
 /// Columns of each type.
 const COLUMNS: usize = 2;
-/// Calls in each other.
+/// Maximum nesting of calls.
 const DEPTH_MAX: u32 = 3;
 /// Arguments for a function that takes any number of them.
 const VARIADIC_MAX: u64 = 3;
-/// Both NaNs of both lengths as they are sent (E2).
+/// The binary encodings of positive and negative NaN, as float4 and float8 (E2).
 const NANS: [&str; 4] =
     ["\\x7fc00000", "\\xffc00000", "\\x7ff8000000000000", "\\xfff8000000000000"];
 
@@ -53,14 +52,14 @@ enum Expression {
     Column(&'static str, usize),
     /// A text, or NULL, as a constant of a type.
     Constant(String, Option<String>),
-    /// What is called, the types that it has here, and with what.
+    /// The callee, its arguments and the result type.
     Call(Callable, Vec<Expression>, String),
 }
 
 /// The value of a type's column in a row.
 fn cell(of: &str, column: usize, row: usize) -> Option<&'static str> {
     let values = values::values(of)?;
-    // One column has them as they stand, the other from the end on, and later others beside each other.
+    // One column runs forwards and the other backwards, shifting each pass to vary the pairs.
     let at = match column {
         0 => row + values.len() - 1,
         _ => 2 * values.len() - row % values.len() + row / values.len(),
@@ -122,7 +121,7 @@ impl Expression {
         }
     }
 
-    /// What is called, with its types.
+    /// Returns the callee's signature.
     fn signature(&self) -> String {
         let Expression::Call(callable, arguments, gives) = self else { return "a value".into() };
         let takes: Vec<&str> = arguments.iter().map(Expression::gives).collect();
@@ -138,7 +137,7 @@ fn column_name(of: &str, column: usize) -> String {
     format!("c{column}_{of}")
 }
 
-/// What makes the table.
+/// Returns the statements that create the table.
 fn table() -> Vec<String> {
     let columns = || {
         let types = values::TYPES.iter().map(|(of, _)| *of);
@@ -161,7 +160,7 @@ fn table() -> Vec<String> {
     made
 }
 
-/// Says of each row what an expression gives: a row's text, or an error behind `!`.
+/// A function that evaluates an expression per row. It returns row text, or `!` and an error.
 const TRIED: &str =
     "CREATE OR REPLACE FUNCTION tried(e text) RETURNS SETOF text LANGUAGE plpgsql AS $$
 DECLARE
@@ -183,7 +182,7 @@ BEGIN
     END LOOP;
 END $$";
 
-/// A value, or an SQLSTATE and what is said with it.
+/// A value, or an SQLSTATE and message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Answer {
     Value(Option<String>),
@@ -201,7 +200,7 @@ impl fmt::Display for Answer {
 }
 
 impl Answer {
-    /// Of a row with one field as text, or of an error.
+    /// Parses the text of a one-field row or an error.
     fn read(text: &str) -> Answer {
         if let Some(error) = text.strip_prefix('!') {
             let (state, what) = error.split_once(' ').unwrap_or((error, ""));
@@ -226,7 +225,7 @@ impl Answer {
         Answer::Value(Some(value))
     }
 
-    /// True iff it is the same: of errors, that they are of one sort.
+    /// Returns true if the answers match. Errors are compared by SQLSTATE.
     fn is(&self, other: &Answer) -> bool {
         match (self, other) {
             (Answer::Error(ours, _), Answer::Error(theirs, _)) => ours == theirs,
@@ -234,7 +233,7 @@ impl Answer {
         }
     }
 
-    /// True iff it may differ, by E1 and E2.
+    /// Returns true if evaluation order (E1) or a known difference (E2) explains a mismatch.
     fn may_differ(&self, other: &Answer, of: &Expression) -> bool {
         let is_error = |answer: &Answer| matches!(answer, Answer::Error(..));
         let is_excused = match self {
@@ -251,7 +250,7 @@ impl Answer {
 struct Maker<'a> {
     rng: &'a SeedRng,
     known: &'a [Callable],
-    /// Numbers of those that give a type.
+    /// Indexes into `known`, by result type.
     giving: &'a BTreeMap<String, Vec<usize>>,
 }
 
@@ -293,7 +292,7 @@ impl Maker<'_> {
         Expression::Call(callable.clone(), arguments, gives)
     }
 
-    /// Anything that has a type.
+    /// Generates an expression of type `of`.
     fn value(&self, of: &str, depth: u32) -> Expression {
         if depth > 0
             && self.rng.percent(30)
@@ -313,18 +312,18 @@ impl Maker<'_> {
     }
 }
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Expressions that were compared.
     pub compared: u64,
-    /// Values that were the same, and errors that were.
+    /// Counts of matching values and matching errors.
     pub same: [u64; 2],
     /// Answers that may differ.
     pub aside: u64,
     /// How many functions, operators and casts were called.
     pub called: usize,
-    /// How many differ of each function, and one of them.
+    /// The number of differences and an example, by function.
     pub differences: BTreeMap<String, (u64, String)>,
 }
 
@@ -365,7 +364,7 @@ impl Both {
         Ok(both)
     }
 
-    /// What PostgreSQL gives for each row.
+    /// Returns PostgreSQL's result for each row.
     async fn expected(&self, expression: &str) -> Option<Vec<Answer>> {
         let question = format!("SELECT tried('{}')", expression.replace('\'', "''"));
         match self.theirs.ask(&question).await {
@@ -386,7 +385,7 @@ impl Both {
         }
     }
 
-    /// Each way in which Meridian differs: how it was asked, for which row, what it said, and what PostgreSQL says.
+    /// Compares Meridian's results in each execution mode with PostgreSQL's.
     async fn differences(&self, expression: &Expression, row: usize) -> Option<Judged> {
         let over_table = expression.text(None);
         let mut expected = self.expected(&over_table).await?;
@@ -422,7 +421,7 @@ impl Both {
             }
             return Some(judged);
         }
-        // One of the rows is to blame, or none by itself.
+        // Look for a row that causes the mismatch on its own.
         for row in &answered {
             let point = self.given(&format!("SELECT {over_table} FROM v WHERE id = {row}")).await;
             if judge("by its key", *row, point.first()) {
@@ -435,7 +434,8 @@ impl Both {
         Some(judged)
     }
 
-    /// The smallest part of an expression that differs for a row, with constants for what does not, and how.
+    /// Returns the smallest subexpression that differs for `row`, with constant arguments, and a
+    /// description.
     async fn reduce(&self, expression: &Expression, row: usize) -> Option<(Expression, String)> {
         let Expression::Call(callable, arguments, gives) = expression else { return None };
         for argument in arguments {
@@ -465,7 +465,7 @@ impl Both {
     }
 }
 
-/// What came of one expression.
+/// The comparison result for one expression.
 #[derive(Default)]
 struct Judged {
     /// Values and errors.
@@ -475,7 +475,7 @@ struct Judged {
 }
 
 impl Judged {
-    /// Compares what was given for a row, in some way, with what PostgreSQL gives.
+    /// Compares one row's result in one execution mode with PostgreSQL's.
     fn look(
         &mut self,
         of: &Expression,
@@ -495,10 +495,10 @@ impl Judged {
     }
 }
 
-/// Compares random expressions. The first difference of each function is told as it is found.
+/// Compares random expressions, passing each function's first difference to `tell`.
 ///
 /// # Errors
-/// When a server cannot be reached, or does not take the table.
+/// When a server is unreachable or rejects the table.
 pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<Outcome> {
     let first = Both::connect(run, 0).await?;
     let mut known = registry::common(&first.ours, &first.theirs).await?;
@@ -518,7 +518,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&str, &str)) -> anyhow::Result<
             for number in numbers.skip(worker as usize).step_by(connections as usize) {
                 let rng = SeedRng::stream(run.seed, "expression", number);
                 let maker = Maker { rng: &rng, known, giving };
-                // Each in its turn, so that none is left out.
+                // Rotate through the callables so that all are covered.
                 let callable = &known[number as usize % known.len()];
                 let expression = maker.call(callable, rng.below(u64::from(DEPTH_MAX)) as u32);
                 let row = rng.below(ROWS as u64) as usize;

@@ -1,7 +1,9 @@
-//! A script with PostgreSQL's answers for each function, aggregate, operator and cast, which needs no PostgreSQL afterwards: `sql/testdata/logic/every_call.slt`.
+//! Records PostgreSQL's results for every function, aggregate, operator and cast in
+//! `sql/testdata/logic/every_call.slt`, which runs without PostgreSQL.
 //!
-//! Each is called for the rows of the table of values, of which the first is all NULL and others are at the bounds of their types. One record has
-//! all that it gives, and another one each kind of error. What may differ by E2 of `compare::expressions`, or is known to (`forms`), is left out.
+//! Each is called on a table that includes NULLs and boundary values. One record holds its results,
+//! and one more covers each kind of error. Known differences (E2 of `compare::expressions`, and
+//! `forms`) are omitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -24,14 +26,14 @@ statement ok
 SET TimeZone = 'UTC'
 ";
 
-/// The same call of columns, where the table has such.
+/// Replaces a call's arguments with columns, where the table has their types.
 fn over_columns(call: Expression) -> Expression {
     let Expression::Call(callable, mut arguments, gives) = call else { return call };
     if callable.is_variadic && arguments.len() == 1 {
-        // One alone may mean another function of the name.
+        // A single argument may select a different overload.
         arguments.extend(arguments.first().cloned());
     }
-    // It says `anyelement`, and takes nothing else.
+    // These declare `anyelement` but accept only rows.
     let wants_row =
         matches!(&callable.how, How::Function(name) if name.contains("_populate_record"));
     let column = |(at, argument): (usize, Expression)| {
@@ -52,7 +54,7 @@ async fn records(both: &Both, call: &Expression) -> anyhow::Result<String> {
         let given = both.given(&point).await;
         let may_differ =
             |ours: &Answer| forms::is_different(call) || ours.may_differ(expected, call);
-        // What PostgreSQL takes for its own fault (class XX), or its disk's (58), says nothing of the function.
+        // Ignore PostgreSQL's internal (XX) and system (58) errors.
         let is_its_own = |state: &str| state.starts_with("XX") || state.starts_with("58");
         let is_aside = matches!(expected, Answer::Error(state, _) if is_its_own(state))
             || given.iter().any(|ours| !ours.is(expected) && may_differ(ours));
@@ -92,7 +94,7 @@ pub async fn script(run: &Run) -> anyhow::Result<String> {
     let mut out = HEAD.to_owned();
     table().iter().try_for_each(|statement| write!(out, "\nstatement ok\n{statement}\n"))?;
     for callable in &known {
-        // By its name: another function that comes changes nothing of this one.
+        // Seed by signature, so that adding a function leaves the other records unchanged.
         let rng = SeedRng::stream(run.seed, &format!("{callable:?}"), 0);
         let maker = Maker { rng: &rng, known: &known, giving: &BTreeMap::new() };
         out += &records(&both, &over_columns(maker.call(callable, 0))).await?;

@@ -1,4 +1,4 @@
-//! What can be called: functions, operators and casts that both servers have.
+//! The functions, operators and casts that both servers have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,21 +9,21 @@ use super::values;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Callable {
     pub(super) how: How,
-    /// Names of types, also of those that stand for others.
+    /// Argument type names, including polymorphic ones.
     pub(super) takes: Vec<String>,
     pub(super) gives: String,
-    /// As many of the last as there are.
+    /// Whether the last argument may repeat.
     pub(super) is_variadic: bool,
     pub(super) kind: Kind,
 }
 
 impl Callable {
-    /// Of one value for one row, by a fixed number of arguments.
+    /// Creates a scalar, non-variadic callable.
     pub(super) fn plain(how: How, takes: Vec<String>, gives: &str) -> Callable {
         Callable { how, takes, gives: gives.into(), is_variadic: false, kind: Kind::Plain }
     }
 
-    /// True iff both must give the same for it, whatever its arguments are.
+    /// Returns true if both servers must agree for all arguments.
     pub(super) fn is_comparable(&self) -> bool {
         let is_own = match &self.how {
             How::Function(name) => !is_comparable(name),
@@ -31,7 +31,7 @@ impl Callable {
             How::Operator(name) => name == "||/",
             How::Cast => false,
         };
-        // What has numbers of its own for the catalog's rows.
+        // Catalog oids differ between servers.
         let is_own = is_own || self.gives.starts_with("reg") || self.gives == "aclitem";
         // PostgreSQL reads the numbers in it as far as they go, and `1-2` is two of them.
         let is_own = is_own || self.takes == ["text"] && self.gives == "oidvector";
@@ -41,24 +41,24 @@ impl Callable {
     }
 }
 
-/// What a call makes of rows.
+/// How a call maps rows to values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
-    /// A value of each.
+    /// One value per row.
     Plain,
-    /// The same, but it writes, or gives another value each time.
+    /// One value per row, with side effects or varying results.
     Volatile,
-    /// Any number of values of each.
+    /// A set of values per row.
     Set,
-    /// One value of all.
+    /// One value for all rows.
     Aggregate,
-    /// The same WITHIN GROUP, which is where its last argument stands.
+    /// An aggregate whose last argument goes in WITHIN GROUP.
     OrderedSet,
-    /// A value of each, by those around it.
+    /// A window function.
     Window,
 }
 
-/// How it is written.
+/// The call syntax.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum How {
     Function(String),
@@ -66,9 +66,9 @@ pub(super) enum How {
     Cast,
 }
 
-/// Functions whose answers are a server's own affair: by how their names begin, but for those that begin otherwise.
+/// Functions with server-specific results: a name prefix and an exempt prefix.
 const OWN: &[(&str, &str)] = &[
-    // Of the catalog, the session and the machine: the oids of one mean nothing to the other.
+    // Depend on the catalog's oids, the session or the machine.
     ("pg_", ""),
     ("_pg_", ""),
     ("has_", ""),
@@ -99,14 +99,14 @@ const OWN: &[(&str, &str)] = &[
     ("in_range", ""),
     ("table_to_xml", ""),
     ("satisfies_hash_partition", ""),
-    // PostgreSQL asks the machine's mathematics, which is wrong in the last digit.
+    // PostgreSQL uses the platform's math library, which is off in the last digit.
     ("cbrt", ""),
     ("dcbrt", ""),
-    // For others than clients.
+    // Not meant for clients.
     ("charsend", ""),
-    // Of one argument it is the time since today.
+    // The one-argument form depends on the current date.
     ("age", ""),
-    // Runs until it is stopped for as many empty texts as one asks for.
+    // With an empty string and a huge count, it runs until cancelled.
     ("repeat", ""),
 ];
 
@@ -120,9 +120,9 @@ const NAMED_ONLY: &[&str] = &[
     "record_send",
 ];
 
-/// True iff both must give the same for it. `pg_` has what is about values too.
+/// Returns true if both servers must agree on this function. That includes some `pg_` functions.
 fn is_comparable(name: &str) -> bool {
-    // Of two that are not equal it says which is less, and by how much is nobody's business.
+    // Only the sign of a comparison result is specified.
     if name.ends_with("cmp") {
         return false;
     }
@@ -134,7 +134,7 @@ fn is_comparable(name: &str) -> bool {
             .any(|(own, but)| name.starts_with(own) && (but.is_empty() || !name.starts_with(but)))
 }
 
-/// What is asked for a server's functions, operators and casts.
+/// Lists a server's functions, operators and casts.
 const QUESTION: &str = "
     SELECT 'f' || p.proname, p.proargtypes::text, p.prorettype::text, (p.provariadic <> 0)::text,
         CASE WHEN p.prokind = 'w' THEN 'window' WHEN a.aggkind = 'n' THEN 'aggregate' WHEN p.prokind = 'a' THEN 'ordered'
@@ -146,7 +146,7 @@ const QUESTION: &str = "
     UNION ALL
     SELECT 'c', c.castsource::text, c.casttarget::text, 'false', '' FROM pg_cast c WHERE c.castsource < 16384 AND c.casttarget < 16384";
 
-/// Everything that both have and a statement can call, in an order that is always the same.
+/// Returns the callables that both servers expose to SQL, in a stable order.
 pub(super) async fn common(ours: &Session, theirs: &Session) -> anyhow::Result<Vec<Callable>> {
     let names = theirs.rows("SELECT oid::text, typname FROM pg_type WHERE oid < 16384").await?;
     let names: BTreeMap<String, String> =
@@ -172,7 +172,7 @@ pub(super) async fn common(ours: &Session, theirs: &Session) -> anyhow::Result<V
         let name = |oid: &str| names.get(oid).cloned().unwrap_or_default();
         let takes: Vec<String> = takes.split_whitespace().map(name).collect();
         let (gives, is_variadic) = (name(gives), variadic == "true");
-        // What only C can hold.
+        // Types that only C functions can use.
         let is_inner = |of: &String| {
             ["cstring", "_cstring", "internal", "trigger"].contains(&of.as_str())
                 || of.ends_with("_handler")
@@ -192,7 +192,7 @@ pub(super) async fn common(ours: &Session, theirs: &Session) -> anyhow::Result<V
     Ok(found)
 }
 
-/// True iff there are values for a type, or for those that it stands for.
+/// Returns true if the type has sample values or is polymorphic.
 fn is_known(of: &str) -> bool {
     values::values(of).is_some() || of.starts_with("any") || of == "record"
 }

@@ -1,6 +1,6 @@
-//! Values of all types: what is usual, and what is at their bounds.
+//! Typical and boundary values of all types.
 
-/// A type by its name in `pg_type`, with texts of some of its values. Texts are such as many types read.
+/// Sample values by `pg_type` name. The text samples also parse as many other types.
 pub(super) const TYPES: &[(&str, &[&str])] = &[
     ("bool", &["t", "f"]),
     ("int2", &["0", "1", "-1", "7", "32767", "-32768"]),
@@ -188,7 +188,7 @@ pub(super) const TYPES: &[(&str, &[&str])] = &[
     ("aclitem", &["=r/root", "root=r*w/root", "root=/root"]),
     ("pg_snapshot", &["1:1:", "10:20:10,14,19", "1:9223372036854775807:4294967296"]),
     ("txid_snapshot", &["1:1:", "10:20:10,14,19", "1:9223372036854775807:4294967296"]),
-    // Of what has the same oid in every database, or none.
+    // Objects with a fixed oid, and unused oids.
     ("regclass", &["0", "pg_class", "pg_type", "4294967295"]),
     ("regcollation", &["0", "\"C\"", "4294967295"]),
     ("regnamespace", &["0", "pg_catalog", "4294967295"]),
@@ -224,14 +224,14 @@ pub(super) const TYPES: &[(&str, &[&str])] = &[
     ("_uuid", &["{}", "{a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11}"]),
 ];
 
-/// What makes the enum and the composite type among them.
+/// Creates the sample enum and composite types.
 pub(super) const MADE: &[&str] = &[
     "DROP TYPE IF EXISTS mood, pair",
     "CREATE TYPE mood AS ENUM ('sad', '', 'happy')",
     "CREATE TYPE pair AS (a integer, b text)",
 ];
 
-/// What stands for a type of a family in a call: an element, and what is made of it.
+/// Concrete types for a polymorphic call: an element type and its derived types.
 pub(super) struct Family {
     pub(super) element: &'static str,
     pub(super) array: &'static str,
@@ -247,7 +247,7 @@ const fn family(
     Family { element, array, range }
 }
 
-/// By these the types of polymorphic functions are chosen.
+/// The families used to instantiate polymorphic functions.
 pub(super) const FAMILIES: &[Family] = &[
     family("int4", "_int4", Some(("int4range", "int4multirange"))),
     family("numeric", "_numeric", Some(("numrange", "nummultirange"))),

@@ -1,4 +1,4 @@
-//! Drills for leases, sleep and closed timestamps that need several faults in a certain order.
+//! Drills for leases, quiescence and closed timestamps that need a sequence of faults.
 
 use std::time::Duration;
 
@@ -78,8 +78,8 @@ pub(super) async fn lagging_follower(stage: &Stage) {
     stage.pause(50, 100).await;
 }
 
-/// A range is written, perhaps split, and falls asleep while a follower is cut off. The follower
-/// must keep its replica, and its return must wake the leader.
+/// A range is written, perhaps split, and quiesces while a follower is cut off. The follower must
+/// keep its replica, and its return must wake the leader.
 pub(super) async fn absent_follower(stage: &Stage) {
     let (_, holder) = stage.range(RIGHT);
     let [absent, _] = stage.others(holder);

@@ -86,7 +86,7 @@ impl Stage {
         sleep(Duration::from_millis(self.rng.between(min_ms, max_ms))).await;
     }
 
-    /// Waits until idle ranges rest on support and sleep.
+    /// Waits until idle ranges rely on store liveness and quiesce.
     pub(super) async fn idle(&self) {
         self.pause(2_500, 3_500).await;
     }

@@ -10,14 +10,14 @@ use tokio::time::timeout;
 
 use super::stage::{LEFT, RIGHT, Stage, key};
 
-/// What happens to the range during the evaluation.
+/// The event that occurs during the evaluation.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Meanwhile {
     /// A transfer and a freeze, which must both wait for the evaluation.
     Surrender,
     /// The lease expires and comes back. The write must fail.
     LeaseReturns,
-    /// The range takes a neighbour that has closed the write's timestamp.
+    /// The range merges with a neighbour that has closed the write's timestamp.
     Merge,
 }
 

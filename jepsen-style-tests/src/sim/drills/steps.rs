@@ -36,7 +36,7 @@ enum Operation {
     Move,
     OnePhaseCommit,
     StagedCommit,
-    /// A staged commit with a write that waits for a lock.
+    /// A parallel commit with a write that waits for a lock.
     BlockedCommit,
 }
 
@@ -98,7 +98,7 @@ pub(super) fn aims(rng: &SeedRng) -> Vec<Aim> {
 
 pub(super) async fn run(stage: &Stage, Aim(operation, step, strike): Aim) {
     if stage.rng.percent(30) {
-        // Gives splits, merges and snapshots a floor to carry over.
+        // Gives splits, merges and snapshots a GC threshold to carry over.
         let (range, holder) = stage.range(RIGHT);
         stage.start(holder, |node: Node| {
             let floor = node.env().clock.now().saturating_sub(FLOOR_AGE);
@@ -143,7 +143,7 @@ pub(super) async fn run(stage: &Stage, Aim(operation, step, strike): Aim) {
         ALL.into_iter().for_each(|node| cluster.restart(node));
     }
     stage.keep_reading(victim);
-    // The survivors must take over, and meet whatever the victim has left behind.
+    // The survivors must take over and handle the victim's leftover state.
     let [survivor, _] = stage.others(victim);
     stage.pause(0, 500).await;
     let keys = vec![key(LEFT, "a"), key(RIGHT, "a")];
@@ -157,7 +157,7 @@ pub(super) async fn run(stage: &Stage, Aim(operation, step, strike): Aim) {
 /// Holds a plain and a replicated lock on the right range until the result is dropped.
 async fn hold_locks(stage: &Stage) -> oneshot::Sender<()> {
     let ((release, released), (ready, locked)) = (oneshot::channel(), oneshot::channel());
-    // A replicated lock is a write, which ends the range's sleep.
+    // A replicated lock is a write, which unquiesces the range.
     let replicates = stage.rng.percent(40);
     let gateway = *stage.rng.pick(&NODES);
     stage.start(gateway, move |node| async move {
@@ -173,7 +173,7 @@ async fn hold_locks(stage: &Stage) -> oneshot::Sender<()> {
     release
 }
 
-/// Starts an operation. It may fail: the drill is about what it leaves behind.
+/// Starts an operation. It may fail; the drill checks the resulting state.
 fn begin(stage: &Stage, operation: Operation) {
     let ((right, holder), (_, left_holder)) = (stage.range(RIGHT), stage.range(LEFT));
     let [other, _] = stage.others(holder);

@@ -1,4 +1,4 @@
-//! What transactions cost in a cluster without faults: counted, since computing takes no time here.
+//! Counts the cost of transactions without faults. Computation takes no simulated time.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::worker::drain;
 /// From a leader to its followers and back: far longer than all else takes.
 const ROUND: Duration = Duration::from_millis(200);
 
-/// One with the settings of production, whose threads are not preempted.
+/// Returns a seed with production settings and no preemption.
 pub(super) fn plain_seed() -> u64 {
     let is_plain = |seed: &u64| settings::preemptions_per_mille(*seed) == 0;
     (0..1_000).filter(|seed| settings::is_long(*seed)).find(is_plain).unwrap()
@@ -35,7 +35,7 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
             let applied = cluster.node(at).unwrap().0.store().applied_indexes().into_iter();
             applied.filter(|(range, _)| *range >= FIRST_DATA_RANGE).map(|(_, index)| index).sum()
         };
-        // Rounds until the last answer, and entries of the table's ranges until all is cleaned up.
+        // Measures consensus rounds until the response, and log entries including cleanup.
         let mut cost = async |statements: &[&str]| {
             let (begun, before) = (Instant::now(), entries());
             for statement in statements {
@@ -58,7 +58,8 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
         assert_eq!(cost(&[left]).await, (1, 1));
         for times in [1, 20] {
             let block = [&["BEGIN"], &[left, right].repeat(times)[..], &["COMMIT"]].concat();
-            // The record and an intent on each range; the record with its range's intent; the other intent; the record's end.
+            // Entries: the record, two intents, commit with the local intent, the other intent,
+            // record removal.
             assert_eq!(cost(&block).await, (1, 6), "{times} statements for each range");
         }
         cluster.stop().await;
@@ -66,7 +67,8 @@ async fn a_read_takes_no_round_of_consensus_and_a_commit_takes_one() {
     .await;
 }
 
-/// They wait for each other on six lists, and meet in deadlocks: 8 commit 4.5 times what one does, and 16 commit 5.3 times.
+/// Despite contention and deadlocks on six lists, 8 clients commit 4.5 times as much as one, and 16
+/// commit 5.3 times as much.
 #[tokio::test(start_paused = true)]
 async fn many_clients_of_lists_commit_several_times_what_one_does() {
     in_the_world(async {
@@ -86,7 +88,7 @@ async fn many_clients_of_lists_commit_several_times_what_one_does() {
     .await;
 }
 
-/// T2 of `kv::store::thrift`: whichever follower the commits have counted on, they soon do without it.
+/// The spare follower takes over quickly if the other stalls (T2 of `kv::store::thrift`).
 #[tokio::test(start_paused = true)]
 async fn a_spare_replica_syncs_little_and_steps_in_at_once() {
     in_the_world(async {
@@ -113,7 +115,7 @@ async fn a_spare_replica_syncs_little_and_steps_in_at_once() {
         let before = syncs();
         load(1_000).await;
         assert!(syncs() - before < 1_400, "{} syncs for 1,000 writes", syncs() - before);
-        // The last writes are all that there is: nothing that comes later takes them along.
+        // No later write triggers a flush of the last ones.
         for (id, writes) in followers.iter().flat_map(|id| (100..108).map(move |n| (*id, n))) {
             let stall = async {
                 tokio::time::sleep(Duration::from_millis(writes - 2)).await;

@@ -1,4 +1,4 @@
-//! Moves of replicas that are asked for through a node whose cache of ranges is old, and what one takes.
+//! Replica moves through a stale range cache, and their duration.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::sim::cluster::Cluster;
 use crate::sim::settings::NODES;
 
 const KEY: Bytes = Bytes::from_static(&[DATA_PREFIX, b'm']);
-/// Until the directory has heard.
+/// Time for the range directory to be updated.
 const NEWS: Duration = Duration::from_secs(2);
 
 async fn cluster() -> Cluster {
@@ -24,12 +24,12 @@ async fn cluster() -> Cluster {
     cluster
 }
 
-/// One replica more.
+/// Returns the initial placement plus one replica.
 fn places() -> Vec<Place> {
     NODES.into_iter().chain([NodeId(4)]).map(Place::first_of).collect()
 }
 
-/// Caught by seed 886 at READ COMMITTED: all said that another one had the lease of a range that was no more, and were asked for ever.
+/// A request for a range that was merged away must not follow leaseholder redirects forever.
 #[tokio::test(start_paused = true)]
 async fn a_range_is_found_that_has_taken_the_place_of_a_merged_one() {
     in_the_world(async {
@@ -64,7 +64,7 @@ async fn the_left_side_of_a_split_is_not_moved_for_the_right() {
     .await;
 }
 
-/// Caught by seed 700 at SERIALIZABLE: each snapshot waited for two of the engine's regular syncs, and ten of them took half a minute.
+/// Waiting for two periodic engine syncs would add about three seconds to each snapshot.
 #[tokio::test(start_paused = true)]
 async fn a_small_snapshot_waits_for_no_regular_sync() {
     in_the_world(async {
