@@ -89,7 +89,7 @@ impl Client {
         let mut failure = anyhow!("the URL {url} names no host");
         for (index, host) in config.get_hosts().iter().enumerate() {
             let Host::Tcp(host) = host else {
-                failure = anyhow!("sockets of the file system are not supported");
+                failure = anyhow!("Unix-domain sockets are not supported");
                 continue;
             };
             let port = ports.get(index).or(ports.first()).copied();
@@ -147,7 +147,7 @@ impl Client {
                     let report = report(body.fields())?;
                     bail!("{} (SQLSTATE {})", report.message, report.code);
                 }
-                _ => bail!("the server wants an authentication that this shell does not know"),
+                _ => bail!("the server requires an unsupported authentication method"),
             }
         }
     }
@@ -266,7 +266,7 @@ fn refuse_clear_text(config: &Config) -> anyhow::Result<()> {
         }
         (SslMode::Require, _) => "sslmode=require",
         (_, ChannelBinding::Require) => "channel_binding=require",
-        _ => "an encryption that it does not know",
+        _ => "an unsupported encryption mode",
     };
     bail!("the URL asks for {wanted}, and this shell has no TLS: nothing was sent in the clear")
 }

@@ -509,7 +509,7 @@ impl ClientOp {
             ) => {
                 let ago = |ago: &Duration| Value::from(ago.as_nanos() as u64);
                 let Value::Map(mut entries) = self.value() else {
-                    unreachable!("the value of this is a map")
+                    unreachable!("holds encode as maps")
                 };
                 entries.push((Value::keyword("held"), two(ago(locked), ago(committing))));
                 Value::Map(entries)
@@ -537,7 +537,7 @@ impl ClientOp {
                 Answer::Pair { a, b, wrote },
             ) => {
                 let Value::Map(mut entries) = self.value() else {
-                    unreachable!("the value of these two is a map")
+                    unreachable!("deposits and withdrawals encode as maps")
                 };
                 entries.push((Value::keyword("read"), two(Value::Int(*a), Value::Int(*b))));
                 entries.push((Value::keyword("wrote"), Value::from(*wrote)));

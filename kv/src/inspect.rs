@@ -106,7 +106,7 @@ impl StoreView {
             for entry in self.entries.scan(keys::engine_span(space, &start, &end)) {
                 let (engine_key, value) = entry?;
                 let (key, suffix) = keys::decode_engine_key(&engine_key).ok_or_else(|| {
-                    EngineError::Corrupt(format!("a key that is none: {engine_key:?}"))
+                    EngineError::Corrupt(format!("invalid engine key: {engine_key:?}"))
                 })?;
                 let what = describe(space, &suffix, &value);
                 if !read(format!("{space:?} {} {what}", key.escape_ascii())) {

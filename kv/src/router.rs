@@ -218,7 +218,7 @@ impl<P: Protocol> Router<P> {
             .await?
         {
             ResponseBody::FirstId(first) => Ok(first),
-            _ => Err(SendError::Invalid("an allocation was answered with something else".into())),
+            _ => Err(SendError::Invalid("unexpected response to an ID allocation".into())),
         }
     }
 
@@ -250,7 +250,7 @@ impl<P: Protocol> Router<P> {
         let ask = Ask::Own(RequestBody::Merge(range.range_id));
         match self.to_lease_holder(&range, &ask, false, deadline).await? {
             (Answer::Own(merged), _) => self.one_descriptor(merged),
-            (Answer::Batch(_), _) => Err(SendError::Invalid("a batch was answered".into())),
+            (Answer::Batch(_), _) => Err(SendError::Invalid("unexpected batch reply".into())),
         }
     }
 
@@ -304,7 +304,7 @@ impl<P: Protocol> Router<P> {
 
     fn one_descriptor(&self, answer: ResponseBody) -> Result<RangeDescriptor, SendError> {
         let ResponseBody::Descriptors(found) = answer else {
-            return Err(SendError::Invalid("a range was described by something else".into()));
+            return Err(SendError::Invalid("unexpected response to a range request".into()));
         };
         self.learn(found.items.clone());
         found.items.into_iter().next().ok_or(SendError::Unavailable)
@@ -321,7 +321,7 @@ impl<P: Protocol> Router<P> {
         loop {
             match self.to_lease_holder(&range, &ask, true, deadline).await {
                 Ok((Answer::Own(body), _)) => return Ok(body),
-                Ok(_) => return Err(SendError::Invalid("a batch was answered".into())),
+                Ok(_) => return Err(SendError::Invalid("unexpected batch reply".into())),
                 Err(SendError::Moved) => {
                     let known = || self.state().directory.of(range.id()).cloned();
                     if known().is_none() {
@@ -354,7 +354,7 @@ impl<P: Protocol> Router<P> {
                     return Ok(sides.items);
                 }
                 Ok(_) => {
-                    let what = "a split was answered with something else";
+                    let what = "unexpected response to a split";
                     return Err(SendError::Invalid(what.into()));
                 }
                 // Whether it happened shows in the next lookup.
@@ -659,7 +659,7 @@ impl<P: Protocol> Routing<P> for Router<P> {
             match router.to_lease_holder(&descriptor, &ask, repeatable, deadline).await? {
                 (Answer::Batch(response), node) => Ok((response, node)),
                 (Answer::Own(_), _) => {
-                    Err(SendError::Invalid("a batch was answered with something else".into()))
+                    Err(SendError::Invalid("unexpected response to a batch request".into()))
                 }
             }
         })
@@ -704,7 +704,7 @@ impl<P: Protocol> Routing<P> for Router<P> {
                         }
                     }
                     Ok(_) => {
-                        let what = "a question was answered with something else";
+                        let what = "unexpected response to a status request";
                         return Err(SendError::Invalid(what.into()));
                     }
                     Err(SendError::Moved) => {}

@@ -43,7 +43,7 @@ pub(crate) fn cut(path: &Path, bytes: &[u8], valid: usize) -> io::Result<()> {
         copy = %copy.display(),
         valid,
         cut = end - valid,
-        "cut a torn tail, as a power loss leaves it behind un-synced records"
+        "truncated a torn tail of unsynced records, as expected after a power loss"
     );
     Ok(())
 }

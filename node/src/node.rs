@@ -218,5 +218,5 @@ fn meta_range(store: &StoreHandle, members: &[NodeId]) -> Result<RangeDescriptor
     let guess = || initial_ranges(members).into_iter().find(|range| range.id() == META_RANGE);
     here.or_else(guess)
         .filter(|meta| !meta.replicas.is_empty())
-        .ok_or_else(|| OpenError::Damaged("nobody is known who may have the meta range".into()))
+        .ok_or_else(|| OpenError::Damaged("no known node to ask for the meta range".into()))
 }

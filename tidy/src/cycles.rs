@@ -58,9 +58,9 @@ fn circles(uses: &Uses) -> Vec<String> {
 #[test]
 fn no_modules_use_one_another_in_a_circle() {
     let uses = uses_of(sources());
-    assert!(uses.len() > 500, "too few to be true");
+    assert!(uses.len() > 500, "implausibly few found");
     let circles = circles(&uses);
-    assert!(circles.is_empty(), "move what both need below both:{}", circles.join("\n"));
+    assert!(circles.is_empty(), "module cycles; extract the shared code:{}", circles.join("\n"));
 }
 
 #[test]

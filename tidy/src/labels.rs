@@ -215,8 +215,8 @@ impl Book {
             .collect();
         match beside.len() {
             1 => None,
-            0 => Some(format!("no rule {label} here or in a module around it: say whose it is")),
-            _ => Some(format!("several files here have a rule {label}: say whose it is")),
+            0 => Some(format!("no rule {label} here or in a parent module: name its module")),
+            _ => Some(format!("several sibling files define {label}: name its module")),
         }
     }
 }
@@ -237,7 +237,7 @@ fn every_label_stands_for_one_rule_and_every_label_cited_exists() {
     }
     assert!(
         book.files.values().map(|(_, own)| own.len()).sum::<usize>() > 200,
-        "too few to be true"
+        "implausibly few found"
     );
     for file in files() {
         for citation in citations(file) {

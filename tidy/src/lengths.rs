@@ -29,7 +29,7 @@ fn no_file_and_no_function_is_too_long() {
     }
     assert!(
         violations.is_empty(),
-        "cut them by ideas: a file has {FILE_LINES_MAX} lines at most, a function {FUNCTION_LINES_MAX}\n{}",
+        "split by topic: the limit is {FILE_LINES_MAX} lines per file, {FUNCTION_LINES_MAX} per function\n{}",
         violations.join("\n")
     );
 }

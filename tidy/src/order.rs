@@ -79,7 +79,7 @@ fn modules_use_only_those_listed_before_them() {
     let violations: Vec<String> = CRATES.iter().flat_map(|root| violations(root)).collect();
     assert!(
         violations.is_empty(),
-        "move what is in the wrong place, or the line in lib.rs:\n{}",
+        "move the misplaced code, or reorder the modules in lib.rs:\n{}",
         violations.join("\n")
     );
 }

@@ -64,9 +64,7 @@ fn encode(message: &impl Message) -> Bytes {
 fn decode<T: Message + Default>(value: &Bytes) -> Result<T, TxnError> {
     let body = value.strip_prefix(&[VERSION]);
     let decoded = body.and_then(|body| T::decode(body).ok());
-    decoded.ok_or_else(|| {
-        TxnError::Invalid("a rule of placement that a later build has written".into())
-    })
+    decoded.ok_or_else(|| TxnError::Invalid("zone configuration written by a newer build".into()))
 }
 
 fn row_key(start: &[u8]) -> Bytes {
@@ -158,7 +156,7 @@ impl Listener {
                 }
                 Ok(None) => {}
                 // Keep the previous rules (G2).
-                Err(error) => tracing::debug!(%error, "the rules of placement are as they were"),
+                Err(error) => tracing::debug!(%error, "cannot reload zone configurations"),
             }
             self.env.clock.pace(if known.is_some() { INTERVAL } else { HURRY }).await;
         }

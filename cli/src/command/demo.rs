@@ -18,12 +18,12 @@ use crate::shell;
 pub(crate) fn run(runtime: &Runtime, demo: Demo) -> anyhow::Result<ExitCode> {
     let temporary = match &demo.store {
         Some(_) => None,
-        None => Some(tempfile::tempdir().context("no directory for the stores")?),
+        None => Some(tempfile::tempdir().context("cannot create a directory for the stores")?),
     };
     let directory = match (&demo.store, &temporary) {
         (Some(directory), _) => directory.as_path(),
         (None, Some(temporary)) => temporary.path(),
-        (None, None) => anyhow::bail!("no directory for the stores"),
+        (None, None) => anyhow::bail!("cannot create a directory for the stores"),
     };
     runtime.spawn(end_on_request(temporary.as_ref().map(|directory| directory.path().to_owned())));
     let processes = runtime.block_on(async {

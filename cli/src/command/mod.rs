@@ -16,12 +16,12 @@ async fn resolve(address: &str) -> anyhow::Result<SocketAddr> {
     let mut found = tokio::net::lookup_host(address)
         .await
         .with_context(|| format!("cannot resolve the address {address}"))?;
-    found.next().with_context(|| format!("the address {address} leads nowhere"))
+    found.next().with_context(|| format!("no IP address found for {address}"))
 }
 
 fn insist_on_insecure(insecure: bool) -> anyhow::Result<()> {
     if !insecure {
-        bail!("connections are not encrypted yet: say so with --insecure");
+        bail!("--insecure is required: connections are not encrypted");
     }
     Ok(())
 }

@@ -119,7 +119,7 @@ async fn serve(
         }
     };
     if tokio::time::timeout(STOP_MAX, process.stop()).await.is_err() {
-        report!("meridian: a part of the node does not stop; the process ends without it");
+        report!("meridian: shutdown timed out; exiting without waiting");
         std::process::exit(1);
     }
     Ok(status)

@@ -44,7 +44,7 @@ pub(crate) fn run(
 ) -> anyhow::Result<ExitCode> {
     let is_terminal = io::stdout().is_terminal();
     let layout = if is_terminal { Layout::Table } else { Layout::Values };
-    let interrupt = Interrupt::listen().context("Ctrl-C cannot be listened for")?;
+    let interrupt = Interrupt::listen().context("cannot install the Ctrl-C handler")?;
     let mut settings = Settings { layout, timing: false, interrupt };
     let with_stdin = match &statements.file {
         Some(file) => file.as_os_str() == "-",

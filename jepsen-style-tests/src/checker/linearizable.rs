@@ -112,7 +112,7 @@ impl Stuck {
         Stuck {
             key,
             returned: sound,
-            culprit: *culprit.expect("every return is of an operation"),
+            culprit: *culprit.expect("every return belongs to an operation"),
             beside: events.iter().filter(under_way).copied().collect(),
             // Restore the return times that `cut` removed.
             prefix: prefix.iter().map(|event| all[&event.invoked]).collect(),

@@ -60,7 +60,8 @@ pub(crate) fn run(compare: &Compare) -> anyhow::Result<bool> {
         }
     };
     server.ensure()?;
-    let (host, port) = server.address().rsplit_once(':').context("an address is host:port")?;
+    let (host, port) =
+        server.address().rsplit_once(':').context("the address must be host:port")?;
     let run = Run {
         seed: compare.seed,
         first: compare.first,

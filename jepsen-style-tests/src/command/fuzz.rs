@@ -72,7 +72,8 @@ fn pass(time: Duration) {
 
 /// Returns the peak resident memory in bytes.
 fn peak_memory() -> anyhow::Result<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").context("Linux says it here")?;
+    let status =
+        std::fs::read_to_string("/proc/self/status").context("cannot read process status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     let kib = line.and_then(|line| line.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
     Ok(kib.context("no VmHWM")? << 10)

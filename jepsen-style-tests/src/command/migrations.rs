@@ -48,7 +48,8 @@ pub(crate) fn run(args: &Migrations) -> anyhow::Result<bool> {
         }
     };
     server.ensure()?;
-    let (host, port) = server.address().rsplit_once(':').context("an address is host:port")?;
+    let (host, port) =
+        server.address().rsplit_once(':').context("the address must be host:port")?;
     let setup = Setup {
         meridian: format!("host={host} port={port} user=root dbname=defaultdb"),
         postgres: args.postgres.clone(),

@@ -51,7 +51,7 @@ fn named<T: Copy>(known: &[(&'static str, T)], name: &str) -> Result<T, String> 
     let found = known.iter().find(|(known, _)| *known == name);
     found.map(|(_, thing)| *thing).ok_or_else(|| {
         let names: Vec<&str> = known.iter().map(|(name, _)| *name).collect();
-        format!("known are {}", names.join(", "))
+        format!("expected one of: {}", names.join(", "))
     })
 }
 

@@ -107,7 +107,7 @@ fn parse_time(text: &str) -> Result<Duration, String> {
         "s" => 1_000,
         "m" => 60_000,
         "h" => 3_600_000,
-        _ => return Err("no unit of time: ms, s, m or h".into()),
+        _ => return Err("expected a time unit: ms, s, m or h".into()),
     };
     number.checked_mul(unit).map(Duration::from_millis).ok_or_else(|| "too long".into())
 }
@@ -153,7 +153,7 @@ impl Run {
             let known = possible.iter().find(|kind| kind.name() == name).copied();
             known.with_context(|| {
                 let names: Vec<&str> = possible.iter().map(|kind| kind.name()).collect();
-                format!("no fault of this world: {name}; known are {}", names.join(", "))
+                format!("unsupported fault {name}; expected one of: {}", names.join(", "))
             })
         };
         match self.nemesis.as_str() {
@@ -172,11 +172,11 @@ impl Run {
     fn in_the_simulated_world(&self) -> anyhow::Result<Outcome> {
         let needs_sql = self.workloads.iter().find(|workload| workload.needs_sql());
         if let Some(workload) = needs_sql.filter(|_| self.through == Through::Kv) {
-            bail!("the workload {} takes --through sql", workload.name());
+            bail!("the workload {} requires --through sql", workload.name());
         }
         let level = match (self.through, &self.isolation[..]) {
             (Through::Kv, "serializable") | (_, live::MIXED) => None,
-            (Through::Kv, _) => bail!("--isolation takes --through sql"),
+            (Through::Kv, _) => bail!("--isolation requires --through sql"),
             (Through::Sql, name) => Some(super::level(name).map_err(anyhow::Error::msg)?),
         };
         let outcome = run_seed(&SeedOptions {
@@ -197,9 +197,7 @@ impl Run {
         let (world, possible) = match &self.url {
             Some(url) if self.world == World::Url => {
                 if self.nemesis_command.is_none() && self.nemesis != "none" {
-                    bail!(
-                        "servers that are not ours are left alone, unless there is a --nemesis-command"
-                    );
+                    bail!("injecting faults into external servers requires --nemesis-command");
                 }
                 let world = live::World::Url(url.clone(), self.nemesis_command.clone());
                 (world, FaultKind::ALL.to_vec())

@@ -199,11 +199,11 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
         for _ in 0..sim.jobs.clamp(1, 64) {
             scope.spawn(|| {
                 loop {
-                    let next = hunts.lock().expect("noting does not panic").next_seed();
+                    let next = hunts.lock().expect("lock is not poisoned").next_seed();
                     let Some(options) = next else { return };
                     let options = SeedOptions { parts: sim.parts(), ..options };
                     let outcome = run_watched(&options);
-                    let mut hunts = hunts.lock().expect("noting does not panic");
+                    let mut hunts = hunts.lock().expect("lock is not poisoned");
                     if let Some(found) = hunts.note(options.mutant, &outcome) {
                         eprintln!("{found}");
                     }
@@ -211,7 +211,7 @@ fn hunt(sim: &Sim, mutants: &[Mutant]) -> bool {
             });
         }
     });
-    let hunts = hunts.into_inner().expect("noting does not panic");
+    let hunts = hunts.into_inner().expect("lock is not poisoned");
     println!("{hunts}");
     hunts.unnoticed().is_empty()
 }

@@ -38,7 +38,7 @@ impl Disk {
             .and_then(|()| run("mkfs.ext4", &["-q", "-F", &image]))
             .and_then(|()| run("perl", &["-e", "1"]))
             .and_then(|()| disk.mount());
-        made.context("no disk here can lose power: that takes root, a loop device, ext4 and perl")?;
+        made.context("simulating power loss requires root, a loop device, ext4 and perl")?;
         Ok(disk)
     }
 

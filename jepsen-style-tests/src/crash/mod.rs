@@ -183,7 +183,7 @@ async fn ask(client: &Client, text: &str) -> anyhow::Result<Vec<SimpleQueryRow>>
 }
 
 fn number(row: &SimpleQueryRow, at: usize) -> anyhow::Result<u64> {
-    let text = row.get(at).context("a number is not NULL")?;
+    let text = row.get(at).context("unexpected NULL")?;
     Ok(text.parse()?)
 }
 
@@ -263,7 +263,7 @@ pub async fn run(run: &Run, tell: &mut dyn FnMut(&Outcome)) -> anyhow::Result<Ou
             ended = end => ended?,
         }
         if disk.is_none() && !server.is_alive() {
-            bail!("the server has ended before it was killed");
+            bail!("the server exited before it was killed");
         }
         crash(&mut server, disk.as_ref())?;
         outcome.cycles += 1;

@@ -157,7 +157,7 @@ async fn load(
     let mut statements: Vec<_> = creation.map(|text| ((*text).to_owned(), Vec::new())).collect();
     statements.extend(rows.iter().map(|(key, value)| sql_client::first_row(*key, *value)));
     let loading = sql_client::load(servers.clone(), SeedRng::stream(seed, "load", 0), statements);
-    let link = loading.await.map_err(anyhow::Error::msg).context("the first rows")?;
+    let link = loading.await.map_err(anyhow::Error::msg).context("initial load failed")?;
     link.close();
 
     let start = Instant::now();

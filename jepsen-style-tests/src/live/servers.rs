@@ -76,7 +76,7 @@ impl Url {
             let known =
                 client.simple_query(&format!("SELECT 1 FROM {table} LIMIT 1")).await.is_ok();
             if known && !replace {
-                bail!("the database has a table {table}: give an empty one, or say --replace");
+                bail!("the database has a table {table}: use an empty database or --replace");
             }
         }
         if replace {
@@ -95,7 +95,7 @@ impl Url {
     }
 
     async fn connect(&self) -> anyhow::Result<Client> {
-        let pipe = self.dial(NodeId(1)).await.context("the first server does not listen")?;
+        let pipe = self.dial(NodeId(1)).await.context("cannot reach the first server")?;
         let (client, connection) = self.config.connect_raw(pipe, NoTls).await?;
         tokio::task::spawn_local(async move {
             // The client reports connection errors.

@@ -247,7 +247,7 @@ async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
         let trace = trace.clone();
         Arc::new(move |line: &str| {
             let mut trace = trace.lock().expect("no panic while the trace is held");
-            writeln!(trace, "{line}").expect("memory takes all");
+            writeln!(trace, "{line}").expect("Vec writes succeed");
         }) as TraceSink
     });
     // Clear any count left by an unfinished run on this thread.
@@ -261,7 +261,7 @@ async fn run(options: &SeedOptions) -> (SeedOutcome, Vec<Weak<SimDisk>>) {
     }
     outcome.trace = std::mem::take(&mut *trace.lock().expect("no panic while the trace is held"));
     for (_, history) in outcome.histories.iter().filter(|_| options.trace) {
-        history.write_jsonl(&mut outcome.trace).expect("memory takes all");
+        history.write_jsonl(&mut outcome.trace).expect("Vec writes succeed");
     }
     outcome.reached = kv::mutant::take_reached();
     (outcome, disks)

@@ -66,7 +66,7 @@ impl Reader<'_> {
     /// depth limit.
     fn skip_discarded(&mut self) -> Result<(), String> {
         if std::mem::replace(&mut self.discarding, true) {
-            return self.fail("one mark that discards is within another's value");
+            return self.fail("nested #_ is not supported");
         }
         self.skip_blanks()?;
         self.value(0)?;
@@ -196,7 +196,7 @@ impl Reader<'_> {
     fn code_unit(&mut self) -> Result<char, String> {
         let digits = self.text.get(self.at..self.at + 4);
         let Some(code) = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()) else {
-            return self.fail("no four digits after \\u");
+            return self.fail("expected four hex digits after \\u");
         };
         self.at += 4;
         Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))

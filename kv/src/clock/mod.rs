@@ -225,7 +225,7 @@ impl Clock {
         let alone = steady.peers.alone() && at.saturating_sub(since) > ALONE_PATIENCE;
         if !is_jump || alone {
             if steady.jump.take().is_some() {
-                tracing::warn!(jump_ms, "the wall clock is followed again after a jump");
+                tracing::warn!(jump_ms, "following the wall clock again after a jump");
             }
             (steady.anchor_ms, steady.anchor_at, steady.confirmed) = (wall, at, false);
             return wall;
@@ -263,7 +263,7 @@ impl Clock {
         steady.peers.note(peer, reading, steady_ms, now);
         let Some((jump_ms, since)) = steady.jump else { return };
         if steady.peers.confirm_wall(jump_ms, since, now, self.0.max_offset) {
-            tracing::warn!(jump_ms, "the wall clock's jump is followed: a majority shows its time");
+            tracing::warn!(jump_ms, "following a wall clock jump confirmed by a majority");
             steady.anchor_ms = steady_ms.saturating_add_signed(jump_ms);
             (steady.anchor_at, steady.jump, steady.confirmed) = (now, None, false);
             steady.peers.forget();

@@ -206,8 +206,7 @@ impl FjallEngine {
         match self.probe() {
             Err(error) => error.into(),
             Ok(()) => EngineError::Io(
-                "a flush or a compaction has failed; the line of the log before this one says why"
-                    .into(),
+                "flush or compaction failed; see the preceding log line for the cause".into(),
             ),
         }
     }
@@ -275,7 +274,7 @@ impl Engine for FjallEngine {
         match done.map_err(|error| self.explain(error)) {
             // A compaction needs space before it frees any. The failure changed nothing.
             Err(EngineError::Full(why)) => {
-                tracing::warn!(why, "no room to compact: what was removed stays on the disk");
+                tracing::warn!(why, "not enough disk space to compact deleted data");
                 Ok(false)
             }
             done => done,

@@ -34,7 +34,7 @@ pub(crate) fn check(
     let refuse = |reason| Err(LogError::Refused { range, reason });
     let floor = state.map_or(0, |state| state.replica_floor);
     if write.replica_floor.is_some_and(|to| to < floor) {
-        return refuse("a floor of replica ids that goes down");
+        return refuse("the replica ID floor must not decrease");
     }
     if write.remove {
         let alone = write.entries.is_empty()

@@ -95,7 +95,7 @@ impl<P: Protocol> Router<P> {
         let request = RpcRequest::decode(relay.request).ok();
         let request = request
             .filter(|request| !matches!(request.body, Some(RequestBody::Relay(_))))
-            .ok_or_else(|| refusal(RefusalReason::Invalid, "nothing that is relayed".into()))?;
+            .ok_or_else(|| refusal(RefusalReason::Invalid, "invalid relay request".into()))?;
         match self.0.env.transport.call(NodeId(relay.node_id), request).await {
             Ok(response) => Ok(ResponseBody::Relayed(Bytes::from(response.encode_to_vec()))),
             Err(why @ RpcError::NotSent) => {

@@ -39,10 +39,10 @@ impl<P: Protocol> Service<P> {
             let range = held[at % held.len()];
             last = Some(range);
             match self.store.check(range).await {
-                Ok(None) => tracing::debug!(%range, "the replicas hold the same"),
+                Ok(None) => tracing::debug!(%range, "consistency check passed"),
                 // The store has already logged the difference.
                 Ok(Some(_)) => {}
-                Err(why) => tracing::debug!(%range, %why, "not compared"),
+                Err(why) => tracing::debug!(%range, %why, "consistency check skipped"),
             }
         }
     }

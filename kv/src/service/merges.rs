@@ -95,7 +95,7 @@ impl<P: Protocol> Service<P> {
             for range in open {
                 if let Err(why) = self.merge(range).await {
                     unfinished.look_again([range]);
-                    tracing::debug!(%range, why = why.message, "a merge is unfinished still");
+                    tracing::debug!(%range, why = why.message, "merge still unfinished");
                 }
             }
             waited += env.clock.monotonic().saturating_sub(since);
@@ -124,7 +124,7 @@ impl<P: Protocol> Service<P> {
         match self.merge(left).await {
             Ok(now) => {
                 let end = now.end.escape_ascii().to_string();
-                tracing::info!(range = %left, end, "a small range has taken its neighbour");
+                tracing::info!(range = %left, end, "merged small range with its neighbour");
             }
             Err(why) => tracing::debug!(range = %left, why = why.message, "not merged"),
         }
@@ -152,7 +152,7 @@ impl<P: Protocol> Service<P> {
             }
             self.store.clock().sleep(PAUSE).await;
         }
-        Err(invalid(&format!("{range} stays apart: {why}")))
+        Err(invalid(&format!("cannot merge {range}: {why}")))
     }
 
     /// Colocates the range starting at `start` with `to`.

@@ -234,7 +234,7 @@ impl<P: Protocol> Service<P> {
     /// Records a node's status report.
     async fn hear(&self, mut report: NodeReport) -> Result<(), Refusal> {
         if report.node_id == 0 {
-            return Err(invalid("a node without a number"));
+            return Err(invalid("report has no node ID"));
         }
         let id = NodeId(report.node_id);
         if self.store.nodes().get(id).is_some_and(|known| !is_same(known, &report)) {
@@ -315,7 +315,7 @@ impl<P: Protocol> Service<P> {
     async fn stand(&self, change: NodeStanding) -> Result<(), Refusal> {
         let id = NodeId(change.node_id);
         let standing =
-            Standing::try_from(change.standing).map_err(|_| invalid("an unknown standing"))?;
+            Standing::try_from(change.standing).map_err(|_| invalid("unknown node status"))?;
         let directory = self.store.shared().directory();
         let replicas = || {
             let members = directory.from(&[]).flat_map(|range| &range.replicas);
@@ -331,7 +331,7 @@ impl<P: Protocol> Service<P> {
                 (now, next) if now == next => return Ok(None),
                 (Standing::Removed, _) => return Err(invalid(&removed(id))),
                 (Standing::Member, Standing::Removed) => {
-                    return Err(invalid(&format!("{id} has to be told to leave first")));
+                    return Err(invalid(&format!("{id} must be decommissioning first")));
                 }
                 (_, Standing::Removed) if replicas() > 0 => {
                     let what = format!("{id} still has {} replicas", replicas());
@@ -419,7 +419,7 @@ impl<P: Protocol> Service<P> {
                 let what = match entry.standing() {
                     Standing::Removed => removed(env.node_id),
                     Standing::Member | Standing::Leaving => {
-                        format!("another store of this cluster is {}", env.node_id)
+                        format!("node ID {} belongs to a different store", env.node_id)
                     }
                 };
                 self.store.shared().fail(Failure::new(FailureKind::Removed, what));

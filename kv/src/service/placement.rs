@@ -156,7 +156,7 @@ impl<P: Protocol> Service<P> {
                             tracing::info!(range = %id, %to, ?why, "a lease was moved");
                             service.census.given(id, to);
                         }
-                        Err(error) => tracing::debug!(range = %id, %to, %error, "a lease stays"),
+                        Err(error) => tracing::debug!(range = %id, %to, %error, "lease not moved"),
                     }
                 };
                 env.tasks.spawn("lease move", Box::pin(work));

@@ -98,7 +98,7 @@ impl<P: Protocol> Service<P> {
     async fn divide_by_rules(&self, bordered: Vec<(RangeId, Bytes)>) {
         for (range, border) in bordered {
             match self.split(range, border, 0).await {
-                Ok(_) => tracing::info!(%range, "a range was split where a rule begins or ends"),
+                Ok(_) => tracing::info!(%range, "split range at a zone configuration boundary"),
                 Err(refusal) => tracing::debug!(%range, why = refusal.message, "not split"),
             }
         }
@@ -139,7 +139,7 @@ impl<P: Protocol> Service<P> {
         }
         let boundaries = measure.cuts().into_iter().map(|key| self.policy.boundary(&key));
         let Some(key) = boundaries.into_iter().find(|key| *key > state.descriptor.start) else {
-            tracing::info!(%range, bytes = size, "a range of one row is too large, and stays so");
+            tracing::info!(%range, bytes = size, "single-row range is too large but cannot split");
             return Ok(Divided::Stuck(size));
         };
         drop(measure);

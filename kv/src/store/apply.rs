@@ -253,7 +253,7 @@ impl Applier {
                 }
             }
             Some(staging) if staging.has(&stage.part) => drop(stage.answer.send(Ok(()))),
-            _ => drop(stage.answer.send(Err("the snapshot has lost its place".into()))),
+            _ => drop(stage.answer.send(Err("unexpected snapshot part".into()))),
         }
         Ok(())
     }
@@ -308,7 +308,7 @@ impl Applier {
         let state = RangeState::load(&*self.engine.snapshot(), range)?;
         let state = state.filter(|state| state.applied.index == install.note.index);
         let Some(state) = state else {
-            return Err(EngineError::Corrupt(format!("the snapshot of {range} is another one")));
+            return Err(EngineError::Corrupt(format!("snapshot index mismatch for {range}")));
         };
         let descriptor = state.descriptor.clone();
         self.observer.on_event(&RangeEvent::Installed { descriptor: descriptor.clone() });
@@ -400,7 +400,7 @@ impl Applier {
                     Err(rejection) if waiter.was_told() => {
                         // Early acknowledgement guarantees success (I5 of `store::core`), and other
                         // logs have the entry.
-                        let what = format!("{range} rejects what was acknowledged: {rejection:?}");
+                        let what = format!("{range} rejected an acknowledged write: {rejection:?}");
                         return Err(EngineError::Corrupt(what));
                     }
                     Err(rejection) => ProposalResult::Rejected(*rejection),

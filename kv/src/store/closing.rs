@@ -62,7 +62,7 @@ impl StoreHandle {
             true => Ok(()),
             false => Err(Refusal {
                 reason: RefusalReason::Unavailable as i32,
-                message: "something before it is missing".into(),
+                message: "closed timestamp update out of sequence".into(),
                 ..Refusal::default()
             }),
         }

@@ -63,8 +63,8 @@ pub(crate) async fn follow_loop(env: Env, handle: StoreHandle, config: StoreConf
             }
             seen.remove(&range);
             match handle.hand_over_to(range, Some(favourite.node)).await {
-                Ok(to) => tracing::info!(%range, %to, "the lease went to where it is asked for"),
-                Err(why) => tracing::debug!(%range, %why, "the lease stays"),
+                Ok(to) => tracing::info!(%range, %to, "lease moved to follow the workload"),
+                Err(why) => tracing::debug!(%range, %why, "lease transfer failed"),
             }
         }
     }

@@ -44,7 +44,7 @@ pub(crate) fn forget(engine: &dyn Engine, range: RangeId) -> Result<(), EngineEr
 pub(crate) fn load_all(
     view: &dyn EngineSnapshot,
 ) -> Result<Vec<(RangeId, ReplicaId)>, EngineError> {
-    let damaged = || EngineError::Corrupt("undecodable note of a range that is no more".into());
+    let damaged = || EngineError::Corrupt("undecodable merge tombstone record".into());
     let span = keys::store_key(&[NOTE])..keys::store_key(&[NOTE + 1]);
     let read = |entry: Result<(Bytes, Bytes), EngineError>| {
         let (key, mut value) = entry?;

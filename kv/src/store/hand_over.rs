@@ -70,7 +70,7 @@ pub enum Kept {
     #[error("the command was refused")]
     Refused,
     /// The command is in flight. The range is unavailable until it applies or the lease expires.
-    #[error("nobody knows whether the lease has changed hands")]
+    #[error("lease transfer outcome is unknown")]
     Unknown,
 }
 
@@ -142,7 +142,7 @@ impl StoreHandle {
         let held = (!self.env.mutation(Mutant::HandOverWhileServing)).then_some(served.held);
         self.give(range, (&replica, taker), (served.summary, end), &mut revoked).await?;
         drop(held);
-        tracing::debug!(%range, to = replica.node_id, "this node has given the lease away");
+        tracing::debug!(%range, to = replica.node_id, "transferred the lease");
         Ok(NodeId(replica.node_id))
     }
 
@@ -257,7 +257,7 @@ impl StoreHandle {
             let now = clock.monotonic();
             let is_over = now >= end || now >= since + DRAIN_STUCK;
             if left == 0 || is_over || self.failure().is_some() {
-                tracing::info!(left, "leases and leaderships that this node keeps until it ends");
+                tracing::info!(left, "drain finished: remaining leases and leaderships");
                 return;
             }
             for some in held.chunks(AT_ONCE) {

@@ -157,9 +157,9 @@ impl StoreHandle {
             return Err(refuse("the disk is full".into()));
         }
         if self.parts.try_send(Stage { part, answer }).is_err() {
-            return Err(refuse("too many parts of snapshots".into()));
+            return Err(refuse("snapshot queue is full".into()));
         }
-        let ended = |_| Err("the store ends".into());
+        let ended = |_| Err("the store is stopping".into());
         taken.await.unwrap_or_else(ended).map_err(refuse)
     }
 
@@ -212,7 +212,7 @@ impl StoreHandle {
             return Some(wait);
         }
         if self.shared.draining.load(Ordering::SeqCst) {
-            return Some("the node is about to end: others serve in its place".into());
+            return Some("the node is draining: its leases move to other nodes".into());
         }
         if self.shared.disk.is_suspected() {
             return Some("the disk does not answer: nothing is written".into());
@@ -544,7 +544,7 @@ impl StoreHandle {
         let bytes = command.encoded_len();
         if bytes > MAX_COMMAND_BYTES {
             // Evaluation should prevent this. An oversized entry would block the log forever.
-            tracing::error!(%range, bytes, "a command of too many bytes");
+            tracing::error!(%range, bytes, "command too large");
             let published = self.shared.published(range);
             let mut refusal = self.refuse(range, published.as_deref(), RefusalReason::Invalid);
             refusal.message = format!("a command of {bytes} bytes for {range}");

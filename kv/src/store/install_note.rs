@@ -61,7 +61,7 @@ impl InstallNote {
                 let (_, value) = entry?;
                 let body = value.split_first().filter(|(version, _)| **version == VERSION);
                 body.and_then(|(_, body)| InstallNote::decode(body).ok())
-                    .ok_or_else(|| EngineError::Corrupt("undecodable note of a snapshot".into()))
+                    .ok_or_else(|| EngineError::Corrupt("undecodable snapshot marker".into()))
             })
             .collect()
     }

@@ -62,7 +62,7 @@ pub(crate) enum Apart {
     #[error("its neighbour has its replicas elsewhere")]
     Placed,
     /// There is no eligible right neighbour.
-    #[error("it has no right neighbour that could become a part of it")]
+    #[error("it has no right neighbour eligible for merging")]
     Never,
     /// A possibly temporary obstacle.
     #[error("{0}")]
@@ -137,7 +137,7 @@ impl StoreHandle {
             Err(_) => return Err(Apart::Never),
         }
         if right.merging.is_some() {
-            return Err(Apart::Later("its neighbour takes another range"));
+            return Err(Apart::Later("its neighbour is already merging"));
         }
         let elsewhere = || Apart::Served((*right.descriptor).clone());
         let lease = self.usable_lease(&right, self.env.clock.now()).ok_or_else(elsewhere)?;
@@ -261,7 +261,7 @@ impl StoreHandle {
                 None => self.env.clock.sleep(PAUSE).await,
             }
             if self.env.clock.monotonic() >= deadline {
-                return Err(Apart::Later("it takes longer than usual"));
+                return Err(Apart::Later("the merge timed out"));
             }
         }
     }
@@ -296,7 +296,7 @@ impl StoreHandle {
         }
         let tracker = right.tracker.clone();
         let mut revoked = Revoked { tracker: tracker.clone(), sequence, restores: true };
-        let observer = self.shared.observer().ok_or(Thawed::Never("the store ends"))?;
+        let observer = self.shared.observer().ok_or(Thawed::Never("the store is stopping"))?;
         let quiet = async {
             tracker.drained().await;
             self.env.observe(|| Event::Drained(range));
@@ -316,7 +316,7 @@ impl StoreHandle {
         let (waiter, result) = Waiter::new(None);
         let proposal = Proposal::of_store(range, command, waiter);
         if self.inputs.try_send(Input::Propose(Box::new(proposal))).is_err() {
-            return Err(Thawed::Never("too much is under way"));
+            return Err(Thawed::Never("proposal queue is full"));
         }
         self.take_turn();
         revoked.restores = false;

@@ -56,6 +56,6 @@ impl StoreHandle {
         }
         let published = self.shared.published(range);
         let refusal = self.refuse(range, published.as_deref(), RefusalReason::Unavailable);
-        Err(Refusal { message: format!("the replicas of {range} are on their way"), ..refusal })
+        Err(Refusal { message: format!("replicas of {range} are still moving"), ..refusal })
     }
 }

@@ -82,7 +82,7 @@ impl Remains {
             }
             return Ok(());
         }
-        tracing::info!(range = %first.key(), "nothing is left of a replica that was removed");
+        tracing::info!(range = %first.key(), "deleted data of removed replica");
         first.remove();
         Ok(())
     }

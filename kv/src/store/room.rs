@@ -65,9 +65,9 @@ pub(crate) async fn room_loop(env: Env, engine: Arc<dyn Engine>, shared: SharedR
             match room {
                 Room::Enough => tracing::info!(free_mib, "the disk has room again"),
                 Room::Short => {
-                    tracing::warn!(free_mib, "the disk is nearly full: rows are only deleted")
+                    tracing::warn!(free_mib, "disk nearly full: rejecting writes, deletes allowed")
                 }
-                Room::Out => tracing::warn!(free_mib, "the disk is full: no row is written"),
+                Room::Out => tracing::warn!(free_mib, "the disk is full: rejecting writes"),
             }
             shared.room.store(room as i32, Ordering::Relaxed);
         }

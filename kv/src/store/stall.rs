@@ -64,11 +64,11 @@ pub(crate) async fn watch_loop(env: Env, shared: SharedRef) {
                 "the disk has not answered for {SUSPECTED_AFTER:?}. Nothing is written meanwhile"
             );
         } else if !suspected && shared.disk.is_suspected() {
-            tracing::warn!("the disk answers again");
+            tracing::warn!("disk stall ended");
         }
         shared.disk.suspect(suspected);
         if count >= ENDED_LOOKS {
-            let what = format!("{work} has not come to an end for {ENDED_AFTER:?}");
+            let what = format!("disk stalled: {work} blocked for {ENDED_AFTER:?}");
             shared.fail(Failure::new(FailureKind::Disk, what));
         }
     }

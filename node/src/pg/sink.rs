@@ -74,7 +74,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ResultSink for WireSink<'_, T> {
 
     fn row(&mut self, row: &[Datum]) -> SqlResult<()> {
         if row.len() != self.columns.len() {
-            return Err(SqlError::internal("a row does not have its columns"));
+            return Err(SqlError::internal("row has the wrong number of columns"));
         }
         let out = &mut self.wire.out;
         let before = out.len();

@@ -200,7 +200,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Writer<T> {
         if !self.lost
             && let Err(error) = self.send().await
         {
-            tracing::debug!(%error, "a client cannot be answered");
+            tracing::debug!(%error, "cannot write to client");
             self.lost = true;
         }
         if self.lost {

@@ -18,7 +18,7 @@ pub enum ViewError {
     #[error("{} holds no store", .0.display())]
     Missing(PathBuf),
     /// The engine cannot be opened, for example because its node is running.
-    #[error("{0} (a node that runs has its store for itself)")]
+    #[error("{0} (a running node locks its store)")]
     Engine(#[from] EngineError),
     /// The Raft log cannot be opened.
     #[error(transparent)]

@@ -90,7 +90,7 @@ pub(super) async fn keep_up(
         }
         transport.know(membership.clone());
         if let Err(error) = file.remember(membership.clone()) {
-            tracing::warn!(%error, "where the other nodes are is not remembered");
+            tracing::warn!(%error, "cannot save peer addresses");
         }
     }
 }

@@ -43,7 +43,7 @@ impl SparePort {
             // listener.
             TcpStream::connect(address).is_err().then_some(SparePort { address, _claim: claim })
         };
-        let none = || io::Error::other(format!("none of the ports {SPARE:?} is to be had"));
+        let none = || io::Error::other(format!("no free port in {SPARE:?}"));
         SPARE.into_iter().find_map(claim).ok_or_else(none)
     }
 

@@ -93,7 +93,7 @@ impl SessionState for NoSession {
     }
 
     fn say(&self, channel: &str, _: &str) -> SqlResult<()> {
-        Err(SqlError::internal(format!("there is no session to say something on {channel}")))
+        Err(SqlError::internal(format!("cannot notify channel {channel} without a session")))
     }
 
     fn channels(&self) -> Vec<String> {

@@ -43,7 +43,7 @@ fn descriptor(oid: u32, schema: &str, name: &str, columns: &str) -> TableDescrip
 }
 
 fn type_of(name: &str) -> SqlType {
-    SqlType::from_typname(name).expect("the columns are of types that there are")
+    SqlType::from_typname(name).expect("system columns have known types")
 }
 
 /// `pg_sequences`, which shows the state of all sequences.

@@ -33,14 +33,14 @@ impl Answer {
     pub(crate) fn value(&self) -> SqlResult<Datum> {
         match self {
             Answer::Value(value) => Ok(value.clone()),
-            Answer::Rows(_) => Err(SqlError::internal("rows where a value belongs")),
+            Answer::Rows(_) => Err(SqlError::internal("expected a value, found rows")),
         }
     }
 
     pub(crate) fn rows(&self) -> SqlResult<&Rows> {
         match self {
             Answer::Rows(rows) => Ok(rows),
-            Answer::Value(_) => Err(SqlError::internal("a value where rows belong")),
+            Answer::Value(_) => Err(SqlError::internal("expected rows, found a value")),
         }
     }
 }

@@ -56,7 +56,7 @@ impl VirtualTables for NoVirtualTables {
         _: &Wanted,
         _: &EvalContext<'_>,
     ) -> SqlResult<Vec<Row>> {
-        Err(SqlError::internal(format!("nobody knows the rows of {}", table.name)))
+        Err(SqlError::internal(format!("no row provider for virtual table {}", table.name)))
     }
 }
 
@@ -83,11 +83,11 @@ pub struct NoSequences;
 
 impl Sequences for NoSequences {
     fn ask<'f>(&'f self, _: &'f mut Txn, _: SequenceRequest) -> BoxFuture<'f, SqlResult<Datum>> {
-        Box::pin(async { Err(SqlError::internal("nobody knows any sequence")) })
+        Box::pin(async { Err(SqlError::internal("sequences are not available in this context")) })
     }
 
     fn state<'f>(&'f self, _: &'f mut Txn, _: TableId) -> BoxFuture<'f, SqlResult<SequenceState>> {
-        Box::pin(async { Err(SqlError::internal("nobody knows any sequence")) })
+        Box::pin(async { Err(SqlError::internal("sequences are not available in this context")) })
     }
 }
 
@@ -106,7 +106,9 @@ pub struct NoAdvisoryLocks;
 
 impl AdvisoryLocks for NoAdvisoryLocks {
     fn ask<'f>(&'f self, _: &'f mut Txn, _: AdvisoryRequest) -> BoxFuture<'f, SqlResult<Datum>> {
-        Box::pin(async { Err(SqlError::internal("nobody has any advisory lock")) })
+        Box::pin(async {
+            Err(SqlError::internal("advisory locks are not available in this context"))
+        })
     }
 }
 
@@ -162,7 +164,7 @@ impl Routines for NoRoutines {
         call: WrittenCall,
         _: Option<&'f mut Unwritten>,
     ) -> BoxFuture<'f, SqlResult<Vec<Datum>>> {
-        let text = format!("nobody runs {}", call.function.name);
+        let text = format!("cannot call function {} in this context", call.function.name);
         Box::pin(async { Err(SqlError::internal(text)) })
     }
 
@@ -172,7 +174,7 @@ impl Routines for NoRoutines {
         firing: Firing<'f>,
         _: &'f mut Unwritten,
     ) -> BoxFuture<'f, SqlResult<Option<Vec<Datum>>>> {
-        let text = format!("nobody runs the trigger {}", firing.trigger.name);
+        let text = format!("cannot fire trigger {} in this context", firing.trigger.name);
         Box::pin(async { Err(SqlError::internal(text)) })
     }
 }

@@ -100,7 +100,7 @@ pub(crate) async fn write_each(
             }
             Ok(Some(row)) => rows.push(row),
             Ok(None) => {
-                let text = "parameters that make no row";
+                let text = "parameter list produced no row";
                 return Err((number, SqlError::internal(text)));
             }
             // Write the earlier rows first: their errors take precedence.

@@ -50,7 +50,7 @@ pub fn from_txn(error: TxnError) -> SqlError {
                 .hint("The transaction might succeed if retried.")
         }
         TxnError::TooManyLocks => SqlError::new(SqlState::OUT_OF_MEMORY, error.to_string())
-            .detail("There are as many locks as a node remembers."),
+            .detail("The node has reached its lock limit."),
         TxnError::TooLarge => {
             SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "the transaction is too large")
                 .hint("Write or lock fewer rows in one transaction.")

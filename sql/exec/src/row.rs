@@ -204,7 +204,7 @@ fn columns_in<'k>(
 ) -> SqlResult<&'k [u8]> {
     let rest = key.strip_prefix(&index_prefix(table.place(), index.id)[..]);
     let rest = rest.and_then(|rest| rest.get(usize::from(index.buckets > 0)..));
-    rest.ok_or_else(|| corrupted("a key is not of its index"))
+    rest.ok_or_else(|| corrupted("key does not belong to its index"))
 }
 
 /// Returns the primary key that a secondary index entry points to.
@@ -227,7 +227,7 @@ pub fn primary_key_of_entry(
     // The primary key is in either the key suffix or the value, never both.
     let suffix = if rest.is_empty() { pointer } else { rest };
     if suffix.is_empty() || (!rest.is_empty() && !pointer.is_empty()) {
-        return Err(corrupted("an index entry does not tell its row"));
+        return Err(corrupted("index entry has an invalid primary key"));
     }
     let primary = primary(table, index)?;
     let mut out = index_prefix(table.place(), primary.id);

@@ -17,7 +17,7 @@ fn item(value: &Datum) -> SqlResult<AclItem> {
         let text = "ACL arrays must not contain null values";
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, text));
     };
-    AclItem::of(text).ok_or_else(|| SqlError::internal("an aclitem that is none"))
+    AclItem::of(text).ok_or_else(|| SqlError::internal("invalid aclitem"))
 }
 
 /// Returns the default ACL for an object kind: all privileges for the owner, and any defaults for

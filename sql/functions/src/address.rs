@@ -344,7 +344,7 @@ fn address(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<SetRows> {
         let found = relation(ctx, found(SqlType::RegClass, &joined(whole))?)?;
         found
             .map(|(table, _)| table)
-            .ok_or_else(|| SqlError::internal("a relation that is not there"))
+            .ok_or_else(|| SqlError::internal("resolved relation not found"))
     };
     let missing = |state, noun: &str| {
         SqlError::new(

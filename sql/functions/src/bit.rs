@@ -12,7 +12,7 @@ const VARBIT: super::ParamType = super::ParamType::Exact(SqlType::Varbit(None));
 
 fn bits(ctx: &EvalContext<'_>, args: &[Datum], at: usize) -> SqlResult<Bits> {
     let found = args.get(at).and_then(Bits::of);
-    let found = found.ok_or_else(|| SqlError::internal("an argument that is no bit string"))?;
+    let found = found.ok_or_else(|| SqlError::internal("argument is not a bit string"))?;
     ctx.reserve(2 * found.bytes.len())?;
     Ok(found)
 }

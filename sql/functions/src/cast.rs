@@ -52,7 +52,7 @@ pub fn cast(
         (Some(CastMethod::Binary), ..) => relabel(value, target)?,
         (_, Some(from_element), Some(to_element)) => {
             let Datum::Array(values) = &value else {
-                return Err(SqlError::internal("an array's value is none"));
+                return Err(SqlError::internal("expected an array value"));
             };
             ctx.reserve_elements(values.len())?;
             let cast_one = |v: &Datum| cast(ctx, v.clone(), from_element, to_element, explicit);

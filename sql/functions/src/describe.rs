@@ -95,7 +95,7 @@ fn foreign_key_definition(
     key: &ForeignKeyDescriptor,
 ) -> SqlResult<String> {
     let Some(target) = ctx.catalog.table_by_id(key.target)? else {
-        return Err(SqlError::internal("a foreign key to no table"));
+        return Err(SqlError::internal("foreign key target not found"));
     };
     let names = |table: &TableDescriptor, ids: &[ColumnId]| {
         ids.iter().map(|id| column_name(table, *id)).collect::<Vec<_>>().join(", ")

@@ -89,7 +89,7 @@ fn namespace(number: u8) -> Datum {
 
 fn named(args: &[Datum], hashed: fn(&[u8]) -> Vec<u8>, version: u8) -> SqlResult<Datum> {
     let (Some(Datum::Uuid(space)), name) = (args.first(), text(args, 1)?) else {
-        return Err(SqlError::internal("a namespace that is no uuid"));
+        return Err(SqlError::internal("namespace is not a uuid"));
     };
     let hash = hashed(&[space, name.as_bytes()].concat());
     let mut bytes = [0; 16];

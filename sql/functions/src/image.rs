@@ -13,7 +13,7 @@ use super::{EvalContext, Function, Operator, operators};
 fn fields(args: &[Datum], at: usize) -> SqlResult<&[Datum]> {
     match args.get(at) {
         Some(Datum::Record(fields)) => Ok(fields),
-        _ => Err(SqlError::internal("an argument that is no row")),
+        _ => Err(SqlError::internal("argument is not a record")),
     }
 }
 

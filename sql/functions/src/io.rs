@@ -161,7 +161,7 @@ pub(super) static SENDERS: LazyLock<Vec<Function>> = LazyLock::new(|| {
 });
 
 fn send(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    let Some(value) = args.first() else { return Err(SqlError::internal("nothing to send")) };
+    let Some(value) = args.first() else { return Err(SqlError::internal("missing argument")) };
     let bytes = value.to_binary(value.natural_type());
     ctx.reserve(bytes.len())?;
     Ok(Datum::Bytea(bytes))

@@ -45,9 +45,7 @@ pub(super) static FUNCTIONS: &[&[Function]] = &[
 fn json_text(args: &[Datum], at: usize) -> SqlResult<&str> {
     match args.get(at) {
         Some(Datum::Packed(TypeId::Json, bytes)) => Ok(text_of(bytes)),
-        other => {
-            Err(SqlError::internal(format!("argument {at} is {other:?} where a json is wanted")))
-        }
+        other => Err(SqlError::internal(format!("argument {at}: expected json, got {other:?}"))),
     }
 }
 
@@ -55,9 +53,7 @@ fn json_text(args: &[Datum], at: usize) -> SqlResult<&str> {
 fn jsonb(args: &[Datum], at: usize) -> SqlResult<Json<'_>> {
     match args.get(at) {
         Some(Datum::Packed(TypeId::Jsonb, bytes)) => Ok(Json::of(bytes)),
-        other => {
-            Err(SqlError::internal(format!("argument {at} is {other:?} where a jsonb is wanted")))
-        }
+        other => Err(SqlError::internal(format!("argument {at}: expected jsonb, got {other:?}"))),
     }
 }
 

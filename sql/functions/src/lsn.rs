@@ -10,7 +10,7 @@ const PG_LSN: ParamType = ParamType::Exact(SqlType::PgLsn);
 
 fn place(args: &[Datum], at: usize) -> SqlResult<u64> {
     let found = args.get(at).and_then(Datum::as_lsn);
-    found.ok_or_else(|| SqlError::internal("an argument that is no place in a log"))
+    found.ok_or_else(|| SqlError::internal("argument is not a pg_lsn"))
 }
 
 fn difference(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -12,7 +12,7 @@ const MACADDR8: ParamType = ParamType::Exact(SqlType::Macaddr8);
 fn address(args: &[Datum], at: usize) -> SqlResult<(TypeId, &[u8])> {
     match args.get(at) {
         Some(Datum::Packed(id, bytes)) => Ok((*id, bytes)),
-        _ => Err(SqlError::internal("an argument that is no address")),
+        _ => Err(SqlError::internal("argument is not a MAC address")),
     }
 }
 

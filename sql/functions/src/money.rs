@@ -11,7 +11,7 @@ const MONEY: super::ParamType = super::ParamType::Exact(SqlType::Money);
 
 fn amount(args: &[Datum], at: usize) -> SqlResult<i64> {
     let found = args.get(at).and_then(Datum::as_money);
-    found.ok_or_else(|| SqlError::internal("an argument that is no money"))
+    found.ok_or_else(|| SqlError::internal("argument is not of type money"))
 }
 
 fn out_of_range() -> SqlError {

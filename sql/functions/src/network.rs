@@ -8,7 +8,7 @@ use super::{EvalContext, Function, Operator, operators};
 
 fn network(args: &[Datum], at: usize) -> SqlResult<Network> {
     let found = args.get(at).and_then(Network::of);
-    found.ok_or_else(|| SqlError::internal("an address that is none"))
+    found.ok_or_else(|| SqlError::internal("argument is not an inet"))
 }
 
 fn invalid(text: impl Into<String>) -> SqlError {

@@ -159,7 +159,7 @@ fn cmp(_: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
 /// Returns the result type, which is passed as an extra trailing argument.
 fn result_type(args: &[Datum]) -> SqlResult<SqlType> {
     let ty = args.last().and_then(Datum::as_i64).and_then(SqlType::numbered);
-    ty.ok_or_else(|| SqlError::internal("a range of no type"))
+    ty.ok_or_else(|| SqlError::internal("missing range type argument"))
 }
 
 fn range_type(ty: SqlType) -> SqlType {
@@ -180,7 +180,7 @@ fn single(ranges: Datum, ty: SqlType, refusal: &str) -> SqlResult<Datum> {
             [only] => Ok(only.clone()),
             _ => Err(invalid(refusal)),
         },
-        _ => Err(SqlError::internal("a multirange that is none")),
+        _ => Err(SqlError::internal("expected a multirange value")),
     }
 }
 

@@ -147,7 +147,7 @@ pub(super) const fn window(
 }
 
 fn mismatch(args: &[Datum], at: usize, wanted: &str) -> SqlError {
-    SqlError::internal(format!("argument {at} is {:?} where {wanted} is wanted", args.get(at)))
+    SqlError::internal(format!("argument {at}: expected {wanted}, got {:?}", args.get(at)))
 }
 
 macro_rules! getters {

@@ -12,7 +12,7 @@ const SNAPSHOT: ParamType = ParamType::Exact(SqlType::PgSnapshot);
 
 fn numbers(args: &[Datum], at: usize) -> SqlResult<Vec<u64>> {
     let found = args.get(at).and_then(snapshot_of);
-    found.ok_or_else(|| SqlError::internal("a snapshot that is none"))
+    found.ok_or_else(|| SqlError::internal("argument is not a snapshot"))
 }
 
 /// Reads a transaction ID of any type.

@@ -84,7 +84,7 @@ fn field(args: &[Datum], at: usize, table: &str, column: &str) -> SqlResult<Datu
         }
         _ => None,
     }
-    .ok_or_else(|| SqlError::unsupported(format!("a row that is none of {table} in this place")))
+    .ok_or_else(|| SqlError::unsupported(format!("an argument other than a {table} row")))
 }
 
 /// Reads `of_domain` from the `pg_type` row for a domain, otherwise `of_column` from the

@@ -142,7 +142,7 @@ pub(super) fn reg_missing(ctx: &EvalContext<'_>, ty: SqlType, text: &str) -> Sql
     if ty == SqlType::RegType {
         return match ctx.catalog.type_named(bare) {
             Err(error) => SqlError { position: None, ..error },
-            Ok(_) => SqlError::internal("a type that is there and is not"),
+            Ok(_) => SqlError::internal("inconsistent type lookup"),
         };
     }
     let shown = match split_name(ctx, bare) {

@@ -12,7 +12,7 @@ const TIMETZ: ParamType = ParamType::Exact(SqlType::TimeTz(None));
 
 fn time(args: &[Datum], at: usize) -> SqlResult<TimeTz> {
     let found = args.get(at).and_then(TimeTz::of);
-    found.ok_or_else(|| SqlError::internal("an argument that is no time with a zone"))
+    found.ok_or_else(|| SqlError::internal("argument is not a timetz"))
 }
 
 /// Adds microseconds, wrapping around at midnight.

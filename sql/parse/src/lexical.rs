@@ -84,7 +84,7 @@ impl<'a> Pieces<'a> {
                 }
                 let (from, to) = (self.places.at(token.span.start), self.places.at(last.end));
                 let (Some(from), Some(to)) = (from, to) else {
-                    return Err(SqlError::internal("a token without a place"));
+                    return Err(SqlError::internal("token has no source position"));
                 };
                 let (first, end) = (self.bytes.at(from), self.bytes.at(to));
                 cut_operators(self.text[first..end].trim_end(), token.span, &mut self.current);

@@ -163,7 +163,7 @@ impl<'a> Source<'a> {
     ) -> SqlResult<Tree<T>> {
         let mut read = Text::read(text, 0, &mut Pool::new(usize::MAX).reserve())?;
         let (Some((mut tokens, None)), None) = (read.pieces.pop(), read.pieces.pop()) else {
-            let text = format!("{what} may have no semicolon");
+            let text = format!("{what} must not contain a semicolon");
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, text));
         };
         read.source(&mut tokens)?.parse(tokens, None, run)

@@ -40,7 +40,7 @@ pub(crate) fn outcome(text: &str, raw: bool) -> SqlResult<Vec<String>> {
         }
         let types = plan.root.types();
         let outputs: Vec<SqlType> = plan.columns.iter().map(|c| c.ty).collect();
-        assert_eq!(types, outputs, "what {text} yields is not what it says");
+        assert_eq!(types, outputs, "plan types differ from the result columns of {text}");
         lines.extend(sql_plan::explain::explain(&plan, functions));
     }
     Ok(lines)
@@ -96,10 +96,7 @@ fn golden_plans() {
     assert!(write || failures.is_empty(), "{}", failures.join("\n\n"));
 }
 
-#[expect(
-    clippy::disallowed_methods,
-    reason = "golden files are written by hand of whoever runs the test"
-)]
+#[expect(clippy::disallowed_methods, reason = "the test regenerates golden files on request")]
 fn write_file(path: &str, text: &str) {
     std::fs::write(path, format!("{text}\n")).unwrap();
 }

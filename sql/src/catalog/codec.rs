@@ -198,7 +198,7 @@ fn number_of<T: PartialEq>(all: &[T], one: &T) -> u32 {
 /// Returns the value for a stored code.
 fn numbered<T: Copy>(all: &[T], number: u32) -> SqlResult<T> {
     let known = usize::try_from(number).ok().and_then(|number| all.get(number));
-    known.copied().ok_or_else(|| corrupted("a constraint that is not known here"))
+    known.copied().ok_or_else(|| corrupted("an unknown option code"))
 }
 
 /// A stored sequence definition.
@@ -505,7 +505,7 @@ pub(super) fn decode_object(bytes: &[u8]) -> SqlResult<Object> {
         TYPE => ObjectKind::Type,
         ROUTINES => ObjectKind::Routines,
         COLLATION => ObjectKind::Collation,
-        _ => return Err(corrupted("a name of something that is not known here")),
+        _ => return Err(corrupted("an unknown object kind")),
     };
     Ok(Object { kind, oid, table: TableId(table) })
 }
@@ -643,7 +643,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
                 0 => None,
                 ALWAYS => Some(Identity::Always),
                 BY_DEFAULT => Some(Identity::ByDefault),
-                _ => return Err(corrupted("an identity that is not known here")),
+                _ => return Err(corrupted("an unknown identity kind")),
             },
             generated: column.generated,
             inherited: column.inherited,

@@ -47,7 +47,7 @@ pub(super) fn clear(leases: &Arc<Leases>, prefix: Bytes) {
     let tasks = leases.env().tasks.clone();
     let task = async move {
         if let Err(error) = delete(&leases, &prefix).await {
-            tracing::debug!(%error, "what a dropped table or index has left stays for a while");
+            tracing::debug!(%error, "failed to delete dropped table or index data");
         }
         leases.end_clearing(&prefix);
     };

@@ -393,7 +393,7 @@ impl Drop for ClosedGate {
             // Failure is harmless: the gate opens when its heartbeat expires.
             let opened = open(&leases, table, owner, is_fenced).await;
             if let Err(error) = opened {
-                tracing::debug!(%error, table = table.0, "a schema gate stays closed for a while");
+                tracing::debug!(%error, table = table.0, "failed to open schema gate");
             }
         };
         self.leases.env().tasks.spawn("schema gate", Box::pin(task));
@@ -403,7 +403,7 @@ impl Drop for ClosedGate {
 fn lost() -> SqlError {
     SqlError::new(
         SqlState::SERIALIZATION_FAILURE,
-        "could not change the table: the cluster did not hear of the change for too long",
+        "could not change the table: the schema change's heartbeat expired",
     )
 }
 

@@ -64,7 +64,7 @@ pub(super) fn write(
 async fn scan(txn: &mut Txn, (start, end): (Bytes, Bytes)) -> SqlResult<Vec<Bytes>> {
     let rows = txn.scan(start, end, MAX_TABLES + 1).await.or_sql()?;
     if rows.len() > MAX_TABLES {
-        let text = format!("more than {MAX_TABLES} things depend on one");
+        let text = format!("object has more than {MAX_TABLES} dependents");
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text));
     }
     Ok(rows.into_iter().map(|row| row.key).collect())

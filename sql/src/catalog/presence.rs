@@ -90,8 +90,7 @@ impl Presence {
             return Err(error);
         }
         if now >= self.deadline.get() {
-            let text =
-                "could not serialize access: the cluster did not hear of this node for too long";
+            let text = "could not serialize access: this node's database heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
         txn.commit_before(self.deadline.clone());
@@ -171,7 +170,7 @@ impl Presences {
             Box::pin(async move { txn.delete(key) })
         });
         if let Err(error) = removed.await {
-            tracing::debug!(%error, "a database is taken to have sessions for a while");
+            tracing::debug!(%error, "failed to delete database presence record");
         }
     }
 

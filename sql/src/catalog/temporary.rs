@@ -111,7 +111,7 @@ impl TemporarySchema {
         if txn.read_ts() < self.born {
             txn.rely_on(&keys::fence(TableId(self.oid)));
         } else if txn.get(keys::schema(self.database, &self.name)).await.or_sql()?.is_none() {
-            let text = "the session's temporary tables are gone: it was not heard of for too long";
+            let text = "the session's temporary tables were dropped because its heartbeat expired";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, text));
         }
         txn.commit_before(self.deadline.clone());
@@ -165,7 +165,7 @@ async fn remove(leases: &Arc<Leases>, database: DatabaseId, oid: u32, owner: Opt
             Ok(true) => return,
             Ok(false) => {}
             Err(error) => {
-                tracing::debug!(%error, oid, "a temporary schema stays for a while");
+                tracing::debug!(%error, oid, "failed to remove temporary schema");
                 leases.env().clock.sleep(AGAIN).await;
             }
         }

@@ -93,7 +93,7 @@ fn number(text: &str, allowed: std::ops::RangeInclusive<u64>) -> SqlResult<u64> 
     let number = text.trim().parse().ok().filter(|number| allowed.contains(number));
     number.ok_or_else(|| {
         let (least, most) = (allowed.start(), allowed.end());
-        invalid(format!("\"{text}\" is no number from {least} to {most}"))
+        invalid(format!("\"{text}\" is not an integer from {least} to {most}"))
     })
 }
 
@@ -194,7 +194,7 @@ fn lease_preferences(text: &str) -> SqlResult<Demands> {
         }
         let constraints = rest.constraints()?;
         if constraints.is_empty() {
-            return Err(invalid(format!("\"{text}\" prefers a place without a constraint")));
+            return Err(invalid(format!("\"{text}\" contains an empty lease preference")));
         }
         all.push(Demand { replicas: 0, constraints });
     }

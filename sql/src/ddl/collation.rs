@@ -132,9 +132,7 @@ impl Run for AlterCollation {
         match (work.collation_named(&self.name).await?, &self.owner) {
             ((_, Some(made)), Some(owner)) => work.give_to(made.id, owner).await?,
             (_, Some(_)) => {
-                return Err(SqlError::unsupported(
-                    "another owner for a collation that is built in",
-                ));
+                return Err(SqlError::unsupported("changing the owner of a built-in collation"));
             }
             (_, None) => {
                 return Ok((Self::NAME.into(), vec![notice("version has not changed".into())]));

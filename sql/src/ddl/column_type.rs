@@ -403,8 +403,7 @@ impl Work<'_> {
                 return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, text));
             }
             if value.slots().iter().any(|slot| values[*slot].is_volatile()) {
-                let what =
-                    "a value that is another each time for a column that an index computes with";
+                let what = "a volatile conversion of a column used in an index expression";
                 return Err(SqlError::unsupported(what));
             }
             check_ordered(value.ty())?;

@@ -19,7 +19,7 @@ impl Work<'_> {
         if spec.not_null || spec.default.is_some() || !spec.generated.is_empty() {
             return Err(SqlError::new(
                 SqlState::SYNTAX_ERROR,
-                "a field has a name and a type alone",
+                "an attribute cannot have constraints or a default",
             )
             .at_if(spec.position));
         }
@@ -180,7 +180,7 @@ impl Work<'_> {
         }
         match old.user_type() {
             Some(ty) => self.put_type(old, ty.renamed(&old.schema, name)?).await,
-            None => Err(SqlError::internal("a type that is none")),
+            None => Err(SqlError::internal("descriptor is not a type")),
         }
     }
 }

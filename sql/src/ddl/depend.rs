@@ -644,7 +644,7 @@ impl Work<'_> {
         let owner = sequence.sequence().and_then(|sequence| sequence.owner);
         let Some(SequenceOwner { table, column, identity: true }) = owner else { return Ok(()) };
         let table = self.relation(table).await?;
-        let table = table.ok_or_else(|| SqlError::internal("a sequence of no table"))?;
+        let table = table.ok_or_else(|| SqlError::internal("sequence owner not found"))?;
         let column = Thing::Part(table, Part::Column(column));
         if named.iter().any(|other| column.is_within(other)) {
             return Ok(());

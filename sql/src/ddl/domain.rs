@@ -104,7 +104,7 @@ impl Work<'_> {
         let found = found?;
         match found.and_then(|found| found.user_type()) {
             Some(ty) => self.check_domain(ty).await,
-            None => Err(SqlError::internal("a domain that is not there")),
+            None => Err(SqlError::internal("domain not found")),
         }
     }
 

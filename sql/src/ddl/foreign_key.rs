@@ -286,7 +286,7 @@ impl Work<'_> {
         key: &ForeignKeyDescriptor,
     ) -> SqlResult<()> {
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
-        let target = target.ok_or_else(|| SqlError::internal("a foreign key to no table"))?;
+        let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
         check_types(&key.name, (table, &key.columns), (&target, &key.target_columns))?;
         for side in [table.id, target.id] {
             if let Some(rehearsal) = self.rehearsal(side) {

@@ -65,7 +65,7 @@ impl Work<'_> {
     ) -> SqlResult<()> {
         let Some(generated) = spec.generated.first() else { return Ok(()) };
         let Some(id) = table.columns.iter().find(|c| c.name == spec.name).map(|c| c.id) else {
-            return Err(SqlError::internal("a column that is not there"));
+            return Err(SqlError::internal("column not found"));
         };
         let (identity, options) = match generated {
             Generated::Serial => (None, &[][..]),
@@ -87,7 +87,7 @@ impl Work<'_> {
         identity: Option<Identity>,
         options: &[SequenceOption],
     ) -> SqlResult<TableId> {
-        let at = table.position(id).ok_or_else(|| SqlError::internal("a sequence of no column"))?;
+        let at = table.position(id).ok_or_else(|| SqlError::internal("owning column not found"))?;
         let column = &table.columns[at];
         if identity.is_some() {
             check_identity_type(column.ty)?;

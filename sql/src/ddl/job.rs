@@ -131,7 +131,7 @@ impl Work<'_> {
         };
         Err(SqlError::new(SqlState::OBJECT_IN_USE, text)
             .detail(format!("Job {} is {}: {}.", job.id, job.status().name(), job.description))
-            .hint("Wait for its end, or use CANCEL JOB."))
+            .hint("Wait for the job to finish, or use CANCEL JOB."))
     }
 
     /// Changes a job's status; `change` returns false if that is not allowed. Fences the current

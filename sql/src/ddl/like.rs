@@ -182,7 +182,7 @@ impl Work<'_> {
     ) -> SqlResult<()> {
         let open = &mut *self.open;
         let table = open.catalog.table_by_id(&mut open.txn, id).await?;
-        let table = table.ok_or_else(|| SqlError::internal("a table that was just made"))?;
+        let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
         // Recreate the index from its SQL definition, under a generated name.
         let (schema, name) = (table.schema.clone(), table.name.clone());
         let there = TableDescriptor { schema, name, family: Family::default(), ..source.clone() };
@@ -194,7 +194,7 @@ impl Work<'_> {
             Some(Statement::Change(Change::CreateIndex(create))) => {
                 self.create_index(&create).await.map(|_| ())
             }
-            _ => Err(SqlError::internal("an index that is none")),
+            _ => Err(SqlError::internal("expected CREATE INDEX")),
         }
     }
 
@@ -202,7 +202,7 @@ impl Work<'_> {
         let open = &mut *self.open;
         open.catalog.browse(&mut open.txn).await?;
         let table = open.catalog.table_by_id(&mut open.txn, id).await?;
-        let table = table.ok_or_else(|| SqlError::internal("a table that was just made"))?;
+        let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
         let mut found: Vec<(ColumnId, Comment)> = Vec::new();
         for column in source.columns.iter().filter(|column| !column.hidden) {
             let comment = open.catalog.comment((source.id.0, column.id.0));

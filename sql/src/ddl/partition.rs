@@ -198,7 +198,7 @@ impl Work<'_> {
         text: &str,
     ) -> SqlResult<Datum> {
         let Some(by) = &table.family.partitioning else {
-            return Err(SqlError::internal("a bound of nothing"));
+            return Err(SqlError::internal("missing partition key"));
         };
         let part = &by.key[part];
         let expression = sql_parse::parse_expression(text)?;
@@ -381,7 +381,7 @@ impl Work<'_> {
             && let Some(condition) = partition::condition(&old, &bound)
         {
             let default = self.open.catalog.table_by_id(&mut self.open.txn, default).await?;
-            let default = default.ok_or_else(|| SqlError::internal("a partition that is gone"))?;
+            let default = default.ok_or_else(|| SqlError::internal("partition not found"))?;
             let text = format!("select 1 from {} where {condition} limit 1", quoted(&default));
             if !self.query(&text).await?.is_empty() {
                 let text = format!(

@@ -173,7 +173,7 @@ impl Work<'_> {
                 }
             }
             let now = self.begin_change(id).await?;
-            let part = fits(&now).ok_or_else(|| SqlError::internal("an index that fits none"))?;
+            let part = fits(&now).ok_or_else(|| SqlError::internal("no matching index"))?;
             let mut table = (*now).clone();
             if let Some(index) = table.indexes.iter_mut().find(|index| index.id == part) {
                 index.parent = Some(whole.oid);

@@ -484,7 +484,7 @@ impl Work<'_> {
     ) -> SqlResult<bool> {
         let result = match routine.result {
             ParamType::Exact(ty) => ty,
-            _ => return Err(SqlError::internal("a result that depends on nothing")),
+            _ => return Err(SqlError::internal("cannot resolve result type")),
         };
         let mismatch = |detail: String| {
             let text =

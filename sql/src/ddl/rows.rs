@@ -183,7 +183,7 @@ impl Work<'_> {
         new: &TableDescriptor,
     ) -> SqlResult<Vec<Expr>> {
         let uuid = sql_functions::registry().function(ROW_ID);
-        let uuid = uuid.ok_or_else(|| SqlError::internal("no identifiers of rows"))?;
+        let uuid = uuid.ok_or_else(|| SqlError::internal("row ID function not found"))?;
         let value = |column: &ColumnDescriptor| match old.position(column.id) {
             Some(at) => Expr::Slot(at, old.columns[at].ty),
             None => Expr::Call { function: uuid, args: Vec::new(), ty: SqlType::Uuid },

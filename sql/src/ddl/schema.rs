@@ -73,7 +73,7 @@ fn within(change: &Change, schema: &str) -> SqlResult<Change> {
         Change::CreateView(create) => &mut create.name,
         Change::CreateSequence(create) => &mut create.name,
         Change::CreateIndex(create) => &mut create.table,
-        _ => return Err(SqlError::internal("a schema does not consist of this")),
+        _ => return Err(SqlError::internal("invalid CREATE SCHEMA element")),
     };
     if let Some(other) = name.schema.replace(schema.to_owned()).filter(|other| other != schema) {
         let text = format!(

@@ -190,7 +190,7 @@ impl Work<'_> {
         let old = self.begin_change(id).await?;
         let stored =
             sequence::lock(&mut self.open.txn, self.engine.database.place(id)).await.or_sql()??;
-        let stored = stored.ok_or_else(|| SqlError::internal("a sequence that is gone"))?;
+        let stored = stored.ok_or_else(|| SqlError::internal("sequence not found"))?;
         Ok((old, stored))
     }
 

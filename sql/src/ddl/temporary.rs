@@ -53,7 +53,7 @@ impl Work<'_> {
             return Err(denied(format!("permission denied to create temporary tables in {place}")));
         }
         let schema = self.temporary;
-        let schema = schema.ok_or_else(|| SqlError::internal("no schema for what is temporary"))?;
+        let schema = schema.ok_or_else(|| SqlError::internal("missing temporary schema"))?;
         self.open.uses_temporary = true;
         schema.enter(&mut self.open.txn).await?;
         Ok(schema.name().to_string())

@@ -129,7 +129,7 @@ impl Work<'_> {
             .open
             .rehearsal
             .take()
-            .ok_or_else(|| SqlError::internal("a rehearsal without notes"))?;
+            .ok_or_else(|| SqlError::internal("missing dry run state"))?;
         Ok((notices?, notes, self.follow_change(old.id).await?))
     }
 

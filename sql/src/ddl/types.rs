@@ -57,7 +57,7 @@ pub(super) fn check_in_no_key(table: &TableDescriptor, oid: u32) -> SqlResult<()
         .find(|index| index.key.iter().any(|(id, _)| ty(*id).is_some_and(|ty| ty.holds(oid))))
     {
         Some(index) => {
-            let what = format!("another attribute for a type that index \"{}\" has", index.name);
+            let what = format!("adding an attribute to a type used by index \"{}\"", index.name);
             Err(SqlError::unsupported(what))
         }
         None => Ok(()),
@@ -225,7 +225,7 @@ impl Work<'_> {
         };
         let (old, new) = (system::type_of_rows(before)?, system::type_of_rows(&now)?);
         let (SqlType::Composite(old), SqlType::Composite(new)) = (old, new) else {
-            return Err(SqlError::internal("rows that are of no composite type"));
+            return Err(SqlError::internal("row type is not composite"));
         };
         // Type equality ignores fields, but identical definitions are interned.
         if std::ptr::eq(old, new) {

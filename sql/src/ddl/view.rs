@@ -369,10 +369,10 @@ impl Work<'_> {
         let text = format!("insert into {} default values", quoted(view));
         let mut plan = self.bind_text(&text).await?;
         let Node::Insert(node::Insert { input, .. }) = &mut plan.root else {
-            return Err(SqlError::internal("an INSERT that is none"));
+            return Err(SqlError::internal("expected an INSERT plan"));
         };
         let Node::Values(node::Values { rows: defaults, .. }) = &mut **input else {
-            return Err(SqlError::internal("defaults that are no row"));
+            return Err(SqlError::internal("expected a row of defaults"));
         };
         let mut exprs = defaults.pop().unwrap_or_default();
         let visible = view.columns.iter().enumerate().filter(|(_, column)| !column.hidden);

@@ -35,7 +35,7 @@ impl Run for ConfigureZone {
     const NAME: &str = "ALTER ... CONFIGURE ZONE";
 
     async fn run(&self, work: &mut Work<'_>) -> SqlResult<Done> {
-        work.check_superuser("say where ranges are")?;
+        work.check_superuser("configure zones")?;
         let zone = work.zone(&self.of).await?;
         let old = work.rule(&zone.span.start).await?;
         let mut rule = old.clone().filter(|_| !self.replaces).unwrap_or_default();
@@ -159,9 +159,7 @@ fn check_voters(terms: &Terms) -> SqlResult<()> {
     };
     match voters % 2 {
         1 => Ok(()),
-        _ => Err(invalid(format!(
-            "{what} has to be odd: a range works while more than half of them do"
-        ))),
+        _ => Err(invalid(format!("{what} must be odd: a range needs a majority of its voters"))),
     }
 }
 

@@ -167,7 +167,7 @@ impl Hub {
                     Ok(portion) => state.log.hear(notifications(portion), portion.resolved),
                     // Notifications were garbage-collected, and any listener may have missed some.
                     Err(TxnError::TooOld) => state.log.lose_all(),
-                    Err(error) => tracing::debug!(%error, "notifications are late"),
+                    Err(error) => tracing::debug!(%error, "notification feed failed"),
                 }
                 if state.log.is_empty() {
                     state.follows = false;
@@ -254,7 +254,7 @@ fn notifications(portion: &Portion) -> impl Iterator<Item = (Timestamp, Notifica
         let ts = Timestamp::from_raw(change.ts);
         let row = change.value.as_ref().map(|value| codec::decode::<Row>(value));
         let row = row.transpose().unwrap_or_else(|error| {
-            tracing::error!(%error, "a notification that cannot be read");
+            tracing::error!(%error, "failed to decode notification");
             None
         });
         row.into_iter().flat_map(move |Row { pid, said }| {

@@ -122,7 +122,7 @@ impl Listening {
         }
         let text = "terminating connection because it has missed notifications";
         let detail =
-            "It took too long to be told of them, or its node was cut off from the others.";
+            "The session fell too far behind, or its node was partitioned from the cluster.";
         Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
     }
 

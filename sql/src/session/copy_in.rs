@@ -134,7 +134,7 @@ impl Work<'_> {
             [parse::Parsed { statement: Statement::Query(query), .. }] => {
                 self.plan(query, text, parameters).await
             }
-            _ => Err(SqlError::internal("COPY makes no query")),
+            _ => Err(SqlError::internal("expected a query for COPY")),
         }
     }
 

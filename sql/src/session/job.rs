@@ -92,7 +92,7 @@ impl Begun {
             let outcome = match jobs::read(&engine.db, key).await {
                 Ok(Some(job)) if job.has_ended() => job.error().map_or(Ok(()), Err),
                 Ok(None) => {
-                    let text = "the job has ended so long ago that nobody knows how";
+                    let text = "job outcome unknown: its record has been deleted";
                     Err(SqlError::new(SqlState::STATEMENT_COMPLETION_UNKNOWN, text))
                 }
                 Ok(Some(_)) | Err(_) => {
@@ -146,7 +146,7 @@ fn run(engine: &Arc<SqlEngine>, key: JobKey) -> futures::future::BoxFuture<'_, (
             match Runner::new(engine, job, id).await {
                 Ok(Some(mut runner)) => runner.take_steps().await,
                 Ok(None) => {}
-                Err(error) => tracing::debug!(%error, ?key, "a job waits for another runner"),
+                Err(error) => tracing::debug!(%error, ?key, "failed to start job runner"),
             }
         });
         futures::future::select(steps, pin!(jobs::live(&engine.leases, key, id))).await;
@@ -167,7 +167,10 @@ fn may_pass(error: &SqlError) -> bool {
 /// Stores the job if its runner still owns it (J2 of `catalog::jobs`).
 async fn record(txn: &mut Txn, job: &Job, now: i64) -> SqlResult<()> {
     if jobs::lock(txn, job.key()).await.or_sql()?.is_none_or(|found| found.runner != job.runner) {
-        return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, "the job is another's by now"));
+        return Err(SqlError::new(
+            SqlState::SERIALIZATION_FAILURE,
+            "runner no longer owns the job",
+        ));
     }
     jobs::put(txn, &Job { modified: now, ..job.clone() }).or_sql()
 }
@@ -246,7 +249,7 @@ impl Runner {
                 Err(error) => Err(error),
             };
             if let Err(error) = step {
-                tracing::debug!(%error, key = ?self.key, "a step of a job is taken again");
+                tracing::debug!(%error, key = ?self.key, "retrying job step");
                 (failures, self.portion) = (failures + 1, self.portion.div_ceil(2));
                 engine.env.clock.sleep(AGAIN).await;
             } else {

@@ -74,7 +74,7 @@ impl Session {
         let ts = self.time_of(as_of).await?;
         match &mut self.state {
             State::Open(open) => open.look_back(Past { as_of: as_of.clone(), ts }),
-            _ => Err(SqlError::internal("no transaction to look back in")),
+            _ => Err(SqlError::internal("no open transaction")),
         }
     }
 

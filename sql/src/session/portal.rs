@@ -538,7 +538,7 @@ impl Session {
             portal.run = Some((plan, execution));
         }
         let Some((plan, execution)) = &mut portal.run else {
-            return Err(SqlError::internal("a portal that does not run"));
+            return Err(SqlError::internal("portal is not running"));
         };
         self.work()?.fetch_rows(plan, execution, &portal.params, max).await
     }

@@ -80,7 +80,7 @@ impl Session {
         self.has_left_block = block.is_some();
         if block.is_some() || has_run {
             self.commit(sink).await?;
-            let text = "the transaction is committed before a change of the schema, as autocommit_before_ddl says";
+            let text = "committing the transaction before a schema change because autocommit_before_ddl is on";
             self.notify(SqlError::new(SqlState::SUCCESSFUL_COMPLETION, text), sink)?;
         }
         let step = self.run_attempts(parsed, mode, sink).await?;
@@ -322,7 +322,7 @@ impl Session {
     pub(crate) fn work(&mut self) -> SqlResult<Work<'_>> {
         self.ensure_open();
         let State::Open(open) = &mut self.state else {
-            return Err(SqlError::internal("no transaction to work in"));
+            return Err(SqlError::internal("no open transaction"));
         };
         let lock_timeout = open.patience(self.settings.present().lock_timeout);
         let longest = self.changing.then_some(CHANGE_LOCK_TIMEOUT);

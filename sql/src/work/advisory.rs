@@ -186,8 +186,7 @@ impl SessionAdvisory {
         let state = self.state();
         state.cluster.as_ref().filter(|cluster| cluster.is_lost())?;
         let text = "terminating connection because its advisory locks were lost";
-        let detail =
-            "The node could not reach the others for too long, and they took the session for dead.";
+        let detail = "The locks expired while the node was partitioned from the cluster.";
         Some(SqlError::new(SqlState::ADMIN_SHUTDOWN, text).detail(detail))
     }
 

@@ -307,7 +307,7 @@ impl Work<'_> {
             return Ok(());
         };
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
-        let target = target.ok_or_else(|| SqlError::internal("a foreign key to no table"))?;
+        let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
         let link = Link {
             referring: Columns { table, ids: key.columns.clone() },
             referred: Columns { table: target, ids: key.target_columns.clone() },
@@ -511,7 +511,7 @@ impl Work<'_> {
         holds: bool,
     ) -> SqlResult<()> {
         let target = self.open.catalog.table_by_id(&mut self.open.txn, key.target).await?;
-        let target = target.ok_or_else(|| SqlError::internal("a foreign key to no table"))?;
+        let target = target.ok_or_else(|| SqlError::internal("referenced table not found"))?;
         let places: Vec<usize> = key.columns.iter().filter_map(|id| table.position(*id)).collect();
         let keys: Vec<Vec<Datum>> =
             rows.iter().map(|row| places.iter().map(|at| row[*at].clone()).collect()).collect();

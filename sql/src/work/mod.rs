@@ -631,7 +631,7 @@ impl Work<'_> {
         match self.execute(params, plan, RunMode::Run(sink)).await? {
             RunResult::Count(count) => Ok(count),
             RunResult::Rows(_) | RunResult::Failed(..) => {
-                Err(SqlError::internal("something else than the number of rows"))
+                Err(SqlError::internal("expected a row count"))
             }
         }
     }
@@ -655,7 +655,7 @@ impl Work<'_> {
         match self.execute(&[], plan, RunMode::Each(params)).await.map_err(|error| (0, error))? {
             RunResult::Count(count) => Ok(count),
             RunResult::Failed(number, error) => Err((number, Box::pin(self.discreet(error)).await)),
-            RunResult::Rows(_) => Err((0, SqlError::internal("rows instead of their number"))),
+            RunResult::Rows(_) => Err((0, SqlError::internal("expected a count, got rows"))),
         }
     }
 
@@ -669,9 +669,7 @@ impl Work<'_> {
     ) -> SqlResult<Vec<Row>> {
         match self.execute(params, plan, RunMode::Fetch(execution, max)).await? {
             RunResult::Rows(rows) => Ok(rows),
-            RunResult::Count(_) | RunResult::Failed(..) => {
-                Err(SqlError::internal("something else than rows"))
-            }
+            RunResult::Count(_) | RunResult::Failed(..) => Err(SqlError::internal("expected rows")),
         }
     }
 

@@ -210,7 +210,7 @@ fn suppress(firing: &Firing<'_>) -> SqlResult<Datum> {
     };
     let (Some(old), Some(new)) = (firing.old, firing.new) else { return violated("on update") };
     if firing.trigger.function.oid != SUPPRESS {
-        return Err(SqlError::internal("a trigger whose function nobody knows"));
+        return Err(SqlError::internal("unknown built-in trigger function"));
     }
     if firing.trigger.timing != Timing::Before {
         return violated("before update");

@@ -24,7 +24,7 @@ impl Maker {
             .enumerate()
             .map(|(index, (name, ty))| {
                 let id = ColumnId(index as u16 + 1);
-                let ty = sql_parse::parse_type(ty).expect("a type of PostgreSQL's");
+                let ty = sql_parse::parse_type(ty).expect("a valid type name");
                 ColumnDescriptor {
                     not_null: name.ends_with('!'),
                     hidden: name.starts_with("__"),

@@ -294,6 +294,6 @@ mod tests {
             interrupt.give_way().await.unwrap();
             slices += 1;
         }
-        assert_eq!(slices, 10, "the bound is on all of it");
+        assert_eq!(slices, 10, "the budget covers all slices");
     }
 }

@@ -283,14 +283,14 @@ mod tests {
         let small = node.statement(usize::MAX);
         let mut held = small.reserve();
         held.grow(FREE_BYTES).unwrap();
-        assert_eq!(node.used(), 0, "a small statement asks nobody");
+        assert_eq!(node.used(), 0, "a small statement does not charge the node");
         let large = node.statement(usize::MAX);
         let mut most = large.reserve();
         most.grow(3 << 20).unwrap();
         assert_eq!(node.used(), 3 << 20);
         let error = held.grow(2 << 20).unwrap_err();
         assert!(error.detail.unwrap().contains("of this node"));
-        assert_eq!(node.used(), 3 << 20, "a refusal takes nothing");
+        assert_eq!(node.used(), 3 << 20, "a failed reservation charges nothing");
         drop(most);
         drop(large);
         assert_eq!(node.used(), 0);

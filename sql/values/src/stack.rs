@@ -57,7 +57,7 @@ impl<T> Deref for Tree<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        self.0.as_ref().expect("a tree is taken by its drop alone")
+        self.0.as_ref().expect("the tree is present until drop")
     }
 }
 
@@ -94,7 +94,7 @@ impl<T> Future for GrowStack<'_, T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        let future = self.0.as_mut().expect("a future is taken by its drop alone");
+        let future = self.0.as_mut().expect("the future is present until drop");
         grow_stack(|| future.as_mut().poll(cx))
     }
 }

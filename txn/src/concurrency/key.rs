@@ -30,8 +30,8 @@ impl Key {
         let mut head = [0; HEAD];
         head[..first.len()].copy_from_slice(first);
         let [a, b]: [[u8; 8]; 2] = [
-            head[..8].try_into().expect("eight of sixteen"),
-            head[8..].try_into().expect("eight of sixteen"),
+            head[..8].try_into().expect("an 8-byte slice"),
+            head[8..].try_into().expect("an 8-byte slice"),
         ];
         Key {
             head: [u64::from_be_bytes(a), u64::from_be_bytes(b)],

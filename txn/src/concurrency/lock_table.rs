@@ -449,7 +449,7 @@ impl Holder {
         }
         if self.locks.len() > MAX_NUMBERS {
             let (_, weakened) = self.locks.remove(MAX_NUMBERS - 1);
-            let last = self.locks.last_mut().expect("there are many");
+            let last = self.locks.last_mut().expect("locks exceeds MAX_NUMBERS");
             last.1 = last.1.min(weakened);
         }
     }

@@ -242,7 +242,7 @@ async fn resolve_all<P: Piece>(
                 continue;
             }
             if pieces.first().is_none_or(|first| first.start() >= resume) {
-                tracing::error!("a resolution that does not get ahead");
+                tracing::error!("intent resolution made no progress");
                 return false;
             }
             pending.extend(pieces.into_iter().filter_map(|piece| piece.rest_from(resume)));

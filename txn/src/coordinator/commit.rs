@@ -318,7 +318,7 @@ impl Txn {
                 Attempt::TooLarge => return Err(TxnError::TooLarge),
             }
         }
-        Err(TxnError::retry("the commit timestamp was pushed again and again"))
+        Err(TxnError::retry("the commit timestamp was pushed too many times"))
     }
 
     /// Writes every buffered write as an intent. The anchor must be held.
@@ -380,7 +380,7 @@ impl Txn {
             wait.turn();
             if refresh_ts > Timestamp::ZERO {
                 if moves == self.sender.config.max_refreshes {
-                    return Err(TxnError::retry("the writes were pushed again and again"));
+                    return Err(TxnError::retry("the writes were pushed too many times"));
                 }
                 moves += 1;
                 self.refresh_reads(refresh_ts, self.op_deadline()).await?;

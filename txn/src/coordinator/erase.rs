@@ -24,7 +24,7 @@ impl Txn {
         self.ensure_writes()?;
         self.ensure_goes_on()?;
         if !self.buffer.is_empty() || self.flushed {
-            return Err(TxnError::Invalid("a deletion of spans beside other writes".into()));
+            return Err(TxnError::Invalid("span deletion combined with other writes".into()));
         }
         for (start, end) in spans {
             let (start, end) = (bound(start), bound(end));

@@ -238,7 +238,7 @@ impl Txn {
         self.ensure_open()?;
         let is_new = !self.has_read() && self.buffer.is_empty() && self.heartbeater.is_none();
         if !is_new || ts > self.sender.env.clock.now() {
-            let text = "a transaction that has begun to work, or a time to come";
+            let text = "historical timestamp is in the future or set after first use";
             return Err(TxnError::Invalid(text.into()));
         }
         self.state.look_back(ts);

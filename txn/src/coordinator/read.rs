@@ -150,7 +150,7 @@ impl Txn {
                 found.extend(value_of(response, key)?.map(|value| (key.clone(), value)));
             }
             if read == 0 {
-                return Err(TxnError::Invalid("a batch of reads without an answer".into()));
+                return Err(TxnError::Invalid("read batch returned no results".into()));
             }
             rest = &rest[read..];
         }
@@ -287,7 +287,7 @@ impl Txn {
                 }
                 (resume, Order::Ascending) => covered.end = resume,
                 (resume, Order::Descending) if resume < covered.end => covered.start = resume,
-                _ => return Err(TxnError::Invalid("a scan does not get ahead".into())),
+                _ => return Err(TxnError::Invalid("scan made no progress".into())),
             }
             if lock.is_some() {
                 for (key, _) in found.iter() {
@@ -404,7 +404,7 @@ fn value_of(response: Response, key: &Bytes) -> Result<Option<Bytes>, TxnError> 
 }
 
 fn rows_of(response: Response) -> Result<Rows, TxnError> {
-    let cut = || TxnError::Invalid("an answer whose rows are cut short".into());
+    let cut = || TxnError::Invalid("response contains truncated rows".into());
     response.into_rows().ok_or_else(cut)
 }
 

@@ -48,7 +48,7 @@ impl Erasure {
 }
 
 fn times(entry: &SpanEntry) -> Result<Times, EngineError> {
-    let damaged = || EngineError::Corrupt("undecodable erasure".into());
+    let damaged = || EngineError::Corrupt("undecodable range tombstone".into());
     let mut value = &entry.value[..];
     let mut read = || value.try_get_u64().map(Timestamp::from_raw).map_err(|_| damaged());
     Ok(Times { ts: read()?, local_ts: read()? })

@@ -152,7 +152,7 @@ impl Portion {
 
     fn seen(&self, entry: &PortionEntry) -> (&[u8], Seen<'_>) {
         let seen = Seen::of(&self.bytes[entry.key_end..entry.end]);
-        (&self.bytes[entry.start..entry.key_end], seen.expect("looked at when it was pushed"))
+        (&self.bytes[entry.start..entry.key_end], seen.expect("validated before push"))
     }
 
     fn version(&self, entry: &PortionEntry) -> (Bytes, Version) {

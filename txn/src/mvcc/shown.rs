@@ -32,7 +32,7 @@ pub fn describe(space: Space, suffix: &Bytes, stored: &Bytes) -> String {
                 (Ok(ts), Some(entry)) => {
                     Ok(format!("at {ts}: deleted up to {}", entry.end.escape_ascii()))
                 }
-                _ => Err(EngineError::Corrupt("undecodable erasure".into())),
+                _ => Err(EngineError::Corrupt("undecodable range tombstone".into())),
             }
         }
         Space::Store | Space::RangeId => Ok(format!("{} bytes", stored.len())),

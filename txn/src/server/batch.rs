@@ -46,7 +46,7 @@ impl Evaluation<'_> {
             }
         }
         if self.refresh_ts != Timestamp::ZERO {
-            return Err(self.must_refresh(self.refresh_ts, "a newer version may have to be seen"));
+            return Err(self.must_refresh(self.refresh_ts, "found a newer or uncertain version"));
         }
         if let Some(txn) = &request.txn {
             // The intents replace the replicated locks.

@@ -580,7 +580,7 @@ impl Inner {
         if let Some(wait) = wait
             && self.env.clock.timeout(MAX_LATCH_WAIT, wait).await.is_none()
         {
-            return Err(refusal(RefusalReason::Unavailable, "the range is stuck"));
+            return Err(refusal(RefusalReason::Unavailable, "latch wait timed out"));
         }
         Ok(guard)
     }

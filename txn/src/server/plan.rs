@@ -55,11 +55,11 @@ impl Plan {
             return Err("more than one request on transaction records in a batch".into());
         }
         if self.resolves > 0 && self.resolves < requests {
-            return Err("a resolution together with other requests".into());
+            return Err("intent resolution combined with other requests".into());
         }
         let spans = self.deleted_spans;
         if spans > MAX_DELETED_SPANS || spans > 0 && !(self.one_phase && spans + 1 == requests) {
-            return Err("deletions of spans that are too many, or no commit of their own".into());
+            return Err("too many span deletions, or not alone in a one-phase commit".into());
         }
         if self.one_phase && self.reads {
             return Err("a read within a one-phase commit".into());
@@ -127,7 +127,7 @@ impl Plan {
 
     fn cover(&mut self, start: &Bytes, end: &Bytes) -> Result<(), String> {
         if start >= end {
-            return Err("a span without a key in it".into());
+            return Err("empty or inverted span".into());
         }
         if start.len() > MAX_KEY_BYTES + 1 || end.len() > MAX_KEY_BYTES + 1 {
             return Err(format!("a key of more than {MAX_KEY_BYTES} bytes"));
@@ -153,10 +153,10 @@ pub(super) fn check_txn(txn: &TxnMeta) -> Result<(), String> {
 pub(super) fn check_id(id: &Bytes) -> Result<(), String> {
     match id.len() {
         16 => Ok(()),
-        n => Err(format!("a transaction id of {n} bytes")),
+        n => Err(format!("invalid transaction ID length: {n} bytes")),
     }
 }
 
 pub(super) fn check_ts(raw: u64) -> Result<(), String> {
-    if raw < TS_END { Ok(()) } else { Err("a timestamp beyond the end of time".into()) }
+    if raw < TS_END { Ok(()) } else { Err("timestamp out of range".into()) }
 }

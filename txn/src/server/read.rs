@@ -76,7 +76,7 @@ impl Evaluation<'_> {
     pub(super) fn may_lock(&self, key: &Bytes, txn: &TxnMeta, mode: Mode) -> Result<bool, Stop> {
         self.not_ended(txn)?;
         if self.server.ended.has_number(&txn.id, mode.number) {
-            let message = "the transaction has gone back behind the lock";
+            let message = "the lock request was undone by a savepoint rollback";
             return Err(error(ErrorKind::Aborted, Timestamp::ZERO, message));
         }
         if mode.replicated {
@@ -145,7 +145,7 @@ impl Evaluation<'_> {
     pub(super) fn no_move(&self, outcome: &Outcome) -> Result<(), Stop> {
         match outcome.uncertain {
             None => Ok(()),
-            Some(ts) => Err(self.must_refresh(ts, "a newer version may have to be seen")),
+            Some(ts) => Err(self.must_refresh(ts, "found a newer or uncertain version")),
         }
     }
 

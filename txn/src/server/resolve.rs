@@ -223,10 +223,10 @@ fn of_one(resolve: Resolve) -> BatchRequest {
 fn check(resolve: &Resolve) -> Result<(), String> {
     let is_ascending = resolve.spans.windows(2).all(|pair| pair[0].end <= pair[1].start);
     if !is_ascending || resolve.spans.iter().any(|span| span.start >= span.end) {
-        return Err("spans that do not ascend".into());
+        return Err("spans must be non-empty and ascending".into());
     }
     if !resolve.keys.is_empty() {
-        return Err("a resolution of keys and of spans".into());
+        return Err("resolution specifies both keys and spans".into());
     }
     Ok(())
 }

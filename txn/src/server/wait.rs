@@ -373,7 +373,7 @@ impl Inner {
                 let ticket = Some(Ticket { key: obstacle.key.clone(), number: 0 });
                 Err(Failed::Stop(Stop::Error(BatchError {
                     kind: ErrorKind::Locked as i32,
-                    message: "the lock is not to be had at once".into(),
+                    message: "lock not available".into(),
                     ticket,
                     ..BatchError::default()
                 })))
@@ -513,7 +513,7 @@ impl Attempt {
         let since = self.waiting.as_ref().map_or(now, |(_, since)| *since);
         Stop::Error(BatchError {
             kind: ErrorKind::Waiting as i32,
-            message: "others are still in the way".into(),
+            message: "still waiting for a lock".into(),
             ticket: Some(Ticket { key: key.clone(), number }),
             waited_ms: u32::try_from(now.saturating_sub(since).as_millis()).unwrap_or(u32::MAX),
             ..BatchError::default()

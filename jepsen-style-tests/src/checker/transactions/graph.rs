@@ -160,7 +160,8 @@ impl Graph {
                     continue;
                 }
                 // This is the root of a component. Pop its members.
-                let first = open.iter().rposition(|other| *other == at).expect("it is open");
+                let first =
+                    open.iter().rposition(|other| *other == at).expect("the root is on the stack");
                 let members = open.split_off(first);
                 set += u32::from(members.len() > 1);
                 for member in &members {

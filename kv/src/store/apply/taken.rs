@@ -39,7 +39,7 @@ impl Applier {
         let is_checked = !self.env.mutation(Mutant::MergeWithoutAll);
         let right = self.states.remove(&id).filter(|right| lacks_nothing(right) || !is_checked);
         let (Some(right), Some(state)) = (right, self.states.get_mut(&range)) else {
-            return Err(EngineError::Corrupt(format!("{range} takes {id}, which is not all here")));
+            return Err(EngineError::Corrupt(format!("{range} cannot merge incomplete {id}")));
         };
         // Unpublish the right range before the next batch deletes its state.
         self.shared.hide(id);

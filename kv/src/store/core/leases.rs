@@ -35,7 +35,7 @@ impl Core {
             .as_ref()
             .filter(|lease| !lease.is_held_by(holder) && is_alone_with(state, lease, far))
         {
-            tracing::warn!(%range, "the clock was ahead in an earlier life: timestamps go on from there");
+            tracing::warn!(%range, "clock was ahead before the restart: continuing from the lease expiration");
             self.env.clock.forward(lease.expiration_ts());
             now = self.env.clock.now();
         }

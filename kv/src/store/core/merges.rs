@@ -73,7 +73,7 @@ impl Core {
                 }
                 self.let_go(range);
             }
-            tracing::info!(%range, by = %now.id(), "what is left of a range that was merged away goes");
+            tracing::info!(%range, by = %now.id(), "removing leftover replica of a merged range");
             self.leaving.forget(range);
             self.leaving.ending.push((range, old.next_id()));
             self.active.insert(range);

@@ -103,9 +103,9 @@ impl Core {
     /// Quiesces a leader for which [`Replica::may_sleep`] holds.
     pub(super) fn lie_down(&mut self, range: RangeId) {
         let Some(replica) = self.replicas.get_mut(&range) else { return };
-        let pledged = replica.pledges.pledged().expect("who may sleep calls");
-        let state = replica.state.as_ref().expect("who calls has something");
-        let lease = state.lease.as_ref().expect("who calls has the lease");
+        let pledged = replica.pledges.pledged().expect("a quiescing leader is fortified");
+        let state = replica.state.as_ref().expect("fortified leader has state");
+        let lease = state.lease.as_ref().expect("fortified leader has a lease");
         let (sequence, given) = (lease.sequence, replica.lease_index);
         let given = if given.0 == sequence { given.1 } else { 0 };
         let sleeper = Sleeper {

@@ -152,7 +152,7 @@ impl Sleepers {
             is_held
         });
         self.single.retain(|range| {
-            let (sleeper, pact) = self.all.get_mut(range).expect("who is single sleeps");
+            let (sleeper, pact) = self.all.get_mut(range).expect("range is quiesced");
             let is_held = now < sleeper.lease_end() && !sleeper.is_revoked();
             let quiet = (is_held && closes(&sleeper.tracker)).then_some(sleeper.place);
             if std::mem::replace(&mut sleeper.said_quiet, quiet) != quiet {

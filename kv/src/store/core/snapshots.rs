@@ -120,7 +120,7 @@ impl Core {
             return Some("the replica has a lease");
         }
         if replica.is_installing || !replica.group.lacks(staged.note.index, staged.note.term) {
-            return Some("the replica lacks nothing of it");
+            return Some("the replica does not need the snapshot");
         }
         None
     }

@@ -125,7 +125,7 @@ impl Core {
         let storage = GroupStorage::uninitialised(log, range, recent)?;
         let id = ReplicaId(message.to);
         let group = Group::new(range, id, storage, 0, self.env.rng.clone())?;
-        tracing::debug!(%range, replica = %id, "a replica without data");
+        tracing::debug!(%range, replica = %id, "created uninitialised replica");
         self.add(range, group, None, Peers::default()).floor_to_log = floor < id.0;
         self.uninitialised.insert(range, self.ticks);
         Ok(true)

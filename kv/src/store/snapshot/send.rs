@@ -104,7 +104,7 @@ async fn send(
     let (number, bytes_max) = (env.rng.next_u64(), config.snapshot_part_bytes);
     let sending = Sending::begin(engine.snapshot(), order, number, bytes_max);
     let Some(mut sending) = sending.map_err(Lost::Engine)? else {
-        return Err(Lost::Otherwise("the replica is no member".into()));
+        return Err(Lost::Otherwise("the replica is not a member".into()));
     };
     let mut bytes = 0;
     loop {

@@ -43,7 +43,7 @@ impl Staging {
         now: Duration,
     ) -> Result<Staging, String> {
         let range = RangeId(part.range_id);
-        let head = part.head.clone().ok_or("a snapshot without a beginning")?;
+        let head = part.head.clone().ok_or("missing snapshot header")?;
         let is_taken = |other: &Staging| {
             other.is_whole || other.range != range && now.saturating_sub(other.heard) < SILENCE_MAX
         };
@@ -97,7 +97,7 @@ impl Staging {
         if crc32fast::hash(&part.entries) != part.checksum
             || snapshot::entries(part.entries.clone()).is_none()
         {
-            let _ = answer.send(Err("the part was damaged on its way".into()));
+            let _ = answer.send(Err("corrupt snapshot part".into()));
             return Ok(None);
         }
         if part.number == 0 {
@@ -138,7 +138,7 @@ pub(crate) fn check<'s>(
             return (is_other || state.applied.index >= head.index)
                 .then(|| format!("{} has applied {}", other.id(), state.applied.index));
         }
-        other.overlaps(&head.descriptor).then(|| format!("{} is in its place", other.id()))
+        other.overlaps(&head.descriptor).then(|| format!("snapshot overlaps {}", other.id()))
     });
     obstacle.map_or(Ok(()), Err)
 }

@@ -153,7 +153,7 @@ impl<F: SessionFactory> Server<F> {
             Some(Ok(None)) => return None,
             Some(Err(end)) => end,
             None => {
-                let what = "the startup packet did not come in time";
+                let what = "timed out waiting for the startup packet";
                 End::Fatal(SqlError::new(SqlState::PROTOCOL_VIOLATION, what))
             }
         };
@@ -449,7 +449,7 @@ where
         biased;
         result = until_cancelled(cancel, call) => Ok(result),
         () = gone => {
-            tracing::debug!("the client has gone during a statement");
+            tracing::debug!("client disconnected during a statement");
             Err(End::Gone)
         }
     }

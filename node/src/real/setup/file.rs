@@ -173,7 +173,7 @@ fn decode(bytes: &[u8]) -> Result<(u64, StoreState), String> {
         return Ok((record.store_id, StoreState::Waiting));
     };
     let membership =
-        Membership::from_proto(membership).ok_or_else(|| "senseless membership".to_owned())?;
+        Membership::from_proto(membership).ok_or_else(|| "invalid membership".to_owned())?;
     let node_id = NodeId(record.node_id);
     if membership.get(node_id).is_none() {
         return Err(format!("{node_id} is not a member"));

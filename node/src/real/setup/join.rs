@@ -86,7 +86,7 @@ pub(super) async fn enter(
                     return Err(SetupError::Refused(why.message().to_owned()));
                 }
                 // The peer has no quorum or is not ready.
-                Err(why) => tracing::info!(%peer, why = why.message(), "not let in yet"),
+                Err(why) => tracing::info!(%peer, why = why.message(), "cannot join yet"),
             }
         }
         tokio::time::sleep(ASK_PAUSE).await;

@@ -79,7 +79,7 @@ impl Setup for MemberSetup {
                     false => Status::unavailable(refusal.message),
                 })
             }
-            Ok(_) => Err(Status::internal("nodes were described by something else")),
+            Ok(_) => Err(Status::internal("unexpected response to a nodes request")),
             Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }

@@ -139,7 +139,7 @@ fn take(buffer: &mut BytesMut, bytes_max: usize) -> Result<Taken, LinkError> {
 }
 
 fn garbled(why: impl std::fmt::Display) -> LinkError {
-    LinkError::Down(format!("what has come is no frame: {why}"))
+    LinkError::Down(format!("invalid frame: {why}"))
 }
 
 impl From<io::Error> for LinkError {

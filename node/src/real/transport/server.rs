@@ -79,7 +79,7 @@ async fn answer_questions(shared: Arc<Shared>, incoming: mpsc::Receiver<Guarded>
     let incoming = futures::StreamExt::map(ReceiverStream::new(incoming), Ok::<_, std::io::Error>);
     let served = Server::builder().serve_with_incoming(OneProtocol::new(setup), incoming).await;
     if let Err(error) = served {
-        tracing::error!(%error, "nobody answers operators any more");
+        tracing::error!(%error, "administrative RPC server stopped");
     }
 }
 
@@ -153,7 +153,7 @@ impl Door {
                 }
                 match purpose {
                     Purpose::Unknown => {
-                        Err(refuse(LinkError::Refused("a link for nothing known".into())))
+                        Err(refuse(LinkError::Refused("unknown link purpose".into())))
                     }
                     _ => Ok(peer),
                 }

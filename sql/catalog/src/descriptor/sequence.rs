@@ -138,7 +138,7 @@ impl SequenceDescriptor {
         let more = (room / self.increment.unsigned_abs()).min(count.saturating_sub(1));
         let step = i128::from(self.increment) * i128::from(more);
         let last_value = i64::try_from(i128::from(first) + step)
-            .map_err(|_| SqlError::internal("a sequence beyond its bounds"))?;
+            .map_err(|_| SqlError::internal("sequence value out of bounds"))?;
         let block = Block { next: first, increment: self.increment, left: more + 1 };
         Ok((block, SequenceState { last_value, is_called: true, stamp: state.stamp + 1 }))
     }

@@ -44,7 +44,7 @@ impl Evaluator<'_> {
                 Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "integer out of range"))
             }
             None if value.is_null() => Ok(None),
-            None => Err(SqlError::internal("an index that is no integer")),
+            None => Err(SqlError::internal("array subscript is not an integer")),
         };
         let values = self.all(places, row)?;
         Ok(values.iter().map(place).collect::<SqlResult<Option<_>>>()?)
@@ -63,7 +63,7 @@ impl Evaluator<'_> {
         match array {
             Datum::Array(items) => Ok(items.element(&places, lower)),
             Datum::Null => Ok(Datum::Null),
-            _ => Err(SqlError::internal("an index into what is no array").into()),
+            _ => Err(SqlError::internal("subscripted value is not an array").into()),
         }
     }
 

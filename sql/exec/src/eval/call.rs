@@ -90,7 +90,7 @@ impl Evaluator<'_> {
                 }
                 Ok(value)
             }
-            _ => Err(SqlError::internal(format!("{} gives no single value", function.name))),
+            _ => Err(SqlError::internal(format!("{} is not a scalar function", function.name))),
         }
     }
 }

@@ -124,7 +124,7 @@ impl Evaluator<'_> {
         let items = match self.eval(array, row)? {
             Datum::Array(items) => items,
             Datum::Null => return Ok(Datum::Null),
-            _ => return Err(SqlError::internal("ANY or ALL over what is no array").into()),
+            _ => return Err(SqlError::internal("ANY or ALL operand is not an array").into()),
         };
         Ok(self.any_or_all(&input, &items, function, all)?)
     }

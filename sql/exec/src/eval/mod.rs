@@ -80,7 +80,7 @@ impl<'a> Evaluator<'a> {
         self.eval(expr, row).map_err(|stop| match stop {
             Stop::Error(error) => error,
             Stop::Subquery(_) | Stop::Question(..) => {
-                SqlError::internal("waits where nobody answers")
+                SqlError::internal("asynchronous expression in a synchronous context")
             }
         })
     }
@@ -226,7 +226,7 @@ pub(crate) fn truth(datum: &Datum) -> SqlResult<Option<bool>> {
     match datum {
         Datum::Bool(value) => Ok(Some(*value)),
         Datum::Null => Ok(None),
-        other => Err(SqlError::internal(format!("a condition that is no boolean: {other:?}"))),
+        other => Err(SqlError::internal(format!("condition is not a boolean: {other:?}"))),
     }
 }
 

@@ -61,7 +61,7 @@ impl Run<'_> {
                 }
             };
             let Expr::Subquery { kind, plan, .. } = needed else {
-                return Err(SqlError::internal("waits for what is no subquery"));
+                return Err(SqlError::internal("expected a subquery expression"));
             };
             let id = identity(kind, plan);
             let lasts = !self.is_correlated(plan);

@@ -55,7 +55,7 @@ impl Run<'_> {
     ) -> SqlResult<Option<Batch>> {
         let keep = self.eval_batch(condition, &batch).await?;
         let keep = keep.as_boolean_opt();
-        let keep = keep.ok_or_else(|| SqlError::internal("a condition that is no boolean"))?;
+        let keep = keep.ok_or_else(|| SqlError::internal("condition is not a boolean"))?;
         batch.filter(keep)
     }
 }
@@ -286,7 +286,7 @@ impl Vector {
 }
 
 fn booleans(array: &ArrayRef) -> SqlResult<&BooleanArray> {
-    array.as_boolean_opt().ok_or_else(|| SqlError::internal("logic over what is no boolean"))
+    array.as_boolean_opt().ok_or_else(|| SqlError::internal("logical operand is not a boolean"))
 }
 
 fn no_kernel() -> SqlError {

@@ -145,7 +145,7 @@ fn start(calls: &[AggregateCall], held: &mut Reservation) -> SqlResult<Vec<Runni
         let accumulator = match function.body {
             Body::Aggregate(make) | Body::OrderedSet(make) => Some(make()),
             Body::Folded(_) => None,
-            _ => return Err(SqlError::internal(format!("{} is no aggregate", function.name))),
+            _ => return Err(SqlError::internal(format!("{} is not an aggregate", function.name))),
         };
         let seen = call.distinct.then(|| KeyTable::new(call.args.iter().map(Expr::ty).collect()));
         Ok(Running { accumulator, strict: function.strict, seen, waiting: Vec::new() })

@@ -23,7 +23,7 @@ pub(super) async fn each_row(
     if let Some(filter) = &call.filter {
         let passes = run.eval_batch(filter, &batch).await?;
         let passes = passes.as_boolean_opt();
-        let passes = passes.ok_or_else(|| SqlError::internal("a filter that is no boolean"))?;
+        let passes = passes.ok_or_else(|| SqlError::internal("filter is not a boolean"))?;
         let is_in = |row: &usize| passes.is_valid(*row) && passes.value(*row);
         rows = Some((0..batch.len()).filter(is_in).collect());
         let Some(rest) = batch.filter(passes)? else { return Ok(()) };

@@ -460,7 +460,7 @@ fn set(
     places: impl Iterator<Item = usize>,
     values: Option<&BooleanArray>,
 ) -> SqlResult<()> {
-    let values = values.ok_or_else(|| SqlError::internal("a condition that is no boolean"))?;
+    let values = values.ok_or_else(|| SqlError::internal("condition is not a boolean"))?;
     for (at, place) in places.enumerate() {
         holds[place] = values.is_valid(at) && values.value(at);
     }

@@ -98,6 +98,6 @@ pub(crate) async fn bound(
             };
             SqlError::new(state, format!("{clause} must not be negative"))
         }),
-        _ => Err(SqlError::internal(format!("a {clause} that is no bigint"))),
+        _ => Err(SqlError::internal(format!("{clause} is not a bigint"))),
     }
 }

@@ -72,7 +72,7 @@ macro_rules! operators {
             ) -> SqlResult<Option<Batch>> {
                 match (self, node) {
                     $((Op::$node(op), Node::$node(own)) => op.next(own!(node, own $(, $whole)?), run).await,)*
-                    _ => Err(SqlError::internal("a node is run with another's state")),
+                    _ => Err(SqlError::internal("operator does not match its plan node")),
                 }
             }
         }

@@ -60,9 +60,10 @@ impl Parts {
                         let Some(part) = batch.slice(done, values.len()) else { return Ok(None) };
                         rows = part;
                     }
-                    let bytes = pool.scratch().checked_sub(before).ok_or_else(|| {
-                        SqlError::internal("more memory came back than was taken")
-                    })?;
+                    let bytes = pool
+                        .scratch()
+                        .checked_sub(before)
+                        .ok_or_else(|| SqlError::internal("scratch memory accounting underflow"))?;
                     if bytes > FULL_BYTES {
                         self.rows = (len / 2).max(1);
                     } else if bytes < FULL_BYTES / 4 {

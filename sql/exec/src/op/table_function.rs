@@ -129,6 +129,6 @@ fn start(function: &Function, args: &[Datum], run: &Run<'_>) -> SqlResult<SetRow
             let value = body(&run.ctx.eval, args)?;
             Ok(Box::new(std::iter::once(Ok(vec![value]))))
         }
-        _ => Err(SqlError::internal(format!("{} makes no rows", function.name))),
+        _ => Err(SqlError::internal(format!("{} is not a table function", function.name))),
     }
 }

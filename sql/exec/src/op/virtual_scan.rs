@@ -78,7 +78,7 @@ async fn rows_of(node: &node::VirtualScan, run: &mut Run<'_>) -> SqlResult<Vec<R
             let row = [Datum::Int8(state.last_value), Datum::Int8(0), Datum::Bool(state.is_called)];
             Ok(vec![pick(&row, &positions(node)?)?])
         }
-        TableKind::View => Err(SqlError::internal("the rows of a view are its query's")),
+        TableKind::View => Err(SqlError::internal("cannot scan an unexpanded view")),
         TableKind::Virtual
         | TableKind::Stored
         | TableKind::Type(_)

@@ -61,7 +61,9 @@ impl Call {
             Body::Aggregate(make) => Ok(Call::Aggregate(Sliding::new(make, &node.frame))),
             Body::Folded(_) => Ok(Call::Fold(None)),
             Body::Window(make) => Ok(Call::Window(make())),
-            _ => Err(SqlError::internal(format!("{} looks at no other rows", call.function.name))),
+            _ => {
+                Err(SqlError::internal(format!("{} is not a window function", call.function.name)))
+            }
         }
     }
 }
@@ -138,7 +140,8 @@ impl Partition {
                 }
                 Call::Fold(before) => {
                     let fold = node.calls[number].fold.as_ref();
-                    let fold = fold.ok_or_else(|| SqlError::internal("no functions to fold by"))?;
+                    let fold =
+                        fold.ok_or_else(|| SqlError::internal("missing aggregate functions"))?;
                     let run_of_rows = frame.run();
                     // Reuse the state if this frame extends the previous one.
                     let goes_on = |known: &(State, Range<usize>)| {

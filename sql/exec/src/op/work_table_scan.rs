@@ -30,7 +30,7 @@ impl WorkTableScan {
             self.rows = run.shared.rounds.get(&node.number).map(Arc::clone);
         }
         let rows = self.rows.as_ref();
-        let rows = rows.ok_or_else(|| SqlError::internal("a step outside of its recursion"))?;
+        let rows = rows.ok_or_else(|| SqlError::internal("working table is not available"))?;
         let mut rest = rows[self.at..].iter().cloned();
         let batch = next_batch(&node.types, &mut rest, &run.shared.pool)?;
         self.at += batch.as_ref().map_or(0, Batch::len);

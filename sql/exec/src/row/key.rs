@@ -369,7 +369,7 @@ impl Reader<'_, '_> {
 
     /// Reads the dimensions that follow an array's elements.
     fn shaped(&mut self, values: Vec<Datum>) -> SqlResult<Array> {
-        let invalid = || corrupted("a key has an array of another size than it says");
+        let invalid = || corrupted("array in key does not match its dimensions");
         let count: u8 = self.integer()?;
         if usize::from(count) > ARRAY_DIMENSIONS_MAX {
             return Err(invalid());

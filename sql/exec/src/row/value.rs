@@ -203,7 +203,7 @@ pub fn encode_datum(value: &Datum) -> SqlResult<Bytes> {
 /// See [`encode_datum`].
 pub fn decode_datum(mut bytes: &[u8]) -> SqlResult<Datum> {
     let value = get_datum(&mut bytes, DEPTH_MAX)?;
-    if bytes.is_empty() { Ok(value) } else { Err(corrupted("a value has a tail")) }
+    if bytes.is_empty() { Ok(value) } else { Err(corrupted("value has trailing bytes")) }
 }
 
 /// Encodes a datum for use within an execution, allowing deeper nesting than stored rows do.
@@ -495,8 +495,8 @@ fn get_value<'b>(rest: &mut &'b [u8], left: u8) -> SqlResult<Value<'b>> {
             match get_datum(rest, left)? {
                 Datum::Array(values) => Array::shaped(values.to_vec(), dimensions)
                     .map(Datum::Array)
-                    .map_err(|_| corrupted("a row has an array of another size than it says"))?,
-                _ => return Err(corrupted("a row has dimensions of what is no array")),
+                    .map_err(|_| corrupted("array in row does not match its dimensions"))?,
+                _ => return Err(corrupted("row has dimensions for a non-array value")),
             }
         }
         RANGE => get_range(rest, left)?.into(),
@@ -510,7 +510,7 @@ fn get_value<'b>(rest: &mut &'b [u8], left: u8) -> SqlResult<Value<'b>> {
                 Datum::Record(values) => {
                     Datum::Record(Arc::new(Record::named(values.to_vec(), Some(names.into()))))
                 }
-                _ => return Err(corrupted("a row has names of what is no record")),
+                _ => return Err(corrupted("row has field names for a non-record")),
             }
         }
         _ => return Err(corrupted("a row has an unknown tag")),

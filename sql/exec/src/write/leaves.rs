@@ -29,7 +29,7 @@ fn lies_in<'l>(
     let (Some(Datum::Oid(oid)), Some(Datum::Record(row))) =
         (input.get(width), input.get(width + 1))
     else {
-        return Err(SqlError::internal(format!("a row of {} that lies nowhere", table.name)));
+        return Err(SqlError::internal(format!("row of {} has no leaf table", table.name)));
     };
     let at = leaves.find(*oid);
     let found = at.and_then(|at| leaves.all.get(at).map(|leaf| (at, leaf)));

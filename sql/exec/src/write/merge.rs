@@ -61,6 +61,6 @@ pub(super) fn has_row(
     let row = stored_part(table, input)?;
     let primary = table.primary().and_then(|primary| primary.key.first());
     let key = primary.and_then(|(column, _)| table.position(*column));
-    let key = key.ok_or_else(|| SqlError::internal("a table without rows"))?;
+    let key = key.ok_or_else(|| SqlError::internal("table has no primary key"))?;
     Ok(!row[key].is_null())
 }

@@ -89,7 +89,7 @@ impl Written {
                 (run.delete_row(table, leaves.as_deref(), row, rules).await?, returning)
             }
             Node::Merge(node) => (run.merge(node, row).await?, &None),
-            _ => return Err(SqlError::internal("a write is run with another node")),
+            _ => return Err(SqlError::internal("expected a write node")),
         };
         let Some(row) = written else {
             return Ok(());
@@ -161,7 +161,7 @@ pub(crate) fn input_of(node: &Node) -> SqlResult<&Node> {
         | Node::Update(node::Update { input, .. })
         | Node::Delete(node::Delete { input, .. })
         | Node::Merge(node::Merge { input, .. }) => Ok(input),
-        _ => Err(SqlError::internal("a write is run with another node")),
+        _ => Err(SqlError::internal("expected a write node")),
     }
 }
 

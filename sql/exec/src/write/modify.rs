@@ -173,7 +173,7 @@ impl Run<'_> {
 
     fn is_written(&self, table: &TableDescriptor, row: &[Datum]) -> SqlResult<bool> {
         let primary = table.primary();
-        let primary = primary.ok_or_else(|| SqlError::internal("a table without rows"))?;
+        let primary = primary.ok_or_else(|| SqlError::internal("table has no primary key"))?;
         let key = store::entry_key(table, primary, row)?;
         let pending = &self.shared.pending;
         Ok(pending.contains(&key) && !pending.is_contested(&key))

@@ -153,7 +153,7 @@ impl Run<'_> {
                 };
                 sink(number_item(&result)?.json().into())
             }
-            _ => Err(SqlError::internal("a jsonpath predicate that is none")),
+            _ => Err(SqlError::internal("unexpected jsonpath predicate")),
         }
     }
 
@@ -536,7 +536,7 @@ impl Run<'_> {
                 });
                 self.known(tested)
             }
-            _ => Err(SqlError::internal("a jsonpath expression that is no predicate")),
+            _ => Err(SqlError::internal("jsonpath expression is not a predicate")),
         })
     }
 
@@ -621,7 +621,7 @@ fn holds(operator: Operator, order: Ordering) -> bool {
 fn run<const TZ: bool>(ctx: &EvalContext<'_>, args: &[Datum], sink: Sink<'_>) -> SqlResult<bool> {
     let root = jsonb(args, 0)?;
     let Some(Datum::Packed(_, path)) = args.get(1) else {
-        return Err(SqlError::internal("a jsonpath that is none"));
+        return Err(SqlError::internal("argument is not a jsonpath"));
     };
     let path = Path::parse(text_of(path))?;
     let none = document(Writer::object)?;

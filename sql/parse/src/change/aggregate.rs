@@ -78,7 +78,7 @@ fn taken(cursor: &mut Cursor<'_>) -> SqlResult<Vec<ParameterSpec>> {
             Some(Token::RParen) => depth -= 1,
             None => return Err(cursor.error()),
             _ if cursor.is("order") => {
-                return Err(SqlError::unsupported("an ordered-set aggregate of users'"));
+                return Err(SqlError::unsupported("a user-defined ordered-set aggregate"));
             }
             _ => {}
         }

@@ -95,7 +95,7 @@ impl AlterCollation {
         }
         let name = cursor.name()?;
         if cursor.is("rename") || cursor.is("set") {
-            return Err(SqlError::unsupported("another name or schema for a collation"));
+            return Err(SqlError::unsupported("renaming or moving a collation"));
         }
         if cursor.eat("refresh version") {
             return Ok(Some(AlterCollation { name, owner: None }));

@@ -36,7 +36,7 @@ impl NewRange {
                 "subtype_diff" => difference.replace(name()?).is_some(),
                 "collation" if CollationDef::named(&name()?.name).is_none_or(|def| def.is_icu) => {
                     return Err(SqlError::unsupported(
-                        "a range type in another order than that of bytes",
+                        "a range type with a non-bytewise collation",
                     ));
                 }
                 // Ignored, because each type has only one ordering.

@@ -70,7 +70,7 @@ impl CreateView {
             if columns.is_empty() {
                 return Err(SqlError::new(
                     SqlState::SYNTAX_ERROR,
-                    "a recursive view names its columns",
+                    "a recursive view requires a column list",
                 ));
             }
             if check.is_some() {

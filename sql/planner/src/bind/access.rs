@@ -227,7 +227,7 @@ impl Binder<'_> {
         match row {
             Expr::Row(parts, _) => match parts.get(at) {
                 Some(part) => self.copy(part),
-                None => Err(SqlError::internal("a row without one of its fields")),
+                None => Err(SqlError::internal("row field index out of range")),
             },
             // If the row is absent, all its fields are already NULL.
             Expr::Case { otherwise: Some(inner), ty: SqlType::Record, .. }

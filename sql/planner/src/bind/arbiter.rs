@@ -131,7 +131,8 @@ impl Binder<'_> {
 
     /// Binds an index column as an expression over the table's columns.
     fn indexed(&mut self, table: &Arc<TableDescriptor>, id: ColumnId) -> SqlResult<Expr> {
-        let at = table.position(id).ok_or_else(|| SqlError::internal("a key column is gone"))?;
+        let at =
+            table.position(id).ok_or_else(|| SqlError::internal("index key column not found"))?;
         let column = &table.columns[at];
         match column.generated.as_ref().filter(|_| column.hidden) {
             None => Ok(Expr::Slot(at, column.ty)),

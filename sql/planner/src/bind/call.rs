@@ -102,7 +102,7 @@ impl Binder<'_> {
             {
                 let digits = match args.as_slice() {
                     [(Expr::Const(Datum::Int4(digits), _), _)] => *digits,
-                    _ => return Err(SqlError::internal("a precision that is no integer")),
+                    _ => return Err(SqlError::internal("precision is not an integer")),
                 };
                 let digits = u8::try_from(digits).unwrap_or(MAX_TIME_DIGITS).min(MAX_TIME_DIGITS);
                 let ty = match name.as_str() {
@@ -230,7 +230,7 @@ impl Binder<'_> {
     ) -> SqlResult<Expr> {
         if let Some(ty) = self.type_called(callee, &given)? {
             let Some((arg, place)) = given.args.into_iter().next() else {
-                return Err(SqlError::internal("a call without its argument"));
+                return Err(SqlError::internal("missing call argument"));
             };
             return self.explicit_cast(arg, ty, place, position);
         }
@@ -252,7 +252,7 @@ impl Binder<'_> {
                 if function.with_type { self.checked(call, ty) } else { Ok(call) }
             }
             Body::Aggregate(_) | Body::Folded(_) => {
-                Err(SqlError::internal("an aggregate that was not seen"))
+                Err(SqlError::internal("unexpected aggregate in a scalar call"))
             }
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
             Body::Set(..) => {
@@ -590,7 +590,7 @@ impl Binder<'_> {
             )
             .at_if(position)),
             Body::OrderedSet(_) | Body::Window(_) => Err(self.incomplete(function, position)),
-            Body::Written(_) => Err(SqlError::internal("a function that was not seen")),
+            Body::Written(_) => Err(SqlError::internal("unexpected user-defined function")),
         }
     }
 

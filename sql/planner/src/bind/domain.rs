@@ -96,7 +96,7 @@ impl Binder<'_> {
         }
         if expr.waits() && !self.keeps_calls {
             return Err(SqlError::unsupported(
-                "a condition of a domain that asks a sequence, or a function of more than one expression of SQL,",
+                "a domain check that uses a sequence or a function that cannot be inlined",
             ));
         }
         Ok(expr)

@@ -132,7 +132,7 @@ impl Binder<'_> {
             }
         }
         if !is_whole {
-            return Err(SqlError::internal("a table without one of those that have its rows"));
+            return Err(SqlError::internal("partition or child table not found"));
         }
         Ok(Some(Family { table: table.clone(), members }))
     }
@@ -147,7 +147,8 @@ impl Binder<'_> {
         while child.family.is_partition {
             let parent = child.family.parents.first();
             let parent = parent.map(|id| self.catalog.table_by_id(*id)).transpose()?.flatten();
-            let parent = parent.ok_or_else(|| SqlError::internal("a partition of nothing"))?;
+            let parent =
+                parent.ok_or_else(|| SqlError::internal("parent of partition not found"))?;
             self.depend(&parent);
             let bound = parent.family.bound_of(child.id);
             if let Some(text) = bound.and_then(|bound| partition::condition(&parent, bound)) {
@@ -227,7 +228,7 @@ impl Binder<'_> {
         while let Some(table) = line.last().filter(|table| table.id != root.id) {
             let parent = table.family.parents.first();
             let parent = parent.map(|id| self.catalog.table_by_id(*id)).transpose()?.flatten();
-            line.push(parent.ok_or_else(|| SqlError::internal("a partition of nothing"))?);
+            line.push(parent.ok_or_else(|| SqlError::internal("parent of partition not found"))?);
         }
         let mut oid = oid;
         let mut found = None;
@@ -263,7 +264,7 @@ impl Binder<'_> {
                 false => {
                     let id = member.table.id;
                     let at = leaves.binary_search_by_key(&id, |leaf| leaf.table.id);
-                    Part::Leaf(at.map_err(|_| SqlError::internal("a partition without rows"))?)
+                    Part::Leaf(at.map_err(|_| SqlError::internal("leaf partition not found"))?)
                 }
             });
         }
@@ -279,7 +280,7 @@ impl Binder<'_> {
         match part {
             KeyOf::Column(id) => {
                 let at = table.position(*id);
-                let at = at.ok_or_else(|| SqlError::internal("a key without its column"))?;
+                let at = at.ok_or_else(|| SqlError::internal("partition key column not found"))?;
                 Ok(Expr::Slot(at, table.columns[at].ty))
             }
             KeyOf::Expression(text) => {

@@ -262,7 +262,10 @@ impl Binder<'_> {
     fn sample(&mut self, input: Node, sample: &ast::TableSample) -> SqlResult<Node> {
         let method = sample.name.map(|name| name.to_string().to_ascii_lowercase());
         let (Some(method), Some(quantity)) = (method, &sample.quantity) else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a sample without its method"));
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "TABLESAMPLE requires a method and a percentage",
+            ));
         };
         if !matches!(method.as_str(), "bernoulli" | "system") {
             let text = format!("tablesample method {method} does not exist");
@@ -279,7 +282,8 @@ impl Binder<'_> {
             Ok(exprs)
         })?;
         let mut exprs = exprs.into_iter();
-        let percent = exprs.next().ok_or_else(|| SqlError::internal("a sample of nothing"))?;
+        let percent =
+            exprs.next().ok_or_else(|| SqlError::internal("missing TABLESAMPLE percentage"))?;
         let (input, seed) = (Box::new(input), exprs.next());
         Ok(Node::Sample(node::Sample { input, percent, seed }))
     }
@@ -340,7 +344,7 @@ impl Binder<'_> {
                     let FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Function(call))) =
                         arg
                     else {
-                        let text = "ROWS FROM takes calls";
+                        let text = "ROWS FROM requires function calls";
                         return Err(SqlError::new(SqlState::SYNTAX_ERROR, text).at_if(position));
                     };
                     let ast::FunctionArguments::List(list) = &call.args else {
@@ -431,7 +435,7 @@ impl Binder<'_> {
                 None if is_only => row = args,
                 None => {
                     let Some(Expr::Call { function, args, .. }) = args.pop() else {
-                        return Err(SqlError::internal("a function that is no call"));
+                        return Err(SqlError::internal("expected a function call in FROM"));
                     };
                     set_calls.push(SetCall { function, args, slots });
                 }

@@ -23,7 +23,7 @@ impl Binder<'_> {
     /// Binds an INSERT.
     pub(crate) fn insert(&mut self, insert: &ast::Insert) -> SqlResult<(Node, Vec<OutputColumn>)> {
         let TableObject::TableName(target) = &insert.table else {
-            return Err(SqlError::unsupported("INSERT into what is no table"));
+            return Err(SqlError::unsupported("INSERT into a non-table target"));
         };
         let target = self.written(target, Write::Insert)?;
         let table = &target;
@@ -224,7 +224,7 @@ impl Binder<'_> {
             self.check_may_insert(column)?;
             let (bound, place) = self.placed(expr)?;
             let slot = full.get_mut(target.column);
-            let slot = slot.ok_or_else(|| SqlError::internal("a row without a column"))?;
+            let slot = slot.ok_or_else(|| SqlError::internal("target column missing from row"))?;
             *slot = match target.part.is_empty() {
                 true => self.assign(bound, &column.name, column.ty, place)?,
                 false => {
@@ -285,7 +285,8 @@ impl Binder<'_> {
             self.check_may_insert(column)?;
             let value = Expr::Slot(slot, output.ty);
             let place = exprs.get_mut(target.column);
-            let place = place.ok_or_else(|| SqlError::internal("a row without a column"))?;
+            let place =
+                place.ok_or_else(|| SqlError::internal("target column missing from row"))?;
             *place = match target.part.is_empty() {
                 true => self.assign(value, &column.name, column.ty, None)?,
                 false => {

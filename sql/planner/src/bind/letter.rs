@@ -16,7 +16,7 @@ impl Binder<'_> {
         position: Option<u32>,
     ) -> SqlResult<Expr> {
         let [Subscript::Index { index }] = written else {
-            return Err(SqlError::unsupported("a part of a name").at_if(position));
+            return Err(SqlError::unsupported("slicing a value of type name").at_if(position));
         };
         let at = |expr| (expr, position);
         let one = || (Expr::Const(Datum::Int4(1), SqlType::Int4), position);

@@ -106,7 +106,8 @@ impl Binder<'_> {
             match scope.items.iter().find(|item| item.name == of) {
                 Some(item) if item.table.is_some() => {}
                 Some(_) => {
-                    let error = SqlError::unsupported(format!("{what} of what is no table"));
+                    let error =
+                        SqlError::unsupported(format!("{what} of a FROM item that is not a table"));
                     return Err(error.at_if(position));
                 }
                 None => {

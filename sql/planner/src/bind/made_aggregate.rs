@@ -51,7 +51,11 @@ impl Binder<'_> {
         let step = self.call_with(step, slots, function.variadic && step.variadic)?;
         let from = step.ty();
         let step = self.try_coerce(step, state, CastContext::Implicit, None)?.ok_or_else(|| {
-            SqlError::internal(format!("a state of {} after one of {}", from.name(), state.name()))
+            SqlError::internal(format!(
+                "transition function returns {} instead of {}",
+                from.name(),
+                state.name()
+            ))
         })?;
         let last: Placed = (Expr::Slot(0, state), None);
         let end = match folded.end {
@@ -81,7 +85,7 @@ impl Binder<'_> {
                 routine.transpose()?
             }
         };
-        found.ok_or_else(|| SqlError::internal("an aggregate of a function that is gone"))
+        found.ok_or_else(|| SqlError::internal("aggregate support function not found"))
     }
 
     /// Builds a call to an already resolved function.

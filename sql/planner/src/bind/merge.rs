@@ -146,14 +146,20 @@ impl Binder<'_> {
                     self.clause(Clause::Set);
                     Ok(MergeAction::Update(self.assignments(table, assignments)?))
                 }
-                _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "not a clause of PostgreSQL")),
+                _ => Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "clause is not valid PostgreSQL syntax",
+                )),
             },
             ast::MergeAction::Insert(insert) => match &insert.kind {
                 MergeInsertKind::Values(values) if insert.insert_predicate.is_none() => {
                     self.clause(Clause::Values);
                     self.merged_row(table, &insert.columns, values).map(MergeAction::Insert)
                 }
-                _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "not a clause of PostgreSQL")),
+                _ => Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "clause is not valid PostgreSQL syntax",
+                )),
             },
         }
     }
@@ -166,7 +172,10 @@ impl Binder<'_> {
         values: &ast::Values,
     ) -> SqlResult<Vec<Expr>> {
         let [row] = values.rows.as_slice() else {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a clause inserts one row"));
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "MERGE INSERT requires exactly one row",
+            ));
         };
         let columns: Vec<ast::ObjectName> = columns
             .iter()
@@ -174,7 +183,10 @@ impl Binder<'_> {
                 let parts = name::parts(column)?;
                 match parts.as_slice() {
                     [_] => Ok(column.clone()),
-                    _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "a qualified target column")),
+                    _ => Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "MERGE target columns cannot be qualified",
+                    )),
                 }
             })
             .collect::<SqlResult<_>>()?;

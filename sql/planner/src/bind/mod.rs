@@ -371,7 +371,7 @@ impl<'a> Binder<'a> {
                 ast::Statement::Update(update) => binder.update(update),
                 ast::Statement::Delete(delete) => binder.delete(delete),
                 ast::Statement::Merge(merge) => binder.merge(merge),
-                _ => Err(SqlError::internal("a query that is none")),
+                _ => Err(SqlError::internal("statement is not a query")),
             })
             .inspect_err(|_| {
                 if self.tables.len() >= prefetch::MIN_TABLES {
@@ -503,7 +503,7 @@ impl<'a> Binder<'a> {
         self.levels.push(level);
         let result = run(self);
         let level = self.levels.pop();
-        let level = level.ok_or_else(|| SqlError::internal("a query without its names"))?;
+        let level = level.ok_or_else(|| SqlError::internal("query level stack is empty"))?;
         Ok((result?, level))
     }
 
@@ -537,7 +537,7 @@ impl<'a> Binder<'a> {
         position: Option<u32>,
     ) -> SqlResult<SqlType> {
         let Some(known) = self.parameters.get_mut(index) else {
-            return Err(SqlError::internal("a parameter that was not noted"));
+            return Err(SqlError::internal("parameter was not registered"));
         };
         if *known == SqlType::Unknown {
             *known = ty;

@@ -123,7 +123,7 @@ impl Binder<'_> {
             let (both, _) = self.unify(vec![column.0, given.0], &places, "WITHIN GROUP")?;
             let mut both = both.into_iter();
             let (Some(column), Some(given)) = (both.next(), both.next()) else {
-                return Err(SqlError::internal("a pair of less than two"));
+                return Err(SqlError::internal("expected two operands"));
             };
             let key = output::sort_key(column, options)?;
             let SortKey { expr: column, descending, nulls_first } = key;
@@ -199,7 +199,7 @@ impl Binder<'_> {
             let before = Expr::Coalesce(vec![order, by_null], SqlType::Bool);
             let mut both = sides().into_iter();
             let (Some(left), Some(right)) = (both.next(), both.next()) else {
-                return Err(SqlError::internal("a pair of less than two"));
+                return Err(SqlError::internal("expected two operands"));
             };
             let same = self.distinct_from(left, right, true, position)?;
             rest = Expr::Or(vec![before, Expr::And(vec![same, rest])]);

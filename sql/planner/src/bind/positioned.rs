@@ -24,7 +24,8 @@ impl Binder<'_> {
         };
         // In a function, the key follows the variables.
         let first = first.max(self.arguments.map_or(0, |arguments| arguments.names.len()));
-        let primary = target.primary().ok_or_else(|| SqlError::internal("a table without rows"))?;
+        let primary =
+            target.primary().ok_or_else(|| SqlError::internal("table has no primary index"))?;
         let mut parts = Vec::new();
         for ((id, _), index) in primary.key.iter().zip(first..) {
             let at = target.position(*id).unwrap_or_default();

@@ -48,7 +48,10 @@ impl Binder<'_> {
             || query.settings.is_some()
             || !query.pipe_operators.is_empty()
         {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "not a clause of PostgreSQL"));
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "clause is not valid PostgreSQL syntax",
+            ));
         }
         let order: &[ast::OrderByExpr] = match &query.order_by {
             None => &[],

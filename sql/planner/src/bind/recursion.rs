@@ -283,7 +283,7 @@ impl Binder<'_> {
         let mut both = both.into_iter();
         match (both.next(), both.next()) {
             (Some(value), Some(default)) => Ok((value, default)),
-            _ => Err(SqlError::internal("a cycle without its marks")),
+            _ => Err(SqlError::internal("missing CYCLE mark values")),
         }
     }
 

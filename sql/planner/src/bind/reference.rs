@@ -138,7 +138,7 @@ impl Binder<'_> {
         let scope = self.levels.iter().rev().nth(level).map(|query| &query.scope);
         let Some((scope, called)) = scope.and_then(|scope| Some((scope, scope.items.get(item)?)))
         else {
-            return Err(SqlError::internal("a row of no table"));
+            return Err(SqlError::internal("whole-row reference has no FROM item"));
         };
         let (mut row, name) = (whole_row(scope, item), called.name.clone());
         let own = scope.entries.iter().filter(|entry| entry.table == Some(item));

@@ -197,7 +197,7 @@ impl Binder<'_> {
         let index = table.column(name, position, Write::Update)?;
         match table.columns.get(index) {
             Some(column) => Ok((index, column.clone())),
-            None => Err(SqlError::internal("a column without its place")),
+            None => Err(SqlError::internal("column position out of range")),
         }
     }
 }

@@ -175,7 +175,7 @@ pub fn bind_trigger_condition(
     let expr = bound.map_err(|error| SqlError { position: None, ..error })?;
     match expr.ty() {
         SqlType::Bool => Ok(expr),
-        _ => Err(SqlError::internal("a condition that is none")),
+        _ => Err(SqlError::internal("trigger condition is not boolean")),
     }
 }
 

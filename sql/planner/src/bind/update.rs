@@ -41,7 +41,7 @@ impl Binder<'_> {
         write: Write,
     ) -> SqlResult<(Source, Target)> {
         let TableFactor::Table { name, alias, args: None, .. } = factor else {
-            return Err(SqlError::unsupported("writing to what is no table"));
+            return Err(SqlError::unsupported("writing to a non-table target"));
         };
         let target = self.written(name, write)?;
         let item = match alias {

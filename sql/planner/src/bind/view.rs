@@ -32,7 +32,7 @@ impl Binder<'_> {
         let view_outside = self.view.replace(view.clone());
         let bound = match &*query.ast {
             ast::Statement::Query(query) => self.anew(|binder| binder.query(query, None)),
-            _ => Err(SqlError::internal("a view that is no query")),
+            _ => Err(SqlError::internal("view definition is not a query")),
         };
         self.view = view_outside;
         (self.levels, self.withs, self.locking) = outside;

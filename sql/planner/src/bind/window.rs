@@ -31,7 +31,10 @@ impl Binder<'_> {
                 return Err(wrong(format!("window \"{name}\" is already defined"), position));
             }
             let ast::NamedWindowExpr::WindowSpec(spec) = definition else {
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a window that is a name"));
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "a window definition without parentheses",
+                ));
             };
             let (window, has_frame) = self.window(spec)?;
             if let Some(level) = self.levels.last_mut() {

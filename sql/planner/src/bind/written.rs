@@ -147,7 +147,7 @@ impl Binder<'_> {
             }
             _ => None,
         };
-        let text = text.ok_or_else(|| SqlError::internal("an argument that nothing gives"))?;
+        let text = text.ok_or_else(|| SqlError::internal("omitted argument has no default"))?;
         let expression = parse::parse_expression(text)?;
         match function.args.get(at) {
             Some(ParamType::Exact(ty)) => self.stored_expression(&expression, None, *ty),

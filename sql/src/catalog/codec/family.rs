@@ -149,7 +149,7 @@ fn decode_bound(bound: &Holds, types: &[SqlType]) -> SqlResult<Bound> {
     }
     if !bound.from.is_empty() {
         if bound.from.len() != types.len() || bound.to.len() != types.len() {
-            return Err(corrupted("a partition whose bound is of another key"));
+            return Err(corrupted("a partition bound that mismatches its key"));
         }
         return Ok(Bound::Range(ends(&bound.from)?, ends(&bound.to)?));
     }

@@ -91,7 +91,7 @@ pub(super) fn decode_layout(stored: Option<StoredLayout>) -> SqlResult<Layout> {
     let StoredLayout { moved, moved_to, is_widened, filled, transition } =
         stored.unwrap_or_default();
     if moved.len() != moved_to.len() {
-        return Err(corrupted("a column that has moved to nowhere"));
+        return Err(corrupted("an incomplete column mapping"));
     }
     let moved = column_ids(&moved)?.into_iter().zip(column_ids(&moved_to)?).collect();
     let earlier = filled.map(|column| StoredTransition {

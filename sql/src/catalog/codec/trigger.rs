@@ -86,7 +86,7 @@ pub(super) fn decode_trigger(trigger: Trigger) -> SqlResult<TriggerDescriptor> {
         function: Callable { group: trigger.group, oid: trigger.function },
         arguments: trigger.arguments,
         timing: numbered(&TIMINGS, trigger.timing)?,
-        events: events.ok_or_else(|| corrupted("a trigger that fires at something unknown"))?,
+        events: events.ok_or_else(|| corrupted("an unknown trigger event"))?,
         columns: column_ids(&trigger.columns)?,
         is_row: trigger.is_row,
         condition: trigger.condition,

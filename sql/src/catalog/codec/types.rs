@@ -369,7 +369,7 @@ pub(super) fn encode_type(ty: SqlType) -> Type {
 }
 
 pub(super) fn decode_type(ty: Type) -> SqlResult<SqlType> {
-    let unknown = || corrupted("a type that is not known here");
+    let unknown = || corrupted("an unknown type");
     if ty.array {
         let element = decode_type(Type { array: false, ..ty })?;
         return element.array_of().ok_or_else(unknown);

@@ -181,7 +181,7 @@ impl Session {
             self.notify(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, text), sink)?;
         }
         let State::Open(open) = &mut self.state else {
-            return Err(SqlError::internal("no transaction to make a block of"));
+            return Err(SqlError::internal("no open transaction for BEGIN"));
         };
         // Statements before BEGIN in the same text belong to the block, as in PostgreSQL.
         open.explicit = true;

@@ -23,7 +23,7 @@ impl Run for ShowZone {
     async fn run(&self, session: &mut Session, sink: &mut dyn ResultSink) -> SqlResult<Tag> {
         let mut work = session.work()?;
         work.acting = work.acting().await?;
-        work.check_superuser("see what is asked of ranges")?;
+        work.check_superuser("show zone configurations")?;
         let mut rows = Vec::new();
         match &self.of {
             Some(of) => {

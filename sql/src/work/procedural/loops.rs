@@ -102,7 +102,7 @@ impl Machine<'_, '_> {
     /// FOR … IN from .. to.
     pub(super) async fn count(&mut self, action: &Action) -> SqlResult<Flow> {
         let Action::Count { label, variable, is_reverse, bounds, step, steps } = action else {
-            return Err(SqlError::internal("a loop that does not count"));
+            return Err(SqlError::internal("expected an integer FOR loop"));
         };
         let from = self.bound(&bounds[0], "lower bound").await?;
         let to = self.bound(&bounds[1], "upper bound").await?;

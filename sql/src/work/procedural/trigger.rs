@@ -19,7 +19,7 @@ fn arguments(firing: &Firing<'_>) -> SqlResult<Datum> {
         return Ok(Datum::Null);
     }
     let len = i32::try_from(arguments.len());
-    let len = len.map_err(|_| SqlError::internal("more arguments than a statement has"))?;
+    let len = len.map_err(|_| SqlError::internal("too many trigger arguments"))?;
     let values = arguments.iter().map(|text| Datum::text(text.as_str())).collect();
     Ok(Datum::Array(Array::shaped(values, vec![Dimension { len, lower: 0 }])?))
 }
@@ -61,7 +61,7 @@ fn variables(firing: &Firing<'_>, row: &'static CompositeType) -> SqlResult<Vec<
     ];
     let told = told.into_iter().map(|(name, ty, value)| Variable::new(name, ty, value));
     let mut variables: Vec<Variable> = told.collect();
-    let array = rows.array().ok_or_else(|| SqlError::internal("rows without arrays"))?;
+    let array = rows.array().ok_or_else(|| SqlError::internal("row type has no array type"))?;
     let tables = [
         (&trigger.old_table, shown.map(|shown| &shown.old), *event != Event::Insert),
         (&trigger.new_table, shown.map(|shown| &shown.new), *event != Event::Delete),
@@ -89,7 +89,7 @@ impl Work<'_> {
     ) -> SqlResult<Datum> {
         let block = Block::read(&routine.text)?;
         let SqlType::Composite(row) = system::type_of_rows(firing.table)? else {
-            return Err(SqlError::internal("a table without a type of its rows"));
+            return Err(SqlError::internal("table has no row type"));
         };
         let columns = firing.trigger.is_row.then(|| row.fields.iter().map(|f| f.ty).collect());
         let mut machine = Machine::of(self, format!("{name}()"), columns, SqlType::Trigger);

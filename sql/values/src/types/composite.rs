@@ -71,7 +71,7 @@ const CODEC: Codec = Codec {
 fn of(ty: SqlType) -> SqlResult<&'static CompositeType> {
     match ty {
         SqlType::Composite(ty) => Ok(ty),
-        _ => Err(SqlError::internal("a row of no composite type")),
+        _ => Err(SqlError::internal("expected a composite type")),
     }
 }
 

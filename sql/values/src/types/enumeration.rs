@@ -159,7 +159,7 @@ impl PartialEq for EnumValue {
 }
 
 fn of_label(ty: SqlType, text: &str) -> SqlResult<Datum> {
-    let SqlType::Enum(ty) = ty else { return Err(SqlError::internal("a label of no enum")) };
+    let SqlType::Enum(ty) = ty else { return Err(SqlError::internal("expected an enum type")) };
     ty.value(text).map(Datum::Enum).ok_or_else(|| {
         SqlError::new(
             SqlState::INVALID_TEXT_REPRESENTATION,

@@ -236,9 +236,9 @@ pub fn kept<T: Any + Send + Sync>(content: String, ty: T) -> SqlResult<&'static 
     // The key describes the whole definition, so its length estimates the size.
     let bytes = size_of::<T>() + 3 * content.len();
     if kept.bytes + bytes > KEPT_BYTES_MAX {
-        let text = "this node has known too many types and functions";
+        let text = "too many type and function definitions on this node";
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
-            .hint("It forgets those that are gone when it is started again."));
+            .hint("Restart the node to free obsolete definitions."));
     }
     kept.bytes += bytes;
     let ty: &'static T = Box::leak(Box::new(ty));

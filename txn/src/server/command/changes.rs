@@ -32,7 +32,7 @@ impl Command for Changes {
             return Err(Stop::Conflict(Conflict::Intents { found: found.conflicts, mode: None }));
         }
         if found.is_too_much {
-            let message = "a key was changed too often in this time";
+            let message = "too many versions of one key in the interval";
             return Err(error(ErrorKind::TooLarge, Timestamp::ZERO, message));
         }
         if !evaluation.server.env.mutation(Mutant::FeedWithoutReads) {

@@ -42,7 +42,7 @@ impl Command for DeleteSpan {
     }
 
     fn evaluate(&self, _: &mut Evaluation<'_>) -> Result<Response, Stop> {
-        unreachable!("it takes long")
+        unreachable!("span deletions use evaluate_long")
     }
 
     const TAKES_LONG: bool = true;
@@ -64,7 +64,7 @@ async fn note(delete: &DeleteSpan, evaluation: &mut Evaluation<'_>) -> Result<Re
         || snapshot.span_entries() >= MAX_ERASURES
         || snapshot.spans(start, end).count() >= MAX_OVER_SPAN
     {
-        return Err(key_by_key("there are too many deletions of spans"));
+        return Err(key_by_key("range tombstone limit exceeded"));
     }
     let refused = evaluation.server.locks.first_refused(
         (start, end),

@@ -14,12 +14,12 @@ use crate::server::records::{aborted, answer, is_finished};
 impl Command for EndTxn {
     fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
         if !batch.is_last {
-            return Err("a transaction ends before its batch".into());
+            return Err("EndTxn must be last in its batch".into());
         }
         plan.one_phase = self.one_phase;
         let txn = batch.anchored()?;
         if plan.puts && !self.resolve.is_empty() {
-            return Err("a resolution together with writes".into());
+            return Err("intent resolution combined with writes".into());
         }
         self.resolve.iter().try_for_each(|key| plan.key(key, true))?;
         plan.record(&txn.anchor, &txn.id, txn.min_ts, true)
@@ -57,7 +57,7 @@ impl Command for EndTxn {
             if !evaluation.request.can_forward
                 && !evaluation.server.env.mutation(Mutant::CommitWithOldReads)
             {
-                let message = "the reads have to move up to the writes";
+                let message = "reads must be refreshed to the write timestamp";
                 return Err(error(ErrorKind::RetryAt, evaluation.write_ts, message));
             }
             evaluation.read_ts = evaluation.write_ts;

@@ -69,7 +69,7 @@ struct Within<'b> {
 impl<'b> Within<'b> {
     /// The batch's transaction.
     fn txn(self) -> Result<&'b TxnMeta, String> {
-        self.txn.ok_or_else(|| "a request without its transaction".to_owned())
+        self.txn.ok_or_else(|| "request requires a transaction".to_owned())
     }
 
     /// Returns the batch's transaction and requires an anchor, as locks and writes do.
@@ -82,7 +82,7 @@ impl<'b> Within<'b> {
 /// Validates a batch and collects its spans. Errors are human-readable.
 pub(super) fn plan(request: &BatchRequest) -> Result<Plan, String> {
     if request.requests.is_empty() || request.requests.len() > MAX_REQUESTS {
-        return Err(format!("a batch of {} requests", request.requests.len()));
+        return Err(format!("invalid batch size: {} requests", request.requests.len()));
     }
     let txn = request.txn.as_ref();
     txn.map_or(Ok(()), check_txn)?;

@@ -17,10 +17,10 @@ impl Command for QueryWrites {
     fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
         check_id(&self.txn_id)?;
         if batch.txn()?.id == self.txn_id {
-            return Err("a transaction that asks after itself".into());
+            return Err("a transaction cannot query its own writes".into());
         }
         if self.writes.is_empty() || self.writes.len() > MAX_ONE_PHASE_WRITES {
-            return Err(format!("a question for {} writes", self.writes.len()));
+            return Err(format!("invalid number of queried writes: {}", self.writes.len()));
         }
         // Only current intents matter, so the GC threshold does not apply.
         plan.acts = plan.acts.max(Some(Timestamp::ZERO));

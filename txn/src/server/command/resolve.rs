@@ -28,7 +28,7 @@ impl Command for Resolve {
         check_id(&self.txn_id)?;
         check_ts(self.commit_ts)?;
         if self.keys.is_empty() || !self.spans.is_empty() {
-            return Err("a resolution of no keys, or also of spans".into());
+            return Err("key resolution requires keys and no spans".into());
         }
         plan.resolves += 1;
         plan.acts = plan.acts.max(Some(Timestamp::ZERO));

@@ -16,10 +16,10 @@ impl Command for Stage {
     fn declare(&self, plan: &mut Plan, batch: Within<'_>) -> Result<(), String> {
         let txn = batch.anchored()?;
         if self.writes.len() > MAX_ONE_PHASE_WRITES {
-            return Err(format!("{} writes are on their way", self.writes.len()));
+            return Err(format!("too many in-flight writes: {}", self.writes.len()));
         }
         if txn.read_ts != txn.write_ts {
-            return Err("a commit at two times".into());
+            return Err("staging requires equal read and write timestamps".into());
         }
         plan.record(&txn.anchor, &txn.id, txn.min_ts, true)
     }

@@ -171,7 +171,7 @@ impl Frames {
 /// Applies an offset to a row or group index. Returns `None` if the result is negative.
 fn moved(at: usize, bound: &FrameBound, offset: &Option<Datum>) -> SqlResult<Option<usize>> {
     let offset = offset.as_ref().and_then(Datum::as_i64);
-    let offset = offset.ok_or_else(|| SqlError::internal("a frame's distance without a number"))?;
+    let offset = offset.ok_or_else(|| SqlError::internal("frame offset is not an integer"))?;
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
     Ok(match bound {
         FrameBound::Preceding(_) => at.checked_sub(offset),
@@ -202,7 +202,7 @@ impl<'a> Search<'a> {
     ) -> SqlResult<Search<'a>> {
         let function = by.in_range.map(|function| function.body);
         let (Some(Body::Scalar(in_range)), Some(offset), [key]) = (function, offset, order) else {
-            return Err(SqlError::internal("a frame by values without what finds it"));
+            return Err(SqlError::internal("RANGE frame lacks in_range, offset or sort key"));
         };
         Ok(Search {
             in_range,

@@ -94,6 +94,6 @@ pub(super) fn take(reader: &mut Reader<'_, '_>) -> SqlResult<Datum> {
 fn finite(number: Numeric) -> SqlResult<Numeric> {
     match number.is_finite() {
         true => Ok(number),
-        false => Err(corrupted("a key has a jsonb with a number that is none")),
+        false => Err(corrupted("key has a non-finite jsonb number")),
     }
 }

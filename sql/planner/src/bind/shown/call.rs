@@ -325,7 +325,7 @@ impl Printer<'_, '_> {
         };
         let offset = self.expr(offset)?;
         match offset.is_open() {
-            true => Err(unknown("a distance without a type")),
+            true => Err(unknown("an untyped frame offset")),
             false => Ok(format!("{} {word}", offset.text)),
         }
     }

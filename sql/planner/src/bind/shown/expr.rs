@@ -526,7 +526,7 @@ impl Printer<'_, '_> {
 
     /// `value op ANY (array)`.
     fn among(&mut self, value: Piece, name: &str, array: Piece, word: &str) -> SqlResult<Piece> {
-        let element = array.ty.element().ok_or_else(|| unknown("what is no array"))?;
+        let element = array.ty.element().ok_or_else(|| unknown("a non-array operand"))?;
         let operator = self.binder.find_operator(name, &[value.ty, element], None)?;
         let side = |param: Option<ParamType>, own: SqlType| match param {
             Some(ParamType::Exact(ty)) => ty,

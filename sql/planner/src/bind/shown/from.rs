@@ -62,7 +62,7 @@ impl Printer<'_, '_> {
                     };
                     let names = names.iter().map(column).collect::<SqlResult<Vec<_>>>()?;
                     if names.iter().any(|name| self.is_renamed(name)) {
-                        return Err(unknown("a join by a name that a column has no more"));
+                        return Err(unknown("JOIN USING with a renamed column"));
                     }
                     text.push_str(&format!(" USING ({})", names.join(", ")));
                     if alias.is_some() {
@@ -89,7 +89,7 @@ impl Printer<'_, '_> {
         let (_, right) = self.binder.from(&[part(&tables.joins[at].relation, &[])])?;
         let names = common_names(&left, &right);
         match names.is_empty() {
-            true => Err(unknown("a NATURAL JOIN of nothing in common")),
+            true => Err(unknown("a NATURAL JOIN without common columns")),
             false => Ok(names.iter().map(|name| quoted_identifier(name)).collect()),
         }
     }

@@ -313,7 +313,7 @@ pub(crate) fn shown_view(
     };
     let query = sql_parse::parse_query(&definition.query)?;
     let ast::Statement::Query(ast) = &*query.ast else {
-        return Err(SqlError::internal("a view that is no query"));
+        return Err(SqlError::internal("view definition is not a query"));
     };
     if definition.query.contains(LINE) {
         return Err(unknown("this text"));

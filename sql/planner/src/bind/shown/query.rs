@@ -356,7 +356,7 @@ impl Printer<'_, '_> {
             let mut windows = Vec::new();
             for ast::NamedWindowDefinition(name, window) in &select.named_window {
                 let ast::NamedWindowExpr::WindowSpec(spec) = window else {
-                    return Err(unknown("a window that is a name"));
+                    return Err(unknown("a window definition without parentheses"));
                 };
                 let name = quoted_identifier(&name::fold(name));
                 windows.push(format!("{name} AS {}", self.window(spec)?));

@@ -69,7 +69,7 @@ impl Array {
     /// Creates an array with the given dimensions. A mismatched element count is an internal error.
     pub fn shaped(values: Vec<Datum>, dimensions: Vec<Dimension>) -> SqlResult<Array> {
         if count(&dimensions)? != values.len() {
-            return Err(SqlError::internal("an array of another size than its dimensions"));
+            return Err(SqlError::internal("array length does not match its dimensions"));
         }
         let is_plain =
             values.is_empty() || matches!(dimensions.as_slice(), [only] if only.lower == 1);

@@ -75,7 +75,7 @@ fn rough_root(value: &Decimal) -> SqlResult<Decimal> {
     let first = value.digits.iter().take(5).rev();
     let mantissa = first.fold(0.0, |rest, digit| rest / 10_000.0 + f64::from(*digit));
     let guess = format!("{:.15}e{}", mantissa.sqrt(), DIGIT_PLACES / 2 * value.weight);
-    Numeric::parse(&guess)?.decimal().ok_or_else(|| SqlError::internal("a root that is no number"))
+    Numeric::parse(&guess)?.decimal().ok_or_else(|| SqlError::internal("non-finite root estimate"))
 }
 
 /// Rounds a root that has [`GUARD`] extra digits. Near a tie, it decides by comparing exact
