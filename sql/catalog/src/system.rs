@@ -160,6 +160,9 @@ pub fn type_of_rows(table: &TableDescriptor) -> SqlResult<SqlType> {
 /// The column number under which an object's zone configuration is stored among its comments.
 pub const ZONE_LABEL: u16 = u16::MAX;
 
+/// The column number under which a key constraint's comment is stored. Its index has the same OID.
+pub const KEY_COMMENT: u16 = u16::MAX - 1;
+
 /// The oid of a check in `pg_constraint`, by its number.
 pub fn check_oid(table: &TableDescriptor, number: usize) -> u32 {
     MADE | (table.id.0 << 10) | (number as u32 & 0x3ff)

@@ -580,7 +580,14 @@ fn gen_random_uuid(ctx: &EvalContext<'_>, _: &[Datum]) -> SqlResult<Datum> {
 }
 
 fn obj_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
-    Ok(ctx.catalog.comment(oid(args, 0)?, 0).map_or(Datum::Null, Datum::text))
+    let object = oid(args, 0)?;
+    let at = |column: u16| ctx.catalog.comment(object, column);
+    let comment = match args.get(1) {
+        Some(Datum::Text(catalog)) if &**catalog == "pg_constraint" => at(system::KEY_COMMENT),
+        Some(_) => at(0),
+        None => at(0).or_else(|| at(system::KEY_COMMENT)),
+    };
+    Ok(comment.map_or(Datum::Null, Datum::text))
 }
 
 fn col_description(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use sql_catalog::descriptor::database::{DatabaseId, TEMPLATES};
+use sql_catalog::system::KEY_COMMENT;
 use sql_exec::OrSql;
 use sql_values::error::SqlResult;
 use txn::db::Txn;
@@ -14,6 +15,8 @@ const MAX_COMMENTS: usize = 10 * MAX_TABLES;
 
 /// The catalog of relations.
 pub(crate) const PG_CLASS: u32 = 1_259;
+/// The catalog of constraints.
+pub(crate) const PG_CONSTRAINT: u32 = 2_606;
 /// The catalog of databases. Comments on databases are visible in every database.
 pub(crate) const PG_DATABASE: u32 = 1_262;
 /// The otherwise empty template database that stores shared comments.
@@ -47,6 +50,19 @@ pub(crate) fn put(
     }
 }
 
+/// Moves a key constraint's comment away from its index's place, where earlier releases stored it.
+pub(crate) async fn separate_key(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
+    let shared = [keys::comment(database, oid, 0)];
+    let stored = txn.get_many(&shared).await.or_sql()?;
+    let Some(Some(value)) = stored.first() else { return Ok(()) };
+    let codec::CommentRecord { class, text } = codec::decode::<codec::CommentRecord>(value)?;
+    if class == PG_CONSTRAINT {
+        put(txn, database, (oid, 0), None)?;
+        put(txn, database, (oid, KEY_COMMENT), Some(Comment { class, text }))?;
+    }
+    Ok(())
+}
+
 /// Deletes the comments on an object and its columns.
 pub(crate) async fn forget(txn: &mut Txn, database: DatabaseId, oid: u32) -> SqlResult<()> {
     let (start, end) = keys::comments_on(database, oid);
@@ -71,6 +87,7 @@ pub(crate) async fn shift(txn: &mut Txn, database: DatabaseId, oids: &[u32]) -> 
 }
 
 /// All comments of a database, and those on databases. The commit does not depend on them.
+/// The comment of every kind of constraint is returned under [`KEY_COMMENT`].
 pub(super) async fn read_all(
     txn: &mut Txn,
     database: DatabaseId,
@@ -82,7 +99,10 @@ pub(super) async fn read_all(
     let comments = rows.iter().filter_map(|row| {
         let place = keys::commented_in(&row.key)?;
         let comment = codec::decode::<codec::CommentRecord>(&row.value);
-        Some(comment.map(|comment| (place, Comment { class: comment.class, text: comment.text })))
+        Some(comment.map(|comment| {
+            let column = if comment.class == PG_CONSTRAINT { KEY_COMMENT } else { place.1 };
+            ((place.0, column), Comment { class: comment.class, text: comment.text })
+        }))
     });
     comments.collect()
 }

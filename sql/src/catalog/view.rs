@@ -397,7 +397,8 @@ impl CatalogView for StatementCatalog<'_> {
 
     fn comments(&self) -> Vec<(u32, u32, u16, String)> {
         let all = self.catalog.known_comments();
-        let row = |((oid, column), comment): (_, &Comment)| {
+        let row = |((oid, column), comment): ((u32, u16), &Comment)| {
+            let column = if column == system::KEY_COMMENT { 0 } else { column };
             (comment.class, oid, column, comment.text.clone())
         };
         all.map(row).collect()

@@ -1,6 +1,7 @@
 //! COMMENT ON.
 
 use sql_catalog::descriptor::{Object, ObjectKind};
+use sql_catalog::system::KEY_COMMENT;
 use sql_parse::{Comment, Commented, Name};
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::UserType;
@@ -9,13 +10,12 @@ use super::schema::no_schema;
 use super::trigger::no_trigger;
 use super::types::undefined_type;
 use super::{Done, Run, column, no_constraint};
-use crate::catalog::comments::{self, PG_CLASS, PG_DATABASE};
+use crate::catalog::comments::{self, PG_CLASS, PG_CONSTRAINT, PG_DATABASE};
 use crate::work::{Work, undefined};
 
 /// The catalogs that commented objects are in.
 const PG_TYPE: u32 = 1_247;
 const PG_PROC: u32 = 1_255;
-const PG_CONSTRAINT: u32 = 2_606;
 const PG_NAMESPACE: u32 = 2_615;
 const PG_TRIGGER: u32 = 2_620;
 
@@ -34,6 +34,9 @@ impl Run for Comment {
             let text = self.text.clone().filter(|text| !text.is_empty());
             let comment = text.map(|text| comments::Comment { class, text });
             let with = if class == PG_DATABASE { comments::SHARED } else { work.engine.database };
+            if matches!((class, place.1), (PG_CLASS, 0) | (_, KEY_COMMENT)) {
+                comments::separate_key(&mut work.open.txn, with, place.0).await?;
+            }
             comments::put(&mut work.open.txn, with, place, comment)?;
             work.open.catalog.forget_comments();
         }
@@ -83,7 +86,8 @@ impl Work<'_> {
                     );
                     SqlError { message: text, ..no_constraint(&table, name) }
                 };
-                (PG_CONSTRAINT, (oid.ok_or_else(missing)?, 0))
+                let column = if index.is_some() { KEY_COMMENT } else { 0 };
+                (PG_CONSTRAINT, (oid.ok_or_else(missing)?, column))
             }
             Commented::DomainConstraint(name, domain) => {
                 let found = self.find_type(domain).await?.ok_or_else(|| undefined_type(domain))?;
