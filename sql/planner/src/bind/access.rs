@@ -28,7 +28,11 @@ impl Binder<'_> {
             idents.push(field.clone());
             chain = rest;
         }
-        let mut expr = if idents.len() > 1 { self.compound(&idents)? } else { self.expr(root)? };
+        let mut expr = match chain.first() {
+            _ if idents.len() > 1 => self.compound(&idents)?,
+            Some(AccessExpr::Dot(_)) => self.row_operand(root)?,
+            _ => self.expr(root)?,
+        };
         while let Some(first) = chain.first() {
             match first {
                 AccessExpr::Dot(ast::Expr::Identifier(name)) => {

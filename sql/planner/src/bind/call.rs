@@ -164,6 +164,9 @@ impl Binder<'_> {
                 {
                     args.push((Expr::Const(Datum::text(name::fold(form)), SqlType::Text), None));
                 }
+                FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) if name == "row_to_json" => {
+                    args.push((self.row_operand(expr)?, self.pos(expr)));
+                }
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.placed(expr)?),
                 // `*` in a zero-argument aggregate.
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard)
@@ -176,6 +179,9 @@ impl Binder<'_> {
                             for (at, (_, ty)) in fields.into_iter().enumerate() {
                                 args.push((self.field_at(&row, at, ty)?, table.position));
                             }
+                        }
+                        None if name == "row_to_json" => {
+                            args.push((self.scalar_as_row(&table.name, row), table.position));
                         }
                         None => args.push((row, table.position)),
                     }

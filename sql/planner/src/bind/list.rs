@@ -129,7 +129,7 @@ impl Binder<'_> {
             {
                 let position = self.pos(root);
                 match chain {
-                    [] => (self.expr(root)?, position),
+                    [] => (self.row_operand(root)?, position),
                     chain => (self.access(root, chain)?, position),
                 }
             }

@@ -1,9 +1,13 @@
 //! Resolves column references, from the innermost query outward.
 
+use std::sync::Arc;
+
 use sql_catalog::system;
+use sql_parse::name;
 use sql_plan::Expr;
 use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::{Datum, SqlType};
+use sqlparser::ast;
 
 use super::Binder;
 use super::scope::{Scope, Witnesses};
@@ -131,6 +135,48 @@ impl Binder<'_> {
             }
             None => self.column(name, position),
         }
+    }
+
+    /// Binds an operand that must be a row. The alias of a scalar function in FROM stands for the
+    /// function's value, but queries and views of earlier releases use it as a one-column row.
+    pub(crate) fn row_operand(&mut self, mut operand: &ast::Expr) -> SqlResult<Expr> {
+        let value = self.expr(operand)?;
+        while let ast::Expr::Nested(inner) = operand {
+            operand = inner;
+        }
+        let alias = match operand {
+            ast::Expr::Identifier(ident) => {
+                let alias = name::fold(ident);
+                let mut open = self.levels.iter().filter(|query| !query.closed);
+                if open.any(|query| !matches!(query.scope.unqualified(&alias), Ok(None))) {
+                    return Ok(value);
+                }
+                alias
+            }
+            ast::Expr::QualifiedWildcard(table, _) => name::object(table, &self.places)?.name,
+            _ => return Ok(value),
+        };
+        Ok(self.scalar_as_row(&alias, value))
+    }
+
+    /// Wraps the value of a FROM item in a row if the item is a scalar function.
+    pub(crate) fn scalar_as_row(&self, alias: &str, value: Expr) -> Expr {
+        if let Some((level, item)) = self.table_named(alias)
+            && let Some(scope) = self.levels.iter().rev().nth(level).map(|query| &query.scope)
+            && scope.items[item].is_scalar
+            && !matches!(value.ty().underlying(), SqlType::Composite(_) | SqlType::Record)
+            && let Some(only) = scope.entries.iter().find(|entry| entry.table == Some(item))
+        {
+            let names = std::iter::once(Arc::<str>::from(only.name.as_str())).collect();
+            let row = Expr::Row(vec![value.clone()], Some(names));
+            if !scope.items[item].nullable {
+                return row;
+            }
+            let ty = row.ty();
+            let branches = vec![(Expr::IsNull(Box::new(value)), Expr::Const(Datum::Null, ty))];
+            return Expr::Case { branches, otherwise: Some(Box::new(row)), ty };
+        }
+        value
     }
 
     /// The whole row of a table.
