@@ -133,7 +133,7 @@ fn definition(
     for (name, value) in &routine.settings {
         text += &format!(" SET {name} TO '{}'\n", value.replace('\'', "''"));
     }
-    match body(routine) {
+    match body(ctx, routine) {
         Some(body) => text += &body,
         None => {
             let mark = delimiter(&routine.text, &kind.to_lowercase());
@@ -145,17 +145,19 @@ fn definition(
 }
 
 /// Returns an SQL-standard function body, or `None` if the body is a string.
-fn body(routine: &RoutineDescriptor) -> Option<String> {
+fn body(ctx: &EvalContext<'_>, routine: &RoutineDescriptor) -> Option<String> {
+    let text =
+        if routine.is_bound { ctx.catalog.with_names(&routine.text) } else { routine.text.clone() };
     match routine.form {
         BodyForm::Text => None,
-        BodyForm::Atomic => Some(format!("BEGIN ATOMIC\n {}\nEND", routine.text)),
-        BodyForm::Return => Some(format!("RETURN {}", routine.text)),
+        BodyForm::Atomic => Some(format!("BEGIN ATOMIC\n {text}\nEND")),
+        BodyForm::Return => Some(format!("RETURN {text}")),
     }
 }
 
 fn function_body(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {
     let Some((group, oid)) = written_function(ctx, oid(args, 0)?)? else { return Ok(Datum::Null) };
-    Ok(group.routine(oid).and_then(body).map_or(Datum::Null, Datum::text))
+    Ok(group.routine(oid).and_then(|routine| body(ctx, routine)).map_or(Datum::Null, Datum::text))
 }
 
 fn function_definition(ctx: &EvalContext<'_>, args: &[Datum]) -> SqlResult<Datum> {

@@ -232,6 +232,7 @@ impl Work<'_> {
             settings: Vec::new(),
             language: Language::Sql,
             form: BodyForm::Text,
+            is_bound: false,
             text: String::new(),
             writes: false,
             aggregate: Some(AggregateDescriptor {

@@ -19,8 +19,8 @@ use super::generated::{check_no_identity, check_spec};
 use super::index::change_options;
 use super::rows::contains_null;
 use super::{
-    Done, Run, Table, action_order, column, definition, no_constraint, not_supported_for, notice,
-    quote, quoted, taken, zone,
+    Done, Run, Table, action_order, bodies, column, definition, no_constraint, not_supported_for,
+    notice, quote, quoted, taken, zone,
 };
 use crate::catalog::jobs::{NamedCheck, Task};
 use crate::work::Work;
@@ -103,7 +103,10 @@ impl Work<'_> {
         }
         let found = match self.find_table(&alter.name).await? {
             Some(found) if found.object_kind() != ObjectKind::Table => {
-                return self.alter_other(&found, alter).await;
+                let renamed = Box::pin(bodies::before_rename(self, &found, alter)).await?;
+                let done = self.alter_other(&found, alter).await?;
+                Box::pin(bodies::follow_rename(self, renamed, &found, alter)).await?;
+                return Ok(done);
             }
             Some(_) => self.stored_table(&alter.name).await?,
             None => match alter.actions.as_slice() {
@@ -141,6 +144,7 @@ impl Work<'_> {
         let mut notices = Vec::new();
         // Multiple actions must apply atomically.
         self.open.alone &= alter.actions.len() == 1;
+        let renamed = Box::pin(bodies::before_rename(self, found, alter)).await?;
         for step in action_order::steps(found, &alter.actions) {
             let old = self.begin_change(found.id).await?;
             for action in &step {
@@ -181,6 +185,7 @@ impl Work<'_> {
             zone::apply_index_options(self, found.id).await?;
         }
         self.renew_rows(found).await?;
+        Box::pin(bodies::follow_rename(self, renamed, found, alter)).await?;
         Ok(notices)
     }
 

@@ -332,9 +332,17 @@ impl Work<'_> {
         Ok(false)
     }
 
-    /// 0A000 if a view reads a column.
+    /// Fails with 0A000 if a view or a bound function body uses a column.
     async fn check_type_unviewed(&mut self, table: &Table, id: ColumnId) -> SqlResult<()> {
         let name = column_name(table, id);
+        for body in super::bodies::using(self, table.id).await? {
+            if body.columns.contains(&(table.id, id)) {
+                let function = super::depend::shown(body.group.routine_name(), &body.routine);
+                let text = "cannot alter type of a column used by a function or procedure";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, text)
+                    .detail(format!("function {function} depends on column \"{name}\"")));
+            }
+        }
         for view in links::views(&mut self.open.txn, table.place()).await? {
             let open = &mut *self.open;
             let view = open.catalog.table_by_id(&mut open.txn, view).await?;

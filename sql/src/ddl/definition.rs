@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::{ObjectRef, Site, map_references, type_reference};
+use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::view::ViewDescriptor;
 use sql_catalog::descriptor::{ColumnId, TableDescriptor, TableId};
 use sql_catalog::function::ParamType;
@@ -16,10 +17,14 @@ use sql_values::types::{SqlType, TextFormat, UserType};
 use super::{Table, rows, zone};
 use crate::work::Work;
 
-async fn bind_new(work: &mut Work<'_>, text: &str, usage: Usage<'_>) -> SqlResult<BoundDefinition> {
+fn session_reading(work: &Work<'_>) -> Reading {
     let present = work.settings.present();
     let format = TextFormat::new(&present.time_zone, work.open.started).with_style(present.style);
-    let reading = Reading::Session(format);
+    Reading::Session(format)
+}
+
+async fn bind_new(work: &mut Work<'_>, text: &str, usage: Usage<'_>) -> SqlResult<BoundDefinition> {
+    let reading = session_reading(work);
     let bound =
         work.bind_with(&[], |env| bind::bind_definition(text, usage, &reading, env)).await?;
     // An expression over an existing table is evaluated for its rows.
@@ -82,6 +87,25 @@ pub(super) async fn view(
     Ok(view)
 }
 
+/// Binds the SQL-standard body of a new function. A body stays as written if it is polymorphic, or
+/// if `check_function_bodies` is off and it names missing objects, as in an earlier release's dump.
+pub(super) async fn body(
+    work: &mut Work<'_>,
+    name: &str,
+    routine: &mut RoutineDescriptor,
+) -> SqlResult<()> {
+    let (reading, written) = (session_reading(work), &*routine);
+    let bound =
+        work.bind_with(&[], |env| bind::bind_body(name, written, &reading, None, env)).await;
+    let bound = match bound {
+        Err(error) if is_permanent(&error) => return Ok(()),
+        bound => bound?,
+    };
+    work.check_definition(&bound.needs, false).await?;
+    (routine.text, routine.is_bound) = (bound.text, true);
+    Ok(())
+}
+
 fn set_query(view: &mut ViewDescriptor, bound: BoundDefinition) {
     for name in &mut view.names {
         let own = bound.columns.iter().filter(|(table, _)| *table == name.table);
@@ -91,9 +115,18 @@ fn set_query(view: &mut ViewDescriptor, bound: BoundDefinition) {
     view.query = bound.text;
 }
 
-fn usage_at(table: &Table, site: Site) -> Usage<'_> {
+fn bind_at(
+    table: &Table,
+    site: Site,
+    text: &str,
+    reading: &Reading,
+    env: &bind::Environment<'_>,
+) -> SqlResult<BoundDefinition> {
     let over = || table.user_type().map_or(SqlType::Unknown, |ty| ty.ty().underlying());
-    match site {
+    let usage = match site {
+        Site::Body(at) => {
+            return bind::bind_body(table.routine_name(), &table.routines[at], reading, None, env);
+        }
         Site::Default(at) => Usage::Default(table.columns[at].ty),
         Site::Generated(at) => Usage::Generated(table, table.columns[at].ty),
         Site::Check(_) => Usage::Check(table),
@@ -106,7 +139,8 @@ fn usage_at(table: &Table, site: Site) -> Usage<'_> {
             ParamType::Exact(ty) => Usage::Default(ty),
             _ => Usage::Default(SqlType::Unknown),
         },
-    }
+    };
+    bind::bind_definition(text, usage, reading, env)
 }
 
 /// True if an error is caused by a definition's text or by rows, so a retry would fail too.
@@ -131,9 +165,7 @@ async fn rebind(
     let mut new = Rebound { table: (**old).clone(), differs: false, has_stale_index: false };
     let reading = Reading::Stored(new_type);
     for (site, text) in old.definitions() {
-        let bind = |env: &bind::Environment<'_>| {
-            bind::bind_definition(text, usage_at(old, site), &reading, env)
-        };
+        let bind = |env: &bind::Environment<'_>| bind_at(old, site, text, &reading, env);
         let mut bound = work.bind_with(&[], bind).await;
         if old.is_unbound && bound.as_ref().is_err_and(is_permanent) {
             // The author's search path is unknown, but it probably had the object's schema.
@@ -253,8 +285,8 @@ pub(super) async fn convert_to(work: &mut Work<'_>, new: UserType, word: &str) -
     Ok(())
 }
 
-/// Updates references to a renamed object, so that equal expressions keep equal texts. Views keep
-/// the old label, because it may name a column of a subquery.
+/// Updates references to a renamed object, so that equal expressions keep equal texts. Views and
+/// bodies keep the old label, because it may name a column of a subquery.
 pub(super) async fn follow_rename(
     work: &mut Work<'_>,
     from: ObjectRef,
@@ -266,7 +298,7 @@ pub(super) async fn follow_rename(
         for (site, text) in old.definitions() {
             let new = map_references(text, |object, label| {
                 (object == from).then(|| match site {
-                    Site::View => format!("{}.{label}", to.qualifier()),
+                    Site::View | Site::Body(_) => format!("{}.{label}", to.qualifier()),
                     _ => to.labelled(name),
                 })
             });

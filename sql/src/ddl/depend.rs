@@ -355,7 +355,7 @@ impl Work<'_> {
         Ok(found)
     }
 
-    /// Returns the definitions that call a function. Function bodies resolve calls at run time and
+    /// Returns the definitions that call a function. String bodies resolve calls at run time and
     /// are not included.
     pub(super) async fn callers(&mut self, group: &Table, oid: u32) -> SqlResult<Vec<Dependent>> {
         super::definition::upgrade_users(self, group.routine_name()).await?;
@@ -460,6 +460,11 @@ impl Work<'_> {
             };
             let view = self.relation(view).await?.filter(reads);
             found.extend(view.map(|view| (Thing::Relation(view), true)));
+        }
+        for body in super::bodies::using(self, table.id).await? {
+            if body.columns.contains(&(table.id, id)) {
+                found.push((Thing::Part(body.group, Part::Routine(body.routine.oid)), true));
+            }
         }
         // Find generated columns and index expressions that read the column.
         let mut computed = vec![id];
@@ -666,7 +671,7 @@ fn parts_using(user: &Table, object: ObjectRef) -> Vec<Dependent> {
         }
         Site::Check(at) => Some(Part::Check(user.checks[at].name.clone())),
         Site::Trigger(at) => Some(Part::Trigger(user.triggers[at].oid)),
-        Site::Argument(at, _) => Some(Part::Routine(user.routines[at].oid)),
+        Site::Argument(at, _) | Site::Body(at) => Some(Part::Routine(user.routines[at].oid)),
         Site::DomainCheck(at) => match user.user_type()? {
             UserType::Domain(domain) => Some(Part::Check(domain.checks[at].name.to_string())),
             _ => None,

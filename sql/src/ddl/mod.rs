@@ -17,6 +17,7 @@ mod aggregate;
 mod alter;
 mod alter_table;
 mod backfill;
+mod bodies;
 mod collation;
 mod column_type;
 mod comment;

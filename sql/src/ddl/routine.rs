@@ -1,8 +1,8 @@
 //! CREATE, ALTER and DROP of functions and procedures.
 //!
-//! A body is stored as written and bound at run time. It is also bound at creation to report
-//! errors, unless `check_function_bodies` is off. Types, defaults and result tables are bound
-//! permanently.
+//! A string body is stored as written and bound at run time. It is also bound at creation to report
+//! errors, unless `check_function_bodies` is off. SQL-standard bodies, types, defaults and result
+//! tables are bound permanently.
 
 use std::collections::BTreeMap;
 
@@ -317,6 +317,7 @@ impl Work<'_> {
             language,
             form,
             text: text.clone(),
+            is_bound: false,
             writes: true,
             aggregate: None,
         };
@@ -327,6 +328,9 @@ impl Work<'_> {
             settings.set(name, Some(value), true)?;
         }
         self.with_settings(&settings).check_body(name, &mut routine).await?;
+        if form != BodyForm::Text {
+            definition::body(&mut self.with_settings(&settings), name, &mut routine).await?;
+        }
         self.add_routine(&schema, name, create.replace, routine).await
     }
 
@@ -656,7 +660,8 @@ impl Work<'_> {
         }
         self.check_may_create(&schema).await?;
         // Move the function to the descriptor for its new name.
-        let routine = table.routines.remove(at);
+        let mut routine = table.routines.remove(at);
+        super::bodies::rename_function(self, &mut routine, old.routine_name(), &name).await?;
         let rights = table.rights.parts.remove(&oid).map(|rights| (oid, rights));
         let inputs: Vec<ParamType> = routine.inputs().map(|input| input.ty).collect();
         let target = self.group(&schema, &name).await?;

@@ -39,7 +39,7 @@ fn depends_on_types(rows: &mut Builder<'_>, what: Thing, types: impl Iterator<It
     }
 }
 
-/// Adds the dependencies of a function's overloads. Bodies resolve names at run time and add none.
+/// Adds the dependencies of a function's overloads, other than those of bodies and defaults.
 fn routine_dependencies(rows: &mut Builder<'_>, group: &TableDescriptor, schema: Thing) {
     for routine in &group.routines {
         let own: Thing = (oids::PG_PROC, routine.oid, 0);
@@ -88,6 +88,7 @@ pub(super) fn dependencies(
                 (Some(oid), _) => (oids::PG_PROC, oid, 0),
                 (None, TableKind::Type(ty)) => (oids::PG_TYPE, ty.oid(), 0),
                 (None, TableKind::Collation(collation)) => (PG_COLLATION, collation.def.oid, 0),
+                (None, _) if matches!(site, Site::Body(_)) => (oids::PG_CLASS, found.id.0, 0),
                 (None, _) => (oids::PG_TYPE, row_type(&found), 0),
             };
             depends(rows, own, on, 'n');
@@ -136,7 +137,7 @@ fn owner_of(table: &TableDescriptor, site: Site) -> Option<Thing> {
             UserType::Domain(domain) => (oids::PG_CONSTRAINT, domain.checks[at].oid),
             _ => return None,
         },
-        Site::Argument(at, _) => (oids::PG_PROC, table.routines[at].oid),
+        Site::Argument(at, _) | Site::Body(at) => (oids::PG_PROC, table.routines[at].oid),
     };
     Some((class, oid, 0))
 }

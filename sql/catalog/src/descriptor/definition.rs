@@ -1,4 +1,4 @@
-//! Stored definitions: the expressions and view queries in a descriptor.
+//! Stored definitions: the expressions, view queries and SQL-standard bodies in a descriptor.
 //!
 //! A definition is stored as *bound SQL*, which has the same meaning in every session:
 //!
@@ -191,6 +191,8 @@ pub enum Site {
     DomainCheck(usize),
     /// An argument default: the routine, then its parameter.
     Argument(usize, usize),
+    /// A routine's RETURN or BEGIN ATOMIC body.
+    Body(usize),
 }
 
 impl TableDescriptor {
@@ -219,6 +221,7 @@ impl TableDescriptor {
             }
         }
         for (at, routine) in self.routines.iter().enumerate() {
+            all.push((Site::Body(at), routine.is_bound.then_some(routine.text.as_str())));
             for (nth, parameter) in routine.parameters.iter().enumerate() {
                 all.push((Site::Argument(at, nth), parameter.default.as_deref()));
             }
@@ -234,6 +237,7 @@ impl TableDescriptor {
             Site::Check(at) => self.checks[at].expr = text,
             Site::Trigger(at) => self.triggers[at].condition = Some(text),
             Site::Argument(at, nth) => self.routines[at].parameters[nth].default = Some(text),
+            Site::Body(at) => self.routines[at].text = text,
             Site::PartitionKey(at) => {
                 if let Some(by) = &mut self.family.partitioning {
                     by.key[at].of = KeyOf::Expression(text);

@@ -37,6 +37,8 @@ pub struct RoutineDescriptor {
     pub form: BodyForm,
     /// The body, unquoted if it was given as a string.
     pub text: String,
+    /// True if `text` is bound SQL ([`super::definition`]).
+    pub is_bound: bool,
     /// True if the body may write.
     pub writes: bool,
     /// Set for an aggregate, which has no body.
@@ -285,6 +287,7 @@ mod tests {
                 settings: Vec::new(),
                 language: Language::Sql,
                 form: BodyForm::Text,
+                is_bound: false,
                 text: text.to_owned(),
                 writes: false,
                 aggregate: None,

@@ -113,7 +113,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Records the type or collation that a name resolved to.
+    /// Records the type, collation or relation that a name resolved to.
     pub(crate) fn record_object(&mut self, position: Option<u32>, found: &TableDescriptor) {
         self.record(position, || match found.id.0 >= FIRST_USER_OID {
             true => Resolution::Object(ObjectRef::to(found.id).qualifier()),
@@ -261,7 +261,7 @@ impl Binder<'_> {
         Ok(longest.map(Resolution::Constant))
     }
 
-    fn finish_definition(
+    pub(super) fn finish_definition(
         mut self,
         text: &str,
         tree: &impl Visit,
@@ -293,7 +293,7 @@ const SPECIAL_FORMS: [&str; 6] = ["coalesce", "greatest", "grouping", "least", "
 /// A day and a second, in microseconds: changes both the date and the time of day.
 const CLOCK_PROBE: i64 = 86_401_000_000;
 
-fn recording<'a>(
+pub(super) fn recording<'a>(
     environment: &Environment<'a>,
     places: &Arc<Places>,
     reading: &Reading,

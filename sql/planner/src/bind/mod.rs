@@ -7,6 +7,7 @@
 mod access;
 mod aggregate;
 mod arbiter;
+mod body;
 mod call;
 mod candidates;
 mod coerce;
@@ -78,6 +79,7 @@ use level::{Clause, Level};
 use scope::{Item, Scope};
 
 pub(crate) use arbiter::indexed;
+pub use body::{Rename, bind_body};
 pub(crate) use collate::KEY;
 pub use definition::{BoundDefinition, Reading, Usage, bind_definition, with_object_names};
 pub(crate) use fold::fold_call;

@@ -56,6 +56,10 @@ impl Binder<'_> {
             return self.row_of(level, item, position);
         }
         if let Some(argument) = self.argument(None, name, position)? {
+            if self.levels.iter().any(|query| !query.scope.items.is_empty()) {
+                let function = self.arguments.map(|arguments| arguments.function.clone());
+                self.spell_column(position, function);
+            }
             return Ok(argument);
         }
         if self

@@ -44,6 +44,8 @@ pub(super) struct Routine {
     /// Index into [`LANGUAGES`].
     #[prost(uint32, tag = "14")]
     language: u32,
+    #[prost(bool, tag = "100")]
+    is_bound: bool,
 }
 
 /// Languages, by stored code.
@@ -183,6 +185,7 @@ pub(super) fn encode_routine(routine: &RoutineDescriptor) -> Routine {
         settings: settings.collect(),
         form: number_of(&FORMS, &routine.form),
         text: routine.text.clone(),
+        is_bound: routine.is_bound,
         writes: routine.writes,
         aggregate: routine.aggregate.as_ref().map(encode_aggregate),
         language: number_of(&LANGUAGES, &routine.language),
@@ -211,6 +214,7 @@ pub(super) fn decode_routine(routine: Routine) -> SqlResult<RoutineDescriptor> {
         settings: settings.map(|pair| (pair[0].clone(), pair[1].clone())).collect(),
         form: numbered(&FORMS, routine.form)?,
         text: routine.text,
+        is_bound: routine.is_bound,
         writes: routine.writes,
         aggregate: routine.aggregate.map(decode_aggregate).transpose()?,
         language: numbered(&LANGUAGES, routine.language)?,

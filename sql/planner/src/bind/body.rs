@@ -1,0 +1,161 @@
+//! Turns SQL-standard function bodies (RETURN, BEGIN ATOMIC) into bound SQL.
+//!
+//! Relations appear by ID. Columns and arguments remain names, but are qualified, so that a new
+//! column cannot capture them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use sql_catalog::descriptor::routine::{BodyForm, RoutineDescriptor};
+use sql_catalog::function::ParamType;
+use sql_parse::{Query, Statement};
+use sql_values::error::{SqlError, SqlResult};
+use sql_values::identifier::quoted_identifier;
+use sql_values::types::SqlType;
+
+use super::definition::{BoundDefinition, Reading, recording};
+use super::inline::statements_of;
+use super::written::Arguments;
+use super::{Binder, Environment};
+
+/// A rename that the catalog already shows and a body has yet to follow.
+#[derive(Clone, Copy)]
+pub struct Rename<'a> {
+    /// The old name.
+    pub from: &'a str,
+    /// The new name.
+    pub to: &'a str,
+    /// True for a column, false for a relation or function.
+    pub is_column: bool,
+}
+
+impl Rename<'_> {
+    /// Finds the old name in the dotted name that starts at a one-based character position.
+    fn find(&self, text: &str, position: u32) -> Option<Range<usize>> {
+        let (mut start, _) = text.char_indices().nth(position.checked_sub(1)? as usize)?;
+        let quoted = format!("\"{}\"", self.from.replace('"', "\"\""));
+        let mut found = None;
+        loop {
+            let mut in_quotes = false;
+            let length = text[start..].find(|c: char| {
+                in_quotes ^= c == '"';
+                !(in_quotes || c.is_alphanumeric() || matches!(c, '"' | '_' | '$'))
+            });
+            let end = length.map_or(text.len(), |length| start + length);
+            let part = &text[start..end];
+            let is_old = part == quoted || part.to_ascii_lowercase() == self.from;
+            if is_old && (self.is_column || found.is_none()) {
+                found = Some(start..end);
+            }
+            if !text[end..].starts_with('.') {
+                return found;
+            }
+            start = end + 1;
+        }
+    }
+}
+
+/// Parses one statement. Returns `None` for a utility statement.
+fn query_in(text: &str) -> SqlResult<Option<Box<Query>>> {
+    Ok(match sql_parse::parse(text)?.pop().map(|parsed| parsed.statement) {
+        Some(Statement::Query(query)) => Some(query),
+        _ => None,
+    })
+}
+
+/// Qualifies a statement's columns and arguments. Returns the text as it is if that would make a
+/// name ambiguous.
+fn qualified(text: &str, keeps_stars: bool, environment: &Environment<'_>) -> SqlResult<String> {
+    let Some(query) = query_in(text)? else { return Ok(text.to_owned()) };
+    let mut binder = Binder::new(environment, query.places.clone());
+    binder.statement(&query)?;
+    binder.spelled.retain(|start, (end, _)| !keeps_stars || *start == *end);
+    let new = sql_parse::edited(text, &binder.spelled);
+    let binds =
+        query_in(&new).ok().flatten().is_some_and(|query| super::bind(&query, environment).is_ok());
+    Ok(if binds { new } else { text.to_owned() })
+}
+
+fn bind_statement(
+    text: &str,
+    reading: &Reading,
+    environment: &Environment<'_>,
+) -> SqlResult<BoundDefinition> {
+    let Some(query) = query_in(text)? else {
+        let text = sql_parse::with_resolutions(text, &BTreeMap::new())?;
+        return Ok(BoundDefinition { text, ..BoundDefinition::default() });
+    };
+    let mut binder = recording(environment, &query.places, reading);
+    binder.arguments = environment.arguments;
+    binder.statement(&query)?;
+    // A function may outlive a temporary table, so it keeps finding one by name.
+    for (name, table) in std::mem::take(&mut binder.named) {
+        if !table.is_temporary() {
+            binder.record_object(name.position, &table);
+        }
+    }
+    let mut bound = binder.finish_definition(text, &*query.ast, false)?;
+    // The columns that a statement assigns appear only among its privileges.
+    for need in bound.needs.iter().filter(|need| need.is_named) {
+        for (_, columns) in &need.rights {
+            bound.columns.extend(columns.iter().map(|column| (need.table, *column)));
+        }
+    }
+    Ok(bound)
+}
+
+/// Returns the bound SQL of the body of function `name`. With `rename`, replaces each use of the
+/// old name that the binder can no longer resolve. Fails with 0A000 for polymorphic arguments.
+pub fn bind_body(
+    name: &str,
+    routine: &RoutineDescriptor,
+    reading: &Reading,
+    rename: Option<Rename<'_>>,
+    environment: &Environment<'_>,
+) -> SqlResult<BoundDefinition> {
+    let mut arguments = Arguments { function: name.to_owned(), ..Arguments::default() };
+    let mut types = Vec::new();
+    for input in routine.inputs() {
+        let ParamType::Exact(ty) = input.ty else {
+            return Err(SqlError::unsupported("binding the body of a polymorphic function"));
+        };
+        types.push(ty);
+        arguments.names.push(input.name.clone());
+    }
+    let environment = Environment {
+        catalog: environment.catalog,
+        functions: environment.functions,
+        parameters: &types,
+        arguments: Some(&arguments),
+        keeps_calls: true,
+    };
+    // A function that returns a table's row type follows the table's columns.
+    let returns_rows = matches!(routine.result, ParamType::Exact(SqlType::Composite(_)));
+    let rename = rename.filter(|rename| rename.from != rename.to);
+    let (mut body, mut texts) = (BoundDefinition::default(), Vec::new());
+    let statements = statements_of(routine)?;
+    for (at, statement) in statements.iter().enumerate() {
+        let keeps_stars = returns_rows && at + 1 == statements.len();
+        let mut text = match reading {
+            Reading::Session(_) => qualified(&statement.text, keeps_stars, &environment)?,
+            Reading::Stored(_) => statement.text.clone(),
+        };
+        let bound = loop {
+            let error = match bind_statement(&text, reading, &environment) {
+                Ok(bound) => break bound,
+                Err(error) => error,
+            };
+            let stale = rename.and_then(|rename| rename.find(&text, error.position?));
+            let (Some(rename), Some(stale)) = (rename, stale) else { return Err(error) };
+            text.replace_range(stale, &quoted_identifier(rename.to));
+        };
+        body.columns.extend(bound.columns);
+        body.needs.extend(bound.needs);
+        texts.push(match routine.form {
+            BodyForm::Return => bound.text.trim_start_matches("select ").to_owned(),
+            _ => bound.text + ";",
+        });
+    }
+    body.text = texts.join("\n ");
+    Ok(body)
+}
