@@ -103,9 +103,9 @@ impl Work<'_> {
         }
         let found = match self.find_table(&alter.name).await? {
             Some(found) if found.object_kind() != ObjectKind::Table => {
-                let renamed = Box::pin(bodies::before_rename(self, &found, alter)).await?;
+                let renamed = Box::pin(bodies::before_rename(self, &found, &alter.actions)).await?;
                 let done = self.alter_other(&found, alter).await?;
-                Box::pin(bodies::follow_rename(self, renamed, &found, alter)).await?;
+                Box::pin(bodies::follow_rename(self, renamed, &found, &alter.actions)).await?;
                 return Ok(done);
             }
             Some(_) => self.stored_table(&alter.name).await?,
@@ -144,7 +144,7 @@ impl Work<'_> {
         let mut notices = Vec::new();
         // Multiple actions must apply atomically.
         self.open.alone &= alter.actions.len() == 1;
-        let renamed = Box::pin(bodies::before_rename(self, found, alter)).await?;
+        let renamed = Box::pin(bodies::before_rename(self, found, &alter.actions)).await?;
         for step in action_order::steps(found, &alter.actions) {
             let old = self.begin_change(found.id).await?;
             for action in &step {
@@ -185,7 +185,7 @@ impl Work<'_> {
             zone::apply_index_options(self, found.id).await?;
         }
         self.renew_rows(found).await?;
-        Box::pin(bodies::follow_rename(self, renamed, found, alter)).await?;
+        Box::pin(bodies::follow_rename(self, renamed, found, &alter.actions)).await?;
         Ok(notices)
     }
 

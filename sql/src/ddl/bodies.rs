@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use sql_catalog::descriptor::definition::{ObjectRef, map_references};
 use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::descriptor::{ColumnId, TableId};
-use sql_parse::{AlterAction, AlterTable};
+use sql_parse::AlterAction;
 use sql_planner::bind::{self, BoundDefinition, Reading, Rename};
 use sql_values::error::{SqlError, SqlResult};
 
@@ -63,8 +63,8 @@ pub(super) async fn using(work: &mut Work<'_>, relation: TableId) -> SqlResult<V
     Ok(bodies)
 }
 
-fn rename_in<'a>(relation: &'a Table, alter: &'a AlterTable) -> Option<Rename<'a>> {
-    alter.actions.iter().find_map(|action| match action {
+fn rename_in<'a>(relation: &'a Table, actions: &'a [AlterAction]) -> Option<Rename<'a>> {
+    actions.iter().find_map(|action| match action {
         AlterAction::Rename(to) => Some(Rename { from: &relation.name, to, is_column: false }),
         AlterAction::RenameColumn { from, to } => Some(Rename { from, to, is_column: true }),
         _ => None,
@@ -75,9 +75,9 @@ fn rename_in<'a>(relation: &'a Table, alter: &'a AlterTable) -> Option<Rename<'a
 pub(super) async fn before_rename(
     work: &mut Work<'_>,
     relation: &Table,
-    alter: &AlterTable,
+    actions: &[AlterAction],
 ) -> SqlResult<Vec<Body>> {
-    if rename_in(relation, alter).is_none() {
+    if rename_in(relation, actions).is_none() {
         return Ok(Vec::new());
     }
     using(work, relation.id).await
@@ -89,9 +89,9 @@ pub(super) async fn follow_rename(
     work: &mut Work<'_>,
     bodies: Vec<Body>,
     relation: &Table,
-    alter: &AlterTable,
+    actions: &[AlterAction],
 ) -> SqlResult<()> {
-    let Some(rename) = rename_in(relation, alter) else { return Ok(()) };
+    let Some(rename) = rename_in(relation, actions) else { return Ok(()) };
     for Body { group, mut routine, columns } in bodies {
         let before = routine.text.clone();
         if !rename.is_column {
@@ -127,7 +127,7 @@ pub(super) async fn rename_function(
     from: &str,
     to: &str,
 ) -> SqlResult<()> {
-    if routine.is_bound {
+    if routine.is_bound && rebind(work, from, routine, None).await?.is_some() {
         let rename = Rename { from, to, is_column: false };
         let bound = rebind(work, to, routine, Some(rename)).await?;
         let refusal = || SqlError::unsupported("a rename that invalidates the function's body");

@@ -153,7 +153,12 @@ impl Work<'_> {
             AlterSequenceAction::Options(options) => {
                 self.change_sequence(found.id, options).await?;
             }
-            AlterSequenceAction::Rename(name) => self.rename_sequence(found.id, name).await?,
+            AlterSequenceAction::Rename(name) => {
+                let actions = [sql_parse::AlterAction::Rename(name.clone())];
+                let renamed = super::bodies::before_rename(self, &found, &actions).await?;
+                self.rename_sequence(found.id, name).await?;
+                super::bodies::follow_rename(self, renamed, &found, &actions).await?;
+            }
             AlterSequenceAction::SetSchema(schema) => {
                 if let Some(SequenceOwner { table, .. }) =
                     found.sequence().and_then(|sequence| sequence.owner)
