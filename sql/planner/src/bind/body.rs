@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use sql_catalog::descriptor::routine::{BodyForm, RoutineDescriptor};
 use sql_catalog::function::ParamType;
+use sql_parse::place::Places;
 use sql_parse::{Query, Statement};
 use sql_values::error::{SqlError, SqlResult};
 use sql_values::identifier::quoted_identifier;
@@ -115,7 +117,9 @@ pub fn bind_body(
 ) -> SqlResult<BoundDefinition> {
     let mut arguments = Arguments { function: name.to_owned(), ..Arguments::default() };
     let mut types = Vec::new();
-    for input in routine.inputs() {
+    let present =
+        Binder::new(environment, Arc::new(Places::none())).with_present_inputs(routine)?;
+    for input in present.inputs() {
         let ParamType::Exact(ty) = input.ty else {
             return Err(SqlError::unsupported("binding the body of a polymorphic function"));
         };

@@ -5,10 +5,12 @@
 //! - W2. The body can refer to an argument as `name` or `function.name`, unless a column has that
 //!   name. In PL/pgSQL, [`VariableConflict`] decides between a variable and a column.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
 use sql_catalog::descriptor::definition::ObjectRef;
+use sql_catalog::descriptor::routine::RoutineDescriptor;
 use sql_catalog::function::{Body, CastContext, Function, ParamType, Written};
 use sql_catalog::system;
 use sql_parse as parse;
@@ -89,7 +91,7 @@ impl Binder<'_> {
         for group in self.catalog.routines(callee.schema.as_deref(), &callee.name)? {
             self.depend(&group);
             for routine in &group.routines {
-                all.push(routine.function(&group)?);
+                all.push(self.with_present_inputs(routine)?.function(&group)?);
             }
         }
         if all.is_empty() {
@@ -225,6 +227,26 @@ impl Binder<'_> {
                 Ok(vec![(name.to_owned(), ty)])
             }
         }
+    }
+
+    /// Refreshes the arguments that have a table's row type, or an array of it.
+    pub(super) fn with_present_inputs<'r>(
+        &mut self,
+        routine: &'r RoutineDescriptor,
+    ) -> SqlResult<Cow<'r, RoutineDescriptor>> {
+        let mut present = Cow::Borrowed(routine);
+        for (at, parameter) in routine.parameters.iter().enumerate() {
+            if let (true, ParamType::Exact(ty)) = (parameter.mode.is_input(), parameter.ty)
+                && let SqlType::Composite(old) = ty.element().unwrap_or(ty)
+                && let SqlType::Composite(new) = self.present_type(SqlType::Composite(old))?
+                // Type equality ignores fields, but identical definitions are interned.
+                && !std::ptr::eq(old, new)
+            {
+                let ty = ty.with_type(UserType::Composite(new))?;
+                present.to_mut().parameters[at].ty = ParamType::Exact(ty);
+            }
+        }
+        Ok(present)
     }
 
     /// Refreshes a table's row type, which may have changed since the function was created.
