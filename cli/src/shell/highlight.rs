@@ -61,8 +61,7 @@ mod tests {
         let expected = [
             (Color::Blue.bold(), "select"),
             (Color::Cyan.normal(), "12"),
-            (Color::Green.normal(), "'it'"),
-            (Color::Green.normal(), "'s'"),
+            (Color::Green.normal(), "'it''s'"),
             (Color::Green.normal(), "$$x$$"),
             (Color::Blue.bold(), "from"),
             (Style::new().dimmed(), "-- why"),
