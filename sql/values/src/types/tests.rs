@@ -142,6 +142,11 @@ fn no_two_types_share_what_names_them() {
         let others = def.aliases.iter().chain([&def.name]);
         assert!(others.into_iter().all(|name| names.insert(*name)), "{id:?}");
         let modifier = def.modifier.map_or(&[][..], |modifier| &modifier.functions);
+        // As in PostgreSQL, `refcursor` uses the I/O functions of `text`.
+        if *id == TypeId::Refcursor {
+            assert_eq!(def.functions, TypeId::Text.def().functions);
+            continue;
+        }
         // All range types share their I/O functions.
         let is_range = matches!(def.form, Form::Range | Form::Multirange);
         let functions = if is_range { &[][..] } else { &def.functions };
