@@ -184,8 +184,7 @@ pub(super) fn name_of(ctx: &EvalContext<'_>, ty: SqlType, oid: u32) -> SqlResult
         // Only the operator types print oid 0 as `0` instead of `-`.
         SqlType::RegOper | SqlType::RegOperator if oid == 0 => Some("0".to_owned()),
         SqlType::RegOper | SqlType::RegOperator => {
-            let all = ctx.functions.all_operators();
-            let found = all.iter().find(|operator| operator.oid == oid);
+            let found = ctx.functions.operator(oid);
             found.map(|operator| match ty {
                 SqlType::RegOper if ctx.functions.operators(operator.name).len() > 1 => {
                     format!("pg_catalog.{}", operator.name)

@@ -120,6 +120,11 @@ impl Registry {
         all
     }
 
+    /// Looks up an operator by OID.
+    pub fn operator(&self, oid: u32) -> Option<&Operator> {
+        self.operators_by_name.values().flatten().find(|operator| operator.oid == oid)
+    }
+
     /// Returns all casts, for `pg_cast`.
     pub fn all_casts(&self) -> Vec<Cast> {
         self.casts.values().copied().collect()
