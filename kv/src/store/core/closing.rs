@@ -12,6 +12,18 @@ use crate::store::shared::{Changes, Place};
 pub(super) const CLOSING_TICKS: u64 = 5;
 
 impl Replica {
+    /// Returns the position that a replica must reach to use a timestamp closed now, given the
+    /// lease sequence and the applied lease index.
+    ///
+    /// A rejected or dropped proposal has a lease index that no replica ever reaches. Once a leader
+    /// has applied its whole log, no earlier proposal can still apply, so `applied` suffices.
+    pub(super) fn closing_place(&self, sequence: u64, applied: u64) -> Place {
+        let is_decided = self.group.is_leader() && self.group.is_settled() && self.applying == 0;
+        let may_apply = self.lease_index.0 == sequence && !is_decided;
+        let assigned = if may_apply { self.lease_index.1 } else { 0 };
+        Place { sequence, lease_index: assigned.max(applied) }
+    }
+
     /// Returns the log position if this replica holds the lease and proposed nothing since the last
     /// call.
     fn quiet_at(&mut self, holder: Holder, now: Timestamp) -> Option<Place> {
@@ -22,9 +34,7 @@ impl Replica {
                 && now < state.lease_end()
                 && !state.tracker.is_revoked(lease.sequence)
         });
-        let sequence = lease?.sequence;
-        let given = if self.lease_index.0 == sequence { self.lease_index.1 } else { 0 };
-        let place = Place { sequence, lease_index: given.max(state.lease_index) };
+        let place = self.closing_place(lease?.sequence, state.lease_index);
         let is_quiet = std::mem::replace(&mut self.closed_at, place) == place;
         // Updates go to the members, which are known only once all entries are applied.
         (is_quiet && self.group.is_applied() && self.applying == 0).then_some(place)

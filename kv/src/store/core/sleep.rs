@@ -22,7 +22,6 @@ use crate::env::Event;
 use crate::ids::RangeId;
 use crate::mutant::Mutant;
 use crate::range::descriptor::Replica as Member;
-use crate::store::shared::Place;
 use crate::store::truncation;
 
 /// Ticks between support requests, timed so that responses precede the lease check.
@@ -106,12 +105,10 @@ impl Core {
         let pledged = replica.pledges.pledged().expect("a quiescing leader is fortified");
         let state = replica.state.as_ref().expect("fortified leader has state");
         let lease = state.lease.as_ref().expect("fortified leader has a lease");
-        let (sequence, given) = (lease.sequence, replica.lease_index);
-        let given = if given.0 == sequence { given.1 } else { 0 };
         let sleeper = Sleeper {
             tracker: state.tracker.clone(),
             expiration: lease.expiration_ts(),
-            place: Place { sequence, lease_index: given.max(state.lease_index) },
+            place: replica.closing_place(lease.sequence, state.lease_index),
             said_quiet: replica.said_quiet,
         };
         self.sleepers.insert(&state.descriptor, pledged, sleeper);

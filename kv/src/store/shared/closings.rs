@@ -17,7 +17,7 @@ const RANGES_MAX: usize = 1 << 20;
 pub(crate) struct Place {
     /// The sequence of the lease.
     pub(crate) sequence: u64,
-    /// The last lease index that was given out.
+    /// The highest lease index that has applied or may still apply.
     pub(crate) lease_index: u64,
 }
 
