@@ -193,6 +193,10 @@ impl Work<'_> {
             let (found, ty) = (column(old, conversion.name)?, conversion.ty);
             let at = old.position(found.id).unwrap_or_default();
             table.columns[at].ty = ty;
+            if !matches!(found.ty.uncollated(), SqlType::Domain(_)) {
+                // A bare NULL means no default, and must not become one under the new type.
+                table.columns[at].default.take_if(|default| default.as_str() == "NULL");
+            }
             if !matches!(origin, Origin::Same) {
                 table.columns[at].missing = None;
                 rewritten.push(found.id);
