@@ -4,16 +4,18 @@ use sql_catalog::descriptor::family::Family;
 use sql_catalog::descriptor::rights::Privileges;
 use sql_catalog::descriptor::sequence::{SequenceDescriptor, relations_in};
 use sql_catalog::descriptor::{
-    ColumnDescriptor, ColumnId, Deferral, Identity, IndexDescriptor, TableDescriptor, TableId,
+    ColumnDescriptor, Deferral, Identity, IndexDescriptor, TableDescriptor, TableId,
 };
+use sql_catalog::system::{KEY_COMMENT, check_oid};
 use sql_parse::{
     Change, ColumnSpec, ConstraintKind, ConstraintSpec, CreateTable, DeferrableInitial, Generated,
     Like, LikePart, SequenceOption, Statement,
 };
 use sql_values::error::{SqlError, SqlResult};
 
+use super::counterpart::is_like;
 use super::{Table, column_name};
-use crate::catalog::comments::{self, Comment};
+use crate::catalog::comments::{self, Place};
 use crate::work::{Work, undefined};
 
 /// A source relation and its LIKE clause.
@@ -168,7 +170,7 @@ impl Work<'_> {
                 }
             }
             if like.including.contains(&LikePart::Comments) {
-                self.comment_like(id, source).await?;
+                self.comment_like(id, source, like).await?;
             }
         }
         Ok(())
@@ -198,23 +200,56 @@ impl Work<'_> {
         }
     }
 
-    async fn comment_like(&mut self, id: TableId, source: &TableDescriptor) -> SqlResult<()> {
+    async fn comment_like(
+        &mut self,
+        id: TableId,
+        source: &TableDescriptor,
+        like: &Like,
+    ) -> SqlResult<()> {
         let open = &mut *self.open;
         open.catalog.browse(&mut open.txn).await?;
         let table = open.catalog.table_by_id(&mut open.txn, id).await?;
         let table = table.ok_or_else(|| SqlError::internal("new table not found"))?;
-        let mut found: Vec<(ColumnId, Comment)> = Vec::new();
-        for column in source.columns.iter().filter(|column| !column.hidden) {
-            let comment = open.catalog.comment((source.id.0, column.id.0));
-            let here = table.columns.iter().find(|here| here.name == column.name);
-            if let (Some(comment), Some(here)) = (comment, here) {
-                found.push((here.id, comment.clone()));
+        for (from, to) in copied_places(source, &table, like) {
+            if let Some(comment) = open.catalog.comment(from).cloned() {
+                comments::put(&mut open.txn, open.catalog.database(), to, Some(comment))?;
             }
-        }
-        for (column, comment) in found {
-            comments::put(&mut open.txn, open.catalog.database(), (id.0, column.0), Some(comment))?;
         }
         open.catalog.forget_comments();
         Ok(())
     }
+}
+
+/// Pairs the comment place of each copied column, check and index with that of its copy.
+fn copied_places(
+    source: &TableDescriptor,
+    table: &TableDescriptor,
+    like: &Like,
+) -> Vec<(Place, Place)> {
+    let mut places = Vec::new();
+    for column in source.columns.iter().filter(|column| !column.hidden) {
+        if let Some(copy) = table.columns.iter().find(|copy| copy.name == column.name) {
+            places.push(((source.id.0, column.id.0), (table.id.0, copy.id.0)));
+        }
+    }
+    if like.including.contains(&LikePart::Constraints) {
+        for (at, check) in source.checks.iter().enumerate() {
+            if let Some(copy) = table.checks.iter().position(|copy| copy.name == check.name) {
+                // A check's comment is read under `KEY_COMMENT` but stored under zero.
+                places.push(((check_oid(source, at), KEY_COMMENT), (check_oid(table, copy), 0)));
+            }
+        }
+    }
+    if like.including.contains(&LikePart::Indexes) {
+        let mut copies: Vec<&IndexDescriptor> = table.maintained().collect();
+        for index in &source.indexes {
+            let found = copies.iter().position(|copy| {
+                copy.constraint == index.constraint && is_like(source, index, table, copy)
+            });
+            if let Some(at) = found {
+                places.push(((index.oid, 0), (copies.remove(at).oid, 0)));
+            }
+        }
+    }
+    places
 }

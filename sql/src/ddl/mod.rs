@@ -22,6 +22,7 @@ mod collation;
 mod column_type;
 mod comment;
 mod composite;
+mod counterpart;
 mod create;
 mod database;
 pub(crate) mod definition;

@@ -407,7 +407,7 @@ impl Work<'_> {
                 let text = format!("trigger \"{name}\" for relation \"{table}\" already exists");
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, text));
             }
-            let columns = super::parts::there(above, &whole.columns, &old);
+            let columns = super::counterpart::there(above, &whole.columns, &old);
             let columns =
                 columns.ok_or_else(|| SqlError::internal("a partition without a column"))?;
             let (oid, parent) = (self.allocate(1).await?, Some(whole.oid));
