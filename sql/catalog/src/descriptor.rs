@@ -153,6 +153,12 @@ pub struct TableDescriptor {
     pub next_index: u32,
     /// Storage parameters. They are recorded for dumps and have no effect.
     pub options: Vec<(String, String)>,
+    /// The OID of the CLUSTER ON index, which may have been dropped. Recorded only.
+    pub clustered_index: Option<u32>,
+    /// The kind of REPLICA IDENTITY, as in `relreplident`, if one was set. Recorded only.
+    pub replica_identity: Option<char>,
+    /// The OID of the REPLICA IDENTITY index, which may have been dropped. Recorded only.
+    pub replica_index: Option<u32>,
     /// True if it was created before descriptor version 17 and its definitions are not yet bound.
     pub is_unbound: bool,
 }
@@ -382,6 +388,9 @@ impl TableDescriptor {
             next_column: 1,
             next_index: FIRST_INDEX.0,
             options: Vec::new(),
+            clustered_index: None,
+            replica_identity: None,
+            replica_index: None,
             is_unbound: false,
         }
     }

@@ -121,6 +121,15 @@ struct Table {
     /// Since version 17.
     #[prost(message, repeated, tag = "102")]
     options: Vec<StorageOption>,
+    /// Since version 17.
+    #[prost(uint32, optional, tag = "110")]
+    clustered_index: Option<u32>,
+    /// Since version 17.
+    #[prost(uint32, optional, tag = "111")]
+    replica_identity: Option<u32>,
+    /// Since version 17.
+    #[prost(uint32, optional, tag = "112")]
+    replica_index: Option<u32>,
 }
 
 /// A stored foreign key.
@@ -457,6 +466,9 @@ pub(super) fn encode_table(table: &TableDescriptor) -> Bytes {
         building: table.building.iter().map(encode_index).collect(),
         is_bound: !table.is_unbound,
         options: encode_options(&table.options),
+        clustered_index: table.clustered_index,
+        replica_identity: table.replica_identity.map(u32::from),
+        replica_index: table.replica_index,
         sequence: table.sequence().map(encode_sequence),
         foreign_keys: table.foreign_keys.iter().map(encode_foreign_key).collect(),
         references: table.references.iter().map(encode_reference).collect(),
@@ -705,6 +717,9 @@ pub(super) fn decode_table(bytes: &[u8]) -> SqlResult<TableDescriptor> {
         next_column: column_id(table.next_column)?.0,
         is_unbound: !table.is_bound,
         options: decode_options(table.options),
+        clustered_index: table.clustered_index,
+        replica_identity: table.replica_identity.and_then(char::from_u32),
+        replica_index: table.replica_index,
         next_index: table.next_index,
     })
 }

@@ -19,8 +19,8 @@ use super::generated::{check_no_identity, check_spec};
 use super::index::change_options;
 use super::rows::contains_null;
 use super::{
-    Done, Run, Table, action_order, bodies, column, definition, no_constraint, not_supported_for,
-    notice, quote, quoted, taken, zone,
+    Done, Run, Table, action_order, bodies, column, definition, index_marks, no_constraint,
+    not_supported_for, notice, quote, quoted, taken, zone,
 };
 use crate::catalog::jobs::{NamedCheck, Task};
 use crate::work::Work;
@@ -65,6 +65,9 @@ fn name_of(action: &AlterAction) -> &'static str {
         AlterAction::Inherit { is: false, .. } => "NO INHERIT",
         AlterAction::Owner(_) => "OWNER TO",
         AlterAction::Nothing | AlterAction::Options { .. } => "SET",
+        AlterAction::Cluster(Some(_)) => "CLUSTER ON",
+        AlterAction::Cluster(None) => "SET WITHOUT CLUSTER",
+        AlterAction::ReplicaIdentity { .. } => "REPLICA IDENTITY",
         AlterAction::SetLogged(true) => "SET LOGGED",
         AlterAction::SetLogged(false) => "SET UNLOGGED",
         AlterAction::AddIdentity { .. } => "ALTER COLUMN ... ADD IDENTITY",
@@ -163,7 +166,12 @@ impl Work<'_> {
                 continue;
             }
             self.alter(old.clone(), action, &mut notices).await?;
-            let is_own = matches!(action, AlterAction::Owner(_));
+            let is_own = matches!(
+                action,
+                AlterAction::Owner(_)
+                    | AlterAction::Cluster(_)
+                    | AlterAction::ReplicaIdentity { .. }
+            );
             if !alter.only && !is_own && !old.family.children.is_empty() {
                 self.alter_below(&old, action, &mut notices).await?;
             }
@@ -202,6 +210,12 @@ impl Work<'_> {
                     self.alter(old, action, &mut Vec::new()).await?;
                 }
                 AlterAction::Nothing | AlterAction::Options { .. } if kind != ObjectKind::View => {}
+                AlterAction::Cluster(_) | AlterAction::ReplicaIdentity { .. }
+                    if kind != ObjectKind::View && found.view.is_some() =>
+                {
+                    let old = self.begin_change(found.id).await?;
+                    self.alter(old, action, &mut Vec::new()).await?;
+                }
                 AlterAction::Owner(to) => self.give_to(found.id, to).await?,
                 AlterAction::Rename(name) if kind == ObjectKind::Sequence => {
                     self.rename_sequence(found.id, name).await?;
@@ -364,6 +378,17 @@ impl Work<'_> {
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, text))
             }
             AlterAction::Nothing => Ok(()),
+            AlterAction::Cluster(index) => {
+                table.clustered_index =
+                    index.as_deref().map(|name| index_marks::clustered(&old, name)).transpose()?;
+                self.put_table(&old, table)
+            }
+            AlterAction::ReplicaIdentity { kind, index } => {
+                table.replica_identity = Some(*kind);
+                table.replica_index =
+                    index.as_deref().map(|name| index_marks::replica(&old, name)).transpose()?;
+                self.put_table(&old, table)
+            }
             AlterAction::Options { said, is_reset } => {
                 change_options(&mut table.options, said, *is_reset);
                 self.put_table(&old, table)
@@ -397,6 +422,7 @@ impl Work<'_> {
                 let id = column(&old, name)?.id;
                 if !not_null {
                     check_no_identity(&old, name, false)?;
+                    index_marks::check_may_be_null(&old, id)?;
                 }
                 let in_key = old
                     .primary_key()

@@ -37,6 +37,7 @@ mod foreign_key;
 mod generated;
 mod grant;
 mod index;
+mod index_marks;
 mod inherit;
 mod job;
 mod key;

@@ -1,6 +1,6 @@
 //! ALTER TABLE actions, and parsers for those that sqlparser does not support.
 
-use sql_values::error::{SqlError, SqlResult};
+use sql_values::error::{SqlError, SqlResult, SqlState};
 use sql_values::types::SqlType;
 use sqlparser::ast::DeferrableInitial;
 use sqlparser::tokenizer::Token;
@@ -14,9 +14,6 @@ use super::trigger::{Triggers, deferrable};
 use crate::Name;
 use crate::cursor::Cursor;
 use crate::types::NamedType;
-
-/// Storage actions that are accepted and ignored.
-const IGNORED: [&str; 4] = ["set without", "cluster on", "replica identity", "set access method"];
 
 /// One action of ALTER TABLE.
 #[derive(Clone, Debug)]
@@ -156,6 +153,15 @@ pub enum AlterAction {
         /// RESET.
         is_reset: bool,
     },
+    /// CLUSTER ON an index, or SET WITHOUT CLUSTER.
+    Cluster(Option<String>),
+    /// REPLICA IDENTITY.
+    ReplicaIdentity {
+        /// The kind, as in `relreplident`.
+        kind: char,
+        /// USING INDEX.
+        index: Option<String>,
+    },
     /// An action that is accepted and ignored, such as SET TABLESPACE.
     Nothing,
     /// ALTER COLUMN … ADD GENERATED … AS IDENTITY.
@@ -183,6 +189,35 @@ pub enum AlterAction {
     },
 }
 
+/// Parses the actions for clustering, replica identity, OIDs and the access method.
+fn of_storage(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
+    if cursor.eat("cluster on") {
+        return Ok(Some(AlterAction::Cluster(Some(cursor.ident()?))));
+    }
+    if cursor.eat("set without cluster") {
+        return Ok(Some(AlterAction::Cluster(None)));
+    }
+    if cursor.eat("replica identity") {
+        let kinds = [("default", 'd'), ("full", 'f'), ("nothing", 'n'), ("using index", 'i')];
+        let found = kinds.into_iter().find(|(words, _)| cursor.eat(words));
+        let (_, kind) = found.ok_or_else(|| cursor.error())?;
+        let index = if kind == 'i' { Some(cursor.ident()?) } else { None };
+        return Ok(Some(AlterAction::ReplicaIdentity { kind, index }));
+    }
+    if cursor.eat("set without oids") || cursor.eat("set access method default") {
+        return Ok(Some(AlterAction::Nothing));
+    }
+    if !cursor.eat("set access method") {
+        return Ok(None);
+    }
+    let method = cursor.ident()?;
+    if method != "heap" {
+        let text = format!("table access method \"{method}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text));
+    }
+    Ok(Some(AlterAction::Nothing))
+}
+
 /// Parses an action. Returns `None` if it is left to sqlparser.
 pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
     let start = cursor.index;
@@ -194,8 +229,8 @@ pub(super) fn own(cursor: &mut Cursor<'_>) -> SqlResult<Option<AlterAction>> {
         crate::storage::check_tablespace(&cursor.ident()?)?;
         return cursor.finish().map(|()| Some(AlterAction::Nothing));
     }
-    if IGNORED.iter().any(|words| cursor.eat(words)) {
-        return Ok(Some(AlterAction::Nothing));
+    if let Some(action) = of_storage(cursor)? {
+        return cursor.finish().map(|()| Some(action));
     }
     let has_list = cursor.rest().get(1).is_some_and(|token| token.token == Token::LParen);
     let is_reset = cursor.is("reset");
