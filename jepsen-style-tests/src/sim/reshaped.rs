@@ -56,6 +56,13 @@ const KEY: &str = "ALTER TABLE crate ADD CONSTRAINT crate_rack FOREIGN KEY (rack
 const NO_KEY: &str = "ALTER TABLE crate DROP CONSTRAINT IF EXISTS crate_rack";
 const BY_INDEX: &str =
     "SELECT id::bigint, weight::bigint FROM crate WHERE weight % 7 BETWEEN 0 AND 6";
+/// `BY_INDEX` for each form of the index expression. As in PostgreSQL, an index keeps its implicit
+/// casts when its column's type changes, and only a query with the same casts uses it.
+const BY_INDEX_FORMS: [&str; 3] = [
+    BY_INDEX,
+    "SELECT id::bigint, weight::bigint FROM crate WHERE weight::int % 7 BETWEEN 0 AND 6",
+    "SELECT id::bigint, weight::bigint FROM crate WHERE weight::bigint % 7 BETWEEN 0 AND 6",
+];
 /// Reads through an index that is rebuilt when its column's type changes.
 const BY_WEIGHT: &str =
     "SELECT id::bigint, weight::bigint FROM crate WHERE weight BETWEEN 0 AND 100000";
@@ -99,7 +106,7 @@ pub(super) async fn write(cluster: Rc<Cluster>, rng: SeedRng, number: u64, end: 
 
 async fn turn(link: &mut Link) -> Result<(), Trouble> {
     if link.roll(CHECK_EVERY) == 0 {
-        return check(link).await;
+        return check(link, BY_INDEX).await;
     }
     let (id, rack) = (link.roll(ROWS) as i32, link.roll(RACKS) as i32);
     let both = |text: &str| {
@@ -124,11 +131,11 @@ async fn turn(link: &mut Link) -> Result<(), Trouble> {
 }
 
 /// Checks the indexes (H1), foreign key (H2), columns (H4) and twin (H5).
-async fn check(link: &mut Link) -> Result<(), Trouble> {
+async fn check(link: &mut Link, by_index: &str) -> Result<(), Trouble> {
     link.begin().await?;
     let table =
         link.run("SELECT id::bigint, weight::bigint FROM crate ORDER BY 1", &[]).await?.rows;
-    let indexes = [link.run(BY_INDEX, &[]).await?.rows, link.run(BY_WEIGHT, &[]).await?.rows];
+    let indexes = [link.run(by_index, &[]).await?.rows, link.run(BY_WEIGHT, &[]).await?.rows];
     let twin = link.run("SELECT id::bigint, weight::bigint FROM twin", &[]).await?.rows;
     // Use `to_jsonb` because the column may not exist.
     let labels = "SELECT l FROM (SELECT to_jsonb(c) -> 'label' AS l FROM crate c) labels WHERE l IS NOT NULL \
@@ -158,8 +165,10 @@ pub(super) async fn final_check(link: &mut Link) -> Result<(), Trouble> {
     for text in [INDEX, RESTOCK, NO_KEY, KEY] {
         link.run(text, &[]).await?;
     }
-    if !link.explain(BY_INDEX).await.is_ok_and(|plan| plan.contains("crate_heavy")) {
-        return Err(Trouble::Fail("the job that builds crate_heavy has not ended".into()));
+    for query in BY_INDEX_FORMS {
+        if link.explain(query).await.map_err(Trouble::Fail)?.contains("crate_heavy") {
+            return check(link, query).await;
+        }
     }
-    check(link).await
+    Err(Trouble::Fail("no query uses crate_heavy: its job may not have ended".into()))
 }
