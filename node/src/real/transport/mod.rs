@@ -25,9 +25,9 @@
 //!   retransmits, and stale messages are useless.
 //! - I2. `NotSent` means that no part of the request reached a socket, or that the receiver
 //!   reported not executing it. Every other failure is `Unknown`.
-//! - I3. Every queue is bounded. Per peer: 64 MiB of appends, 4 MiB of other Raft messages, 4,096
-//!   calls in flight and 64 MiB of requests. Being served: 16,384 requests or 256 MiB, and as many
-//!   urgent ones. Per link: 64 MiB of unsent replies.
+//! - I3. Every queue is bounded. Per peer: 64 MiB of appends and 4 MiB of other Raft messages. Per
+//!   call link: 4,096 calls in flight, 64 MiB of requests and 64 MiB of unsent replies. Being
+//!   served: 16,384 requests or 256 MiB, and as many urgent ones.
 //! - I4. Calls to a silent peer fail ([`crate::liveness`]), and new ones fail immediately. The same
 //!   holds for a peer with a stalled disk, which closes and refuses call links until it recovers.
 //! - I5. Stopping the scope stops the links, the listener and the connections that tonic spawns
