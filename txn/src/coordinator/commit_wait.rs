@@ -22,43 +22,35 @@ use kv::mutant::Mutant;
 
 use super::{Isolation, Txn};
 
-impl Txn {
-    /// Sets whether the acknowledgement waits until no later transaction can be ordered before the
-    /// commit.
-    pub fn set_commit_wait(&mut self, waits: bool) {
-        self.commit_wait = waits;
+/// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
+/// acknowledged. Call before the transaction ends.
+pub(super) async fn target(txn: &mut Txn, ts: Timestamp) -> Option<Timestamp> {
+    if !txn.commit_wait || txn.state.is_past {
+        return None;
     }
-
-    /// Returns the timestamp, if any, that all clocks must pass before a commit at `ts` is
-    /// acknowledged. Call before the transaction ends.
-    pub(super) async fn awaited(&mut self, ts: Timestamp) -> Option<Timestamp> {
-        if !self.commit_wait || self.state.is_past {
-            return None;
-        }
-        if !self.buffer.is_empty() || self.flushed || !self.erased.is_empty() {
-            return Some(ts);
-        }
-        if self.isolation != Isolation::Serializable || self.state.reads.is_empty() {
-            return None;
-        }
-        let passed = self.sender.env.clock.passed_everywhere();
-        if ts <= passed {
-            return None;
-        }
-        let deadline = self.op_deadline();
-        let is_old = Box::pin(self.refresh(passed, ts, deadline)).await.is_ok();
-        (!is_old).then_some(ts)
+    if !txn.buffer.is_empty() || txn.flushed || !txn.erased.is_empty() {
+        return Some(ts);
     }
+    if txn.isolation != Isolation::Serializable || txn.state.reads.is_empty() {
+        return None;
+    }
+    let passed = txn.sender.env.clock.passed_everywhere();
+    if ts <= passed {
+        return None;
+    }
+    let deadline = txn.op_deadline();
+    let is_old = Box::pin(txn.refresh(passed, ts, deadline)).await.is_ok();
+    (!is_old).then_some(ts)
+}
 
-    /// Returns when the clocks of all nodes show more than `ts`.
-    pub(super) async fn pass(&self, ts: Timestamp) {
-        let clock = &self.sender.env.clock;
-        while !self.sender.env.mutation(Mutant::ToldTooSoon) {
-            let left = ts.wall_ms().saturating_sub(clock.passed_everywhere().wall_ms());
-            if left == 0 {
-                return;
-            }
-            clock.sleep(Duration::from_millis(left)).await;
+/// Returns when the clocks of all nodes show more than `ts`.
+pub(super) async fn wait_until_passed(txn: &Txn, ts: Timestamp) {
+    let clock = &txn.sender.env.clock;
+    while !txn.sender.env.mutation(Mutant::ToldTooSoon) {
+        let left = ts.wall_ms().saturating_sub(clock.passed_everywhere().wall_ms());
+        if left == 0 {
+            return;
         }
+        clock.sleep(Duration::from_millis(left)).await;
     }
 }

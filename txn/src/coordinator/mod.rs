@@ -54,7 +54,6 @@ mod error;
 mod flush;
 mod heartbeat;
 mod isolation;
-mod peek;
 mod pipeline;
 mod read;
 mod refresh;
@@ -62,9 +61,7 @@ mod row_lock;
 mod running;
 pub(crate) mod sender;
 mod session;
-mod shared_snapshot;
 mod signs;
-mod size;
 mod spans;
 mod stage;
 mod state;
@@ -553,6 +550,12 @@ impl Txn {
         Ok(())
     }
 
+    /// Sets whether the acknowledgement waits until no later transaction can be ordered before the
+    /// commit.
+    pub fn set_commit_wait(&mut self, waits: bool) {
+        self.commit_wait = waits;
+    }
+
     /// Commits and returns the commit timestamp. The transaction ends in every case.
     /// [`TxnError::Ambiguous`] is the only error after which its writes may have committed.
     pub async fn commit(&mut self) -> Result<Timestamp, TxnError> {
@@ -561,7 +564,7 @@ impl Txn {
         match self.try_commit().await {
             Ok(ts) => {
                 observer::report(&self.sender.env, || TxnEvent::Committed(self.id().clone(), ts));
-                let awaited = self.awaited(ts).await;
+                let awaited = commit_wait::target(self, ts).await;
                 // Without writes, no commit protocol ran, so release the locks here.
                 if self.buffer.is_empty() && !self.flushed && self.erased.is_empty() {
                     self.abandon();
@@ -570,7 +573,7 @@ impl Txn {
                 }
                 self.end_as(Phase::Ended);
                 if let Some(ts) = awaited {
-                    self.pass(ts).await;
+                    commit_wait::wait_until_passed(self, ts).await;
                 }
                 Ok(ts)
             }

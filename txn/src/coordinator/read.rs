@@ -6,8 +6,14 @@
 //! - R3. An aborted transaction may lose its intents before it learns of the abort. A transaction
 //!   with intents therefore trusts a response only if its last heartbeat, or an extra one, proves
 //!   that it was still live afterwards.
+//!
+//! A peek sees what a plain read sees, including the transaction's own writes, but is not added to
+//! the read set. A later change of those keys therefore fails no refresh, and the read timestamp
+//! may advance during or after the peek. A caller that needs one consistent state compares
+//! [`Txn::read_ts`] before and after.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -393,6 +399,58 @@ impl Txn {
             }
             moves += 1;
             self.refresh_reads(Timestamp::from_raw(error.retry_ts), deadline).await?;
+        }
+    }
+
+    /// Reads one key without adding it to the read set.
+    pub async fn peek(&mut self, key: Bytes) -> Result<Option<Bytes>, TxnError> {
+        Ok(self.look_at_many(&[key], RowLock::UPDATE).await?.pop().flatten())
+    }
+
+    /// Reads the first `limit` rows of a span without adding it to the read set.
+    pub async fn peek_span(
+        &mut self,
+        span: (Bytes, Bytes),
+        limit: usize,
+    ) -> Result<Rows, TxnError> {
+        self.look_at_rows(span, Order::Ascending, limit, RowLock::UPDATE).await
+    }
+
+    /// Adds a span to the read set. The caller must have peeked at it at the current read
+    /// timestamp.
+    pub fn track_read(&mut self, span: (Bytes, Bytes)) {
+        self.note_read(span, None, std::iter::empty());
+    }
+
+    /// Returns the bytes of keys and values in a span. Fully covered ranges contribute their
+    /// leaseholder's count, which includes uncollected versions. At most two partly covered ranges
+    /// are scanned.
+    pub async fn bytes_in(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
+        let (mut bytes, mut next) = (0, span.start);
+        while next < span.end {
+            let status = self.sender.routing().status(next.clone()).await;
+            let status = status.map_err(TxnError::from_send)?;
+            let range = status.descriptor;
+            let end = range.end.clone().min(span.end.clone());
+            bytes += match range.start == next && range.end == end {
+                true => status.bytes,
+                false => self.bytes_read(next..end.clone()).await?,
+            };
+            next = end;
+        }
+        Ok(bytes)
+    }
+
+    async fn bytes_read(&mut self, span: Range<Bytes>) -> Result<u64, TxnError> {
+        const PORTION: usize = 1_000;
+        let (mut bytes, mut next) = (0, span.start);
+        loop {
+            let rows = self.scan(next, span.end.clone(), PORTION).await?;
+            bytes += rows.iter().map(|row| (row.key.len() + row.value.len()) as u64).sum::<u64>();
+            match rows.last().filter(|_| rows.len() == PORTION) {
+                Some(last) => next = kv::keys::successor(&last.key),
+                None => return Ok(bytes),
+            }
         }
     }
 }

@@ -380,8 +380,8 @@ impl Inner {
             asks_again: max_wait.is_some(),
             locked: BTreeSet::new(),
         };
-        if let Some(changes) = Inner::watched(request) {
-            return Box::pin(self.watch(range, request, changes)).await;
+        if let Some(changes) = watch::waiting_request(request) {
+            return Box::pin(watch::long_poll(self, range, request, changes)).await;
         }
         if let Some(resolve) = Inner::resolved_spans(request) {
             let answer = Box::pin(self.resolve_spans(range, resolve)).await?;

@@ -15,48 +15,46 @@ use crate::api::{BatchRequest, BatchResponse, Changes, Request, RequestKind};
 /// Cap on the requested wait, so that the caller can detect a dead node.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
-impl Inner {
-    /// The only request of a batch, if it is one that may wait.
-    pub(super) fn watched(request: &BatchRequest) -> Option<&Changes> {
-        match &request.requests[..] {
-            [Request { kind: Some(RequestKind::Changes(changes)) }] if changes.wait_ms > 0 => {
-                Some(changes)
-            }
-            _ => None,
+/// The only request of a batch, if it is one that may wait.
+pub(super) fn waiting_request(request: &BatchRequest) -> Option<&Changes> {
+    match &request.requests[..] {
+        [Request { kind: Some(RequestKind::Changes(changes)) }] if changes.wait_ms > 0 => {
+            Some(changes)
         }
+        _ => None,
     }
+}
 
-    /// Answers when there are changes.
-    pub(super) async fn watch(
-        self: &Arc<Self>,
-        range: RangeId,
-        request: &BatchRequest,
-        changes: &Changes,
-    ) -> Result<BatchResponse, Refusal> {
-        let clock = &self.env.clock;
-        let wait = Duration::from_millis(changes.wait_ms.into()).min(MAX_WAIT);
-        let end = clock.monotonic() + wait;
-        let watch = self.watchers.watch(&changes.span.start, &changes.span.end);
-        loop {
-            let now = clock.now().raw().max(changes.from_ts);
-            let changes = Changes { wait_ms: 0, ..changes.clone() };
-            let requests = vec![Request { kind: Some(RequestKind::Changes(changes)) }];
-            let mut look = BatchRequest { requests, ..request.clone() };
-            if let Some(txn) = &mut look.txn {
-                (txn.read_ts, txn.write_ts, txn.global_limit) = (now, now, now);
-            }
-            let response = self.run_boxed(range, &look).await?;
-            let is_empty =
-                |one: &crate::api::Response| one.changes.is_empty() && one.resume.is_empty();
-            let left = end.saturating_sub(clock.monotonic());
-            if response.error.is_some()
-                || !response.responses.iter().all(is_empty)
-                || left.is_zero()
-            {
-                return Ok(response);
-            }
-            // Read again after either a wakeup or a timeout.
-            let _ = clock.timeout(left, watch.woken()).await;
+/// Answers when there are changes.
+pub(super) async fn long_poll(
+    server: &Arc<Inner>,
+    range: RangeId,
+    request: &BatchRequest,
+    changes: &Changes,
+) -> Result<BatchResponse, Refusal> {
+    let clock = &server.env.clock;
+    let wait = Duration::from_millis(changes.wait_ms.into()).min(MAX_WAIT);
+    let end = clock.monotonic() + wait;
+    let watch = server.watchers.watch(&changes.span.start, &changes.span.end);
+    loop {
+        let now = clock.now().raw().max(changes.from_ts);
+        let changes = Changes { wait_ms: 0, ..changes.clone() };
+        let requests = vec![Request { kind: Some(RequestKind::Changes(changes)) }];
+        let mut look = BatchRequest { requests, ..request.clone() };
+        if let Some(txn) = &mut look.txn {
+            (txn.read_ts, txn.write_ts, txn.global_limit) = (now, now, now);
         }
+        let response = server.run_boxed(range, &look).await?;
+        let is_empty =
+            |one: &crate::api::Response| one.changes.is_empty() && one.resume.is_empty();
+        let left = end.saturating_sub(clock.monotonic());
+        if response.error.is_some()
+            || !response.responses.iter().all(is_empty)
+            || left.is_zero()
+        {
+            return Ok(response);
+        }
+        // Read again after either a wakeup or a timeout.
+        let _ = clock.timeout(left, watch.woken()).await;
     }
 }
